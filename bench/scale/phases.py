@@ -13,7 +13,7 @@ from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, find_leader, get_pid, read_cpu_s, read_memory_bytes
 from bench.scale.probe import Probe
 from bench.store import Report
-from manager.overload.core.cluster_size import get_return_time_s
+from manager.overload.core.cluster_size import get_reconnect_grace_s
 from tests.integration.managers.process import ManagerProcess, ManagerResponse
 
 _IDLE_S = 5.0
@@ -42,7 +42,7 @@ class Run:
         agent_bytes = (self._read_leader_memory() - before_bytes) / self._fleet.size
         self._report.add("leader's memory for an agent", agent_bytes / 1e3, "KB", 40, least=False)
         # Nodes connect to the likely next leader in this time. A real cluster is older than that.
-        time.sleep(2 * get_return_time_s(self._fleet.size + len(self._managers)))
+        time.sleep(2 * get_reconnect_grace_s(self._fleet.size + len(self._managers)))
 
     def start_tasks(self, services: int, replicas: int) -> None:
         """Create services, and wait until their tasks run, while a client reads and writes."""

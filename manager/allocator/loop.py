@@ -149,7 +149,7 @@ class AllocateLoop:
 
     async def _recover_quarantine(self, view: View, time_slice: TimeSlice) -> None:
         for node in view.nodes:
-            self._allocation.record_absence(node)
+            self._allocation.record_outdated_node(node)
             await time_slice.yield_if_over()
         if self._allocation.has_outdated_nodes:
             for task in view.tasks.scan():

@@ -108,8 +108,8 @@ class DispatchLoop:
     async def report(self, node_id: str, session_id: str, reports: Sequence[StatusReport]) -> None:
         """Store a node's task status reports; reports for deleted tasks are ignored.
 
-        Errors:  NoSession; NotSeen or ForeignTask, in which case the invalid report's whole chunk
-                 is discarded; the errors of `ReplicatedStore.update`.
+        Errors:  NoSession; InvalidReportedState or ForeignTask, in which case the invalid
+                 report's whole chunk is discarded; the errors of `ReplicatedStore.update`.
         """
         self._sessions.heartbeat(node_id, session_id)  # a report counts as a heartbeat
         for task_id, status in reports:

@@ -146,7 +146,7 @@ class DispatcherService:
     ) -> UpdateTaskStatusResponse:
         """Store the task statuses that the caller's node reports.
 
-        Errors:  NoSession, NotLeader, Overloaded; NotSeen, ForeignTask.
+        Errors:  NoSession, NotLeader, Overloaded; InvalidReportedState, ForeignTask.
         """
         sessions = self._require_sessions()
         async with sessions.load.task_reports:

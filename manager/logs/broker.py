@@ -38,7 +38,7 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 
-class NobodyReads(NotFound):
+class SubscriptionClosed(NotFound):
     """The subscription has ended."""
 
     def __init__(self) -> None:
@@ -144,7 +144,7 @@ class LogBroker:
             subscription.on_node_lost(node_id)
 
     async def publish(self, node_id: str, messages: AsyncIterator[PublishedLogs]) -> None:
-        """Receive a node's output for one subscription message. Errors: NobodyReads."""
+        """Receive a node's output for one subscription message. Errors: SubscriptionClosed."""
         stream: tuple[Subscription, Source] | None = None
         problem = f"node {node_id} stopped sending"
         try:
@@ -165,7 +165,7 @@ class LogBroker:
             or subscription.is_closed
             or not self._nodes.is_current_session(node_id, message.session_id)
         ):
-            raise NobodyReads
+            raise SubscriptionClosed
         return subscription
 
     async def _publish_message(
@@ -177,9 +177,9 @@ class LogBroker:
             is_wanted = await subscription.wait_for_room(source)
         except ReaderStalled as error:
             log.warning("logs.reader_dropped", reading_id=subscription.id)
-            raise NobodyReads from error
+            raise SubscriptionClosed from error
         if not is_wanted:
-            raise NobodyReads
+            raise SubscriptionClosed
         subscription.write(
             source, message.task_id, message.data, message.position, message.watermark_ns
         )

@@ -60,7 +60,7 @@ class LogsService:
     async def Publish(
         self, requests: AsyncIterator[LogsPublishRequest], context: ServerCall
     ) -> LogsPublishResponse:
-        """Receive log output from the caller's node. Errors: NobodyReads, NotLeader."""
+        """Receive log output from the caller's node. Errors: SubscriptionClosed, NotLeader."""
         await self._require_broker().publish(caller().node_id, _decode_published_logs(requests))
         return LogsPublishResponse()
 

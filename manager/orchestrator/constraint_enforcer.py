@@ -13,7 +13,7 @@ from manager.orchestrator.core.actions import RejectTask
 from manager.orchestrator.core.apply_actions import apply_action
 from manager.orchestrator.core.enforcer import enforce_constraints
 from manager.orchestrator.loop import is_equivalent_for_tasks
-from manager.overload.core.cluster_size import get_return_time_s
+from manager.overload.core.cluster_size import get_reconnect_grace_s
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
@@ -50,7 +50,7 @@ class ConstraintEnforcerLoop:
     def resync(self, view: View) -> None:
         """Enqueue all nodes, most recently changed first. Large clusters are throttled."""
         tasks, paced_count = view.tasks, -_UNPACED_TASKS
-        start_s = self._clock.now_s() + get_return_time_s(len(view.nodes))
+        start_s = self._clock.now_s() + get_reconnect_grace_s(len(view.nodes))
         for node in sorted(view.nodes.scan(), key=lambda node: (-node.meta.updated_ns, node.id)):
             self._queue.add(node.id, start_s + paced_count / _TASKS_PER_S if paced_count > 0 else 0)
             paced_count += tasks.count(node=node.id)

@@ -15,7 +15,7 @@ from manager.orchestrator.core.dependencies import (
     list_unstarted_versions,
 )
 from manager.orchestrator.core.draft import slot_order
-from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.omitted_slots import OmittedSlots, SlotKey
 from manager.orchestrator.core.overlap import starts_first_by_default, with_safe_order
 from manager.orchestrator.core.slots import is_global
@@ -67,7 +67,7 @@ def build_service_view(
     wait = find_wait(view, service)
     held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
     is_of_new_stack = has_new_defaults(view, service.spec)
-    is_guarded = is_of_new_stack or is_rushed(service)
+    is_guarded = is_of_new_stack or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     return ServiceView(
         service=service,

@@ -16,7 +16,7 @@ from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
 from manager.orchestrator.core.reaper import reap
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.service_views import get_history_limit, get_service, list_slot_tasks
-from manager.overload.core.cluster_size import get_return_time_s
+from manager.overload.core.cluster_size import get_reconnect_grace_s
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import CLUSTERS, SERVICES, TASKS
@@ -54,7 +54,7 @@ class ReapLoop:
 
     def resync(self, view: View) -> None:
         """Enqueue all services that have tasks. In a large cluster, let agents reconnect first."""
-        delay_s = get_return_time_s(len(view.nodes))
+        delay_s = get_reconnect_grace_s(len(view.nodes))
         self._history_limit = get_history_limit(view)
         for service_id in view.list_keys(TASKS, "service"):
             self._unsearched_ids.add(service_id)

@@ -216,7 +216,7 @@ class RaftNode:
         Errors:  NoLeader, after `read_timeout_s`; Overloaded, much later, if there is a leader.
         """
         # Only a ready leader knows of every entry that earlier terms have committed.
-        if not (self._leadership.state.is_ready_leader and self._raft.is_current_alone()):
+        if not (self._leadership.state.is_ready_leader and self._raft.is_caught_up_sole_voter()):
             await self._barriers.wait(self._clock.now_s())
 
     # Leadership and status

@@ -9,7 +9,7 @@ from manager.orchestrator.core.immediate import make_immediate
 from manager.orchestrator.core.kept_secrets import (
     describe_kept_secrets,
     keeps_secrets,
-    with_present_secrets,
+    with_current_secrets,
 )
 from manager.orchestrator.core.spec_versions import with_new_spec
 from manager.rollouts.core.admission import admit_rollout
@@ -163,7 +163,7 @@ def with_revision(
         Labels=with_revision_labels(service, revision),
     )
     if use_present_secrets:
-        spec = with_present_secrets(tx, service, spec)
+        spec = with_current_secrets(tx, service, spec)
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)

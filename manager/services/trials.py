@@ -53,7 +53,7 @@ async def _try_service(
     await env.store.dry_run(change)
 
 
-def try_hidden_update(
+def authorize_redacted_update(
     view: View, rights: Rights, sent: ServiceSpec, stored: Service
 ) -> ServiceSpec:
     """Restore the redacted values in a spec sent by a user without the `reveal` permission.

@@ -47,7 +47,7 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
-from manager.services.trials import admit_image, try_hidden_update
+from manager.services.trials import admit_image, authorize_redacted_update
 from manager.state.core.secret_references import without_versions
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES
@@ -159,7 +159,7 @@ def _restore_hidden_values(
         return spec
     if _effective_version(env, service, version) != service.meta.version_index:
         raise StaleVersion
-    return try_hidden_update(env.store.view(), env.rights, spec, service)
+    return authorize_redacted_update(env.store.view(), env.rights, spec, service)
 
 
 def store_update(

@@ -16,8 +16,8 @@ from manager.stacks.core.hotfix import find_in_progress, with_rotations
 from manager.stacks.core.members import list_contents, list_networks
 from manager.stacks.core.phases import with_single_attempts
 from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
-from manager.stacks.homes import check_new_services, settle_homes
-from manager.stacks.services import put_service, restore_service, with_newest_contents
+from manager.stacks.homes import check_new_services, prepare_volume_claims
+from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
 from manager.state.core.secret_references import with_versions
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
@@ -49,7 +49,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     changeset.defaults = request.Defaults or changeset.defaults
     if changeset.defaults is StackDefaults.V0_4:
         request = replace(request, Spec=with_single_attempts(request.Spec))
-    if stopped := settle_homes(changeset, request.Spec.Services, prunes=request.Prune):
+    if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):
         services = [*request.Spec.Services, *stopped]
         request = replace(request, Spec=replace(request.Spec, Services=services))
     write_objects(changeset, request)
@@ -112,7 +112,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     """Return a stack to an earlier revision. External secrets keep their newest versions."""
 
     def write(changeset: Changeset, saved: SavedService) -> None:
-        spec = with_newest_contents(changeset.tx, saved.spec)
+        spec = with_current_secrets_and_configs(changeset.tx, saved.spec)
         present = changeset.tx.services.find(name=spec.Name)
         if present is not None and changeset.defaults is not StackDefaults.V0_3:
             # Keep the current ForceUpdate: restoring it would needlessly restart, say, a database.
@@ -123,7 +123,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     snapshot = keep_credentials(changeset, snapshot)
     _restore_dependencies(changeset, snapshot, changeset.tx.now_ns)
     specs = [saved.spec for saved in snapshot.services.values()]
-    stopped = settle_homes(changeset, specs, prunes=True)
+    stopped = prepare_volume_claims(changeset, specs, prunes=True)
     _write_services(changeset, [SavedService(spec, "") for spec in stopped], put_service)
     _write_services(changeset, snapshot.services.values(), write)
     check_new_contents(changeset)

@@ -16,7 +16,7 @@ from manager.secrets.core.variables import (
 from manager.secrets.core.versions import find_replaced_number
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.hotfix import is_undone_value
+from manager.stacks.core.hotfix import is_replaced_by_active_deploy
 from manager.state.core.secret_references import with_versions
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
@@ -58,7 +58,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         or _has_rotation_failed(changeset, current, spec.Data)
     ):
         return spec
-    if changeset.restores_secrets is None and is_undone_value(
+    if changeset.restores_secrets is None and is_replaced_by_active_deploy(
         tx, changeset.stack, current, spec.Data
     ):
         return spec

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.adoption import (
-    is_given_up,
     list_mounting_tasks,
     list_nodes_in_use,
     list_nodes_with_copy,
     name_nodes,
+    predates_claim_release,
 )
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
 from manager.orchestrator.claims.core.choice import (
@@ -69,7 +69,7 @@ class _Change:
         return not self.is_switch and old is not None and _placement(old) == _placement(user)
 
 
-def settle_homes(
+def prepare_volume_claims(
     changeset: Changeset, specs: Sequence[ServiceSpec], *, prunes: bool
 ) -> list[ServiceSpec]:
     """Prepare the homes for a stack's next services. Call this before the services are written.
@@ -183,7 +183,7 @@ def _adopt(
         node_ids = [
             node_id
             for node_id in list_nodes_with_copy(tx, user, mount, tasks)
-            if not is_given_up(tx, user.stack, mount.source, node_id)
+            if not predates_claim_release(tx, user.stack, mount.source, node_id)
         ]
         allowed = [id_ for id_ in node_ids if _meets_constraints(changeset, group, id_)]
         node_ids = allowed if len(allowed) == 1 else node_ids

@@ -48,7 +48,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     tx = changeset.tx
     service = _find_service(changeset, saved.spec.Name)
     spec = replace(saved.spec, Labels=changeset.with_namespace(saved.spec.Labels))
-    spec = normalize_spec(with_newest_contents(tx, spec))
+    spec = normalize_spec(with_current_secrets_and_configs(tx, spec))
     if changeset.defaults is StackDefaults.V0_4:
         spec = keep_unset_order(spec, saved.spec)
     stored = [] if service is None else [*filter(None, (service.spec, service.previous_spec))]
@@ -136,7 +136,7 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     changeset.watch(service.id)
 
 
-def with_newest_contents(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
+def with_current_secrets_and_configs(tx: Transaction, spec: ServiceSpec) -> ServiceSpec:
     """Return a spec whose secret and config references point to the current versions.
 
     Errors:  ReferencesMissing.

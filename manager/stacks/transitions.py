@@ -18,7 +18,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
 from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.history import add_revision, find_matching, trim_history
-from manager.stacks.core.hotfix import end_replaced, list_written, take_over
+from manager.stacks.core.hotfix import list_written, mark_superseded, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import list_contents, take_snapshot
 from manager.stacks.core.progress import assess_deploy
@@ -47,7 +47,7 @@ def start_revision(
     """
     tx, stack = changeset.tx, changeset.stack
     if replaced := changeset.replaced:
-        store_revision(tx, replaced, end_replaced(replaced, changeset.author, tx.now_ns))
+        store_revision(tx, replaced, mark_superseded(replaced, changeset.author, tx.now_ns))
     elif baseline.services and changeset.changes and find_matching(tx, stack, baseline) is None:
         taken_over = StackRevision(
             id="",

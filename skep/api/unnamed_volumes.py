@@ -25,7 +25,7 @@ _SCRATCH_DIRECTORIES: Final = frozenset(
 _SUFFIX: Final = re.compile(r"[A-Za-z0-9_]{0,24}-[0-9a-f]{8}")
 
 
-def name_unnamed_volume(service_name: str, slot: int, target: str) -> str:
+def build_anonymous_volume_name(service_name: str, slot: int, target: str) -> str:
     """Return the name of a slot's volume at a path, such as `shop_db.1.data-bd47413b`."""
     path = clean_target(target)
     word = re.sub("[^A-Za-z0-9_]", "", posixpath.basename(path))[:24]
@@ -33,7 +33,7 @@ def name_unnamed_volume(service_name: str, slot: int, target: str) -> str:
 
 
 def is_unnamed_volume(service_name: str, slot: int, volume: str) -> bool:
-    """Return whether a volume's name has the form that `name_unnamed_volume` gives this slot."""
+    """Return whether a volume's name matches this slot's anonymous volumes."""
     prefix = f"{service_name}.{slot}."
     return volume.startswith(prefix) and bool(_SUFFIX.fullmatch(volume, len(prefix)))
 
@@ -48,7 +48,11 @@ def build_image_mounts(
     taken = _SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
     targets = sorted({*map(clean_target, image_volumes)} - taken)
     return [
-        Mount(Type="volume", Source=name_unnamed_volume(service_name, slot, target), Target=target)
+        Mount(
+            Type="volume",
+            Source=build_anonymous_volume_name(service_name, slot, target),
+            Target=target,
+        )
         for target in targets[:MAX_UNNAMED_VOLUMES]
         if not is_runtime_target(target)
     ]

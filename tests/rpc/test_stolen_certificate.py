@@ -26,7 +26,7 @@ from manager.dispatcher.agent_sessions import NoSession
 from manager.dispatcher.overlay_rpc import OverlayRpcService
 from manager.dispatcher.overlays import OverlayLoop
 from manager.dispatcher.rpc import DispatcherService
-from manager.logs.broker import LogBroker, NobodyReads
+from manager.logs.broker import LogBroker, SubscriptionClosed
 from manager.logs.core.selection import LogSelector
 from manager.logs.rpc import LogsService
 from manager.rollouts.analysis.core.reports import GatewayReports
@@ -203,7 +203,7 @@ async def test_logs_of_another_nodes_subscription_cannot_be_forged(harness: Harn
         yield PublishLogsMessage(data=b"forged")
 
     # If the refusal races with a write, gRPC reports the failed write instead.
-    with pytest.raises((NobodyReads, Internal)):
+    with pytest.raises((SubscriptionClosed, Internal)):
         await harness.thief.publish_logs("any", subscription.reading_id, forged())
 
     assert not reader.done()

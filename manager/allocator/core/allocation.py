@@ -134,7 +134,7 @@ class Allocation:
         tasks = self._quarantined.values()
         return any(own.network_id == network_id for task in tasks for own in task.networks)
 
-    def record_absence(self, node: Node, *, is_deleted: bool = False) -> None:
+    def record_outdated_node(self, node: Node, *, is_deleted: bool = False) -> None:
         """Record whether a node is outdated."""
         if is_outdated(node) and not is_deleted:
             self._outdated_since_ns.setdefault(node.id, node.meta.updated_ns)
@@ -165,7 +165,7 @@ class Allocation:
 
     def record_node(self, node: Node, *, is_deleted: bool = False) -> None:
         """Record a node's addresses; a removed node releases them."""
-        self.record_absence(node, is_deleted=is_deleted)
+        self.record_outdated_node(node, is_deleted=is_deleted)
         for owner, networks in (
             (node.id, node.networks),
             (gateway_id(node.id), node.gateway_networks),

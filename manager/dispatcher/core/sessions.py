@@ -22,7 +22,7 @@ MASS_FAILURE_FRACTION = 0.25
 OVERDUE_PERIODS = 2
 # If a new leader awaits more nodes than this, some may be queued behind the others, or may have
 # backed off. They then have `CROWD_TIMEOUTS` heartbeat timeouts after each registration.
-CROWD_COUNT = 10
+MASS_REGISTRATION_COUNT = 10
 CROWD_TIMEOUTS = 2
 # Number of heartbeat timeouts after which a node expires despite congestion. The extension is
 # bounded, because anyone who can reach the manager's port could sustain the congestion.
@@ -90,7 +90,7 @@ class SessionTable:
 
     def register(self, node_id: str, session_id: str, now_s: float) -> None:
         """Start a node's session, replacing any earlier one."""
-        if node_id in self._awaited_since and len(self._awaited_since) > CROWD_COUNT:
+        if node_id in self._awaited_since and len(self._awaited_since) > MASS_REGISTRATION_COUNT:
             self._last_progress_s = now_s
         self.remove(node_id)
         self._session_ids[node_id] = session_id

@@ -34,7 +34,7 @@ _AGENT_STATES = frozenset(
 _parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
 
 
-class NotSeen(InvalidArgument):
+class InvalidReportedState(InvalidArgument):
     """The status has a state that agents must not report."""
 
     def __init__(self, task_id: str, state: TaskState) -> None:
@@ -49,9 +49,9 @@ class ForeignTask(Forbidden):
 
 
 def check_report(task_id: str, status: TaskStatus) -> None:
-    """Reject a state that only managers may set. Errors: NotSeen."""
+    """Reject a state that only managers may set. Errors: InvalidReportedState."""
     if status.State not in _AGENT_STATES:
-        raise NotSeen(task_id, status.State)
+        raise InvalidReportedState(task_id, status.State)
 
 
 def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> Task:

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from manager.orchestrator.claims.core.homes import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.dirty import needs_update
-from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.scheduler.core.pipeline import fits_any
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -43,7 +43,11 @@ def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
 
 def describe_awaited_node(view: View | Transaction, service: Service) -> str:
     """Describe the node that a service's update waits for; "" if there is none."""
-    if service.job is not None or is_rushed(service) or not service.spec.TaskTemplate.Networks:
+    if (
+        service.job is not None
+        or is_rolling_back_immediately(service)
+        or not service.spec.TaskTemplate.Networks
+    ):
         return ""
     nodes = [
         node

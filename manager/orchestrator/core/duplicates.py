@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft
-from manager.orchestrator.core.failover import may_stand_in
+from manager.orchestrator.core.failover import may_serve_until_replaced
 from manager.orchestrator.core.move import is_move_in_progress
 from manager.orchestrator.drain.core.lifecycle import is_drain_replacement
 from manager.state.objects.task import Task
@@ -23,7 +23,9 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         if len(runnable) < 2:
             continue
         ending_ids = {task.ending_task_id for task in runnable}
-        runnable = [t for t in runnable if t.id not in ending_ids and not may_stand_in(draft, t)]
+        runnable = [
+            t for t in runnable if t.id not in ending_ids and not may_serve_until_replaced(draft, t)
+        ]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [
             task

@@ -21,7 +21,7 @@ from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import RestartCondition, TaskState
 
 
-def may_stand_in(draft: ServiceDraft, task: Task) -> bool:
+def may_serve_until_replaced(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task of a down node keeps running until a replacement does."""
     node = draft.nodes.get(task.node_id)
     if node is None or is_up(node) or not (node.is_serving or _may_await_node(draft, task)):

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
-from manager.orchestrator.core.failover import may_overlap, may_stand_in
+from manager.orchestrator.core.failover import may_overlap, may_serve_until_replaced
 from manager.orchestrator.core.restart import is_delayed
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
@@ -83,7 +83,11 @@ def hand_over(draft: ServiceDraft) -> None:
     A down node cannot stop its task, which therefore serves until the replacement does.
     """
     for old, new in list_handovers(draft, draft.tasks):
-        if may_stand_in(draft, old) and may_overlap(draft, old) and can_start(draft, old, new):
+        if (
+            may_serve_until_replaced(draft, old)
+            and may_overlap(draft, old)
+            and can_start(draft, old, new)
+        ):
             draft.set_desired_state(new, TaskState.RUNNING)
     due = [
         old
@@ -106,7 +110,7 @@ def can_start(draft: ServiceDraft, old: Task, new: Task) -> bool:
     if draft.is_held(new.spec_version):
         return False
     if _waits_for_cluster_volume(old, new):
-        return not may_stand_in(draft, old)
+        return not may_serve_until_replaced(draft, old)
     node = draft.nodes.get(new.node_id)
     is_prepared = new.status.State is TaskState.READY and not is_delayed(draft, new)
     return is_prepared and node is not None and node.status.State == NodeState.READY

@@ -14,7 +14,7 @@ def is_immediate(service: Service) -> bool:
     return status is not None and "" != service.immediate_rollback_at == status.StartedAt
 
 
-def is_rushed(service: Service) -> bool:
+def is_rolling_back_immediately(service: Service) -> bool:
     """Return whether a service's immediate rollback is still running."""
     status = service.update_status
     is_running = status is not None and status.State == UpdateState.ROLLBACK_STARTED

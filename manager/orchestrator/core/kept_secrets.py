@@ -28,7 +28,7 @@ def keeps_secrets(view: View | Transaction, service: Service) -> bool:
     return latest is not None and latest.defaults is not StackDefaults.V0_3
 
 
-def with_present_secrets(
+def with_current_secrets(
     view: View | Transaction, service: Service, target: ServiceSpec
 ) -> ServiceSpec:
     """Return an earlier spec with the secret versions now in use, falling back to the latest.
@@ -56,7 +56,7 @@ def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpe
     assert previous is not None
     if not keeps_secrets(view, service):
         return previous
-    kept = with_present_secrets(view, service, previous)
+    kept = with_current_secrets(view, service, previous)
     return previous if has_same_tasks(kept, service.spec) else kept
 
 

@@ -28,7 +28,7 @@ from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
 from manager.orchestrator.core.defaults import DEFAULT_UPDATE, update_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
-from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.replicated import get_replicas
 from manager.scheduler.core.requirements import host_ports
 from manager.state.core.query import View
@@ -77,7 +77,7 @@ def starts_first_by_default(state: State, service: Service) -> bool:
 def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
     """Return whether start-first applies when no order is set, or in an immediate rollback."""
     spec = service.spec
-    if is_rushed(service):
+    if is_rolling_back_immediately(service):
         parallelism = update_policy(spec, is_rollback=False).parallelism
         # A rolling update runs tasks of both releases side by side too.
         if has_several_replicas(spec) and 0 < parallelism < get_replicas(spec):

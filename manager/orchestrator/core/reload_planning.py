@@ -91,7 +91,7 @@ def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool
     return True
 
 
-def holds_batch(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
+def occupies_batch_slot(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
     """Return whether an up-to-date slot keeps its place in a batch of reloads during a rollout.
 
     A rollout has no failure action for rotations. Instead, a slot whose task has failed keeps its

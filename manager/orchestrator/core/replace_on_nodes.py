@@ -16,7 +16,7 @@ from manager.orchestrator.core.dirty import is_stale
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.handover import fall_back_to_stop_first, replace_stop_first
 from manager.orchestrator.core.new_task import NO_ENDPOINT
-from manager.orchestrator.core.reload_planning import holds_batch, try_reload
+from manager.orchestrator.core.reload_planning import occupies_batch_slot, try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -107,7 +107,7 @@ def _is_serving(node: _NodeTasks) -> bool:
 def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, since_ns: int) -> bool:
     """Return whether a node's new task is still starting, or within `--update-delay`."""
     if any(task.reload is not None for task in node.current):
-        return holds_batch(draft, node.current, policy)
+        return occupies_batch_slot(draft, node.current, policy)
     for task in node.current:
         is_canary = draft.view.stable is not None and node.version is draft.service
         if task.attempt or (task.meta.created_ns < since_ns and not is_canary):

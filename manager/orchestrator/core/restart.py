@@ -19,7 +19,11 @@ from manager.orchestrator.core.actions import SetWaitReason
 from manager.orchestrator.core.crash_loops import EARLY_EXIT_NS, count_crashes
 from manager.orchestrator.core.defaults import RestartSettings, restart_policy
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key
-from manager.orchestrator.core.failover import has_claim, has_healthy_successor, may_stand_in
+from manager.orchestrator.core.failover import (
+    has_claim,
+    has_healthy_successor,
+    may_serve_until_replaced,
+)
 from manager.orchestrator.core.move import is_move_in_progress
 from manager.orchestrator.drain.core.lifecycle import is_drain_replacement, may_stay_during_drain
 from manager.state.core.service_spec import stop_grace_ns
@@ -78,7 +82,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
         if not _needs_replacement(draft, task):
             has_live_task = True
             continue
-        if may_stand_in(draft, task) and not has_healthy_successor(draft, tasks):
+        if may_serve_until_replaced(draft, task) and not has_healthy_successor(draft, tasks):
             if task.id in draft.view.anchored_task_ids:
                 draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # the anchor is in another service
             elif not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
@@ -202,7 +206,7 @@ def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
     node = draft.nodes.get(task.node_id)
     if may_keep_tasks(node) or may_stay_during_drain(task, node):
         return False
-    if may_stand_in(draft, task) and _is_being_replaced(draft, task):
+    if may_serve_until_replaced(draft, task) and _is_being_replaced(draft, task):
         return True
     return not (is_temporarily_down(node) and _stays_on_down_node(draft, task))
 
@@ -265,7 +269,9 @@ def _get_replaced_task_id(draft: ServiceDraft, task: Task) -> str:
     old = draft.find_replaced_task(task)
     if old is None and task.replaced_task_id:
         others = draft.slots()[get_slot_key(task)]
-        old = next((t for t in others if t.id != task.id and may_stand_in(draft, t)), None)
+        old = next(
+            (t for t in others if t.id != task.id and may_serve_until_replaced(draft, t)), None
+        )
     return "" if old is None else old.id
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dirty import has_older_versions, is_stale
 from manager.orchestrator.core.draft import ServiceDraft
-from manager.orchestrator.core.reload_planning import holds_batch, try_reload
+from manager.orchestrator.core.reload_planning import occupies_batch_slot, try_reload
 from manager.orchestrator.core.restart import is_finished
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
@@ -29,7 +29,7 @@ def holds_rotation(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether one side of an up-to-date slot keeps its place in a batch."""
     if not tasks or (tasks[-1].reload is None and not tasks[-1].attempt):
         return False
-    return holds_batch(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
+    return occupies_batch_slot(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
 
 
 def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:

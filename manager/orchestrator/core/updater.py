@@ -30,7 +30,7 @@ from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, slot_order
-from manager.orchestrator.core.failover import may_stand_in
+from manager.orchestrator.core.failover import may_serve_until_replaced
 from manager.orchestrator.core.handover import (
     can_start,
     explain_wait,
@@ -197,7 +197,7 @@ def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
     if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
         return
     for slot in _classify_slots(draft).values():
-        is_failover = any(may_stand_in(draft, task) for task in slot.dirty)
+        is_failover = any(may_serve_until_replaced(draft, task) for task in slot.dirty)
         for task in slot.clean if slot.dirty and not is_failover else ():
             is_stop_first = bool(task.replaced_task_id)
             is_waiting = is_stop_first or is_refused_by_scheduler(task)

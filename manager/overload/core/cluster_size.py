@@ -50,7 +50,7 @@ def get_reconnect_window_s(node_count: int) -> float:
     return _round_size(node_count) / _REGISTRATIONS_PER_S
 
 
-def get_return_time_s(node_count: int) -> float:
+def get_reconnect_grace_s(node_count: int) -> float:
     """Return how long a new leader postpones non-urgent work, so that agents reconnect first."""
     return get_reconnect_window_s(node_count) * _RETURN_WINDOWS
 

@@ -117,7 +117,7 @@ class Raft:
         else:
             follower.forward(state, request)
 
-    def is_current_alone(self) -> bool:
+    def is_caught_up_sole_voter(self) -> bool:
         """Return whether this leader is the only voter, and has applied all committed entries."""
         state = self._state
         is_applied = state.log.applied == state.log.committed

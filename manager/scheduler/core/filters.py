@@ -228,7 +228,7 @@ class CutOffFilter(Filter):
         super().__init__(lambda info: info.node.id not in node_ids, is_enabled=True)
 
 
-def names_cut_off_node(explanation: str) -> bool:
+def mentions_cut_off_node(explanation: str) -> bool:
     """Return whether the scheduler's explanation names an eligible node that is cut off."""
     return CutOffFilter.reason.partition("{")[0] in explanation
 

@@ -32,7 +32,7 @@ def find_new_crash_loop(
     return None
 
 
-def is_any_absent(view: View | Transaction, service_ids: Iterable[str]) -> bool:
+def is_any_unavailable(view: View | Transaction, service_ids: Iterable[str]) -> bool:
     """Return whether any of these services is a job or has no running task."""
     return any(
         service.job is not None

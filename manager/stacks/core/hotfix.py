@@ -56,7 +56,7 @@ def is_running_job(view: View | Transaction, service: Service) -> bool:
     )
 
 
-def end_replaced(revision: StackRevision, author: str, now_ns: int) -> StackRevision:
+def mark_superseded(revision: StackRevision, author: str, now_ns: int) -> StackRevision:
     """Return the revision, marked as superseded by the next revision."""
     reason = f"replaced by revision {revision.number + 1}" + (f" of {author}" if author else "")
     if revision.state is DeployState.ROLLING_BACK:
@@ -114,7 +114,7 @@ def with_rotations(tx: Transaction, revision: StackRevision) -> StackRevision:
     return replace(revision, baseline=snapshot)
 
 
-def is_undone_value(tx: Transaction, stack: str, current: Secret, data: bytes) -> bool:
+def is_replaced_by_active_deploy(tx: Transaction, stack: str, current: Secret, data: bytes) -> bool:
     """Return whether only the deploy in progress has replaced this data of a secret."""
     revision = find_in_progress(tx, stack)
     return revision is not None and any(

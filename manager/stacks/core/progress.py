@@ -17,7 +17,7 @@ from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
 from manager.rollouts.core.failures import died_with_node
 from manager.services.core.spec_diff import is_same_release
-from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_absent
+from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
 from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
@@ -185,7 +185,7 @@ def _check_crash_loop(
         return progress
     # Hold off while a service that it may need is still starting, or has only just become ready.
     others = [s for s in services if s is not progress and s.id not in revision.ready_ids]
-    if any(s.state is ServiceState.READY for s in others) or is_any_absent(
+    if any(s.state is ServiceState.READY for s in others) or is_any_unavailable(
         view, (s.id for s in others if s.state is ServiceState.STARTING)
     ):
         return progress

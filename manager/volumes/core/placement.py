@@ -13,7 +13,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Publication, Volume
 from manager.state.queries.mounts import has_placeholders, list_cluster_mounts
-from manager.volumes.core.publications import find_obstacle, reserve
+from manager.volumes.core.publications import find_conflicting_publication, reserve
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.templates.limits import Budget
 from skep.api.types.cluster_volumes import PublishState, qualify_driver
@@ -55,7 +55,10 @@ def find_contested_volume(state: View | Transaction, old: Task, new: Task) -> st
     node = state.nodes.get(old.node_id)
     for mount in _expand_mounts(replace(new, slot=old.slot), node) if node else ():
         volumes = _list_candidates(state, mount.Source or "")
-        obstacles = [find_obstacle(v, old.node_id, is_writer=not mount.ReadOnly) for v in volumes]
+        obstacles = [
+            find_conflicting_publication(v, old.node_id, is_writer=not mount.ReadOnly)
+            for v in volumes
+        ]
         if all(obstacle and obstacle.tasks for obstacle in obstacles):
             for volume, obstacle in zip(volumes, obstacles, strict=True):
                 if obstacle and old.id in obstacle.tasks:
@@ -95,7 +98,9 @@ def _choose_volumes(
             fault = _find_volume_fault(volume, mount) or _find_node_fault(
                 state, volume, node, chosen
             )
-            if not fault and (use := find_obstacle(volume, node.id, is_writer=not mount.ReadOnly)):
+            if not fault and (
+                use := find_conflicting_publication(volume, node.id, is_writer=not mount.ReadOnly)
+            ):
                 fault = describe_use(state, volume, use)
             if not fault:
                 chosen.append(volume)

@@ -37,7 +37,9 @@ def is_single_node(volume: Volume) -> bool:
     return volume.mode.Scope == "single" or volume.mode.Sharing == "none"
 
 
-def find_obstacle(volume: Volume, node_id: str, *, is_writer: bool) -> Publication | None:
+def find_conflicting_publication(
+    volume: Volume, node_id: str, *, is_writer: bool
+) -> Publication | None:
     """Return a publication that keeps a new task on this node from using the volume."""
     sharing = volume.mode.Sharing
     for publication in volume.publications.values():
@@ -54,7 +56,7 @@ def find_obstacle(volume: Volume, node_id: str, *, is_writer: bool) -> Publicati
 def reserve(
     volume: Volume, node_id: str, plugin_node_id: str, task_id: str, *, is_writer: bool
 ) -> Volume:
-    """Return the volume with a new task, for which `find_obstacle` has found nothing."""
+    """Add a task to the volume. Call `find_conflicting_publication` first."""
     publication = volume.publications.get(node_id) or Publication(
         id=f"{volume.id}-{task_id}", node_id=node_id, plugin_node_id=plugin_node_id
     )

@@ -41,7 +41,7 @@ class FailureLimiter:
     def __len__(self) -> int:
         return len(self._buckets)
 
-    def reserve_turn(self, address: str, now_s: float) -> float:
+    def reserve_attempt(self, address: str, now_s: float) -> float:
         """Return the seconds until an attempt may be checked. Errors: TooManyFailures."""
         bucket = self._buckets.get(to_client_network(address))
         if bucket is None or bucket.empty_at_s <= now_s:
@@ -52,7 +52,7 @@ class FailureLimiter:
         bucket.next_turn_s = now_s + wait_s + TURN_S
         return wait_s
 
-    def release_turn(self, address: str) -> None:
+    def release_attempt(self, address: str) -> None:
         """Give back the turn of an attempt that was not a wrong guess."""
         if (bucket := self._buckets.get(to_client_network(address))) is not None:
             bucket.next_turn_s -= TURN_S

@@ -101,7 +101,7 @@ async def limit_failures(limiter: FailureLimiter, address: str) -> AsyncIterator
 
     Errors:  TooManyFailures, raised before the block runs or in place of its error.
     """
-    if wait_s := limiter.reserve_turn(address, time.monotonic()):
+    if wait_s := limiter.reserve_attempt(address, time.monotonic()):
         await asyncio.sleep(wait_s)
     try:
         yield
@@ -109,9 +109,9 @@ async def limit_failures(limiter: FailureLimiter, address: str) -> AsyncIterator
         limiter.count_failure(address, error.message, time.monotonic())
         raise
     except Exception:
-        limiter.release_turn(address)
+        limiter.release_attempt(address)
         raise
-    limiter.release_turn(address)
+    limiter.release_attempt(address)
 
 
 async def read_public_body(request: Request, limit_bytes: int = MAX_PUBLIC_BODY_BYTES) -> bytes:

@@ -34,7 +34,7 @@ from skep.client.commands.stack_format import (
 from skep.client.commands.stack_hotfix import (
     add_hotfix_flags,
     allow_waiting,
-    send_in_turn,
+    send_when_idle,
     with_hotfix_flags,
 )
 from skep.client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
@@ -260,7 +260,7 @@ def _start(
     require_newer_manager(api, _list_newer_flags(args))
     send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
     try:
-        response = send_in_turn(api, args, stack, send)
+        response = send_when_idle(api, args, stack, send)
     except SkepError as error:
         if not is_transient(error):
             raise

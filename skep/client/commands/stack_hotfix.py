@@ -53,7 +53,7 @@ def allow_waiting(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
     return replace(plan, Errors=plan.Errors[1:], Warnings=[warning, *plan.Warnings])
 
 
-def send_in_turn(
+def send_when_idle(
     api: ApiClient, args: argparse.Namespace, stack: str, send: Callable[[], StackDeployResponse]
 ) -> StackDeployResponse | ExitCode:
     """Send a request; under --queue or --replace, wait for a deploy in progress and retry.

@@ -36,7 +36,7 @@ from skep.client.compose.core.support import is_written_for_swarm, report_unsupp
 from skep.client.compose.core.values import Scope, Section, Value
 from skep.client.compose.errors import ComposeError
 from skep.client.compose.files import STDIN, Files
-from skep.client.compose.local_trees import is_vacant, read_tree
+from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project
 from skep.client.compose.variables import find_dotenv, load_variables
 
@@ -205,7 +205,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         sources = {mount["source"] for mount in iterate_local_binds(model)}
         trees = {source: read_tree(source) for source in sources}
         homes = {mount["source"] for mount in iterate_local_binds(model, "home")}
-        vacant = set(filter(is_vacant, homes))
+        vacant = set(filter(is_missing_or_empty, homes))
         binds = BindPlacer(namespace, scope.directory, settings.Project, trees, vacant, contents)
         binds.place()
         stored = StackProject(

@@ -37,7 +37,7 @@ def read_tree(source: str) -> LocalTree | None:
         return LocalTree(is_folder, obstacle=f"it cannot be read ({reason})")
 
 
-def is_vacant(source: str) -> bool:
+def is_missing_or_empty(source: str) -> bool:
     """Return whether a source is missing or an empty folder, without reading a file."""
     try:
         return next(Path(source).iterdir(), None) is None

@@ -10,7 +10,7 @@ from skep.api.types.runs import JobRunResponse, JobRunState, JobRunStatus, RunTa
 from skep.api.types.tasks import TaskState
 from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.output.terminal import print_error, print_warning
-from skep.client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll, report_end
+from skep.client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll, report_exit_code
 from skep.client.running.streams import copy_output
 
 _TURN_POLL_S = 1.0
@@ -72,7 +72,7 @@ def _report(service: str, run: JobRunStatus) -> int:
             f"the job has failed, and is restarted without limit: see `docker service ps {service}`"
         )
     failed = [task for task in run.Tasks if task.State > TaskState.COMPLETE]
-    return report_end(failed[-1])
+    return report_exit_code(failed[-1])
 
 
 def _show_log(api: ApiClient, task: RunTask) -> None:

@@ -19,7 +19,13 @@ from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
 from skep.client.connection.stream import DaemonStream
 from skep.client.output.terminal import print_error, print_warning
 from skep.client.running import streams
-from skep.client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll, report_end, retry
+from skep.client.running.polling import (
+    REQUEST_TIMEOUT_S,
+    PlacementWatch,
+    poll,
+    report_exit_code,
+    retry,
+)
 
 _RENEWAL_S = LEASE_S / 10
 _QUIET_WAIT_S = 5.0
@@ -61,14 +67,14 @@ class _Session:
     def run(self) -> int:
         self._task = self._wait_until_ready()
         if self._task.State > TaskState.RUNNING:
-            return report_end(self._task)
+            return report_exit_code(self._task)
         try:
             self._copy_streams()
             return self._wait_for_exit_code()
         except Unavailable:
             with suppress(SkepError):
                 if (task := self._renew()).Err and task.ExitCode is None:
-                    return report_end(task)
+                    return report_exit_code(task)
             raise
 
     def keep_renewing(self) -> None:
@@ -168,7 +174,7 @@ class _Session:
                 return code
             has_ended = task.State > TaskState.RUNNING
             if has_ended and (code is not None or task.ExitCode is None):
-                return report_end(task)
+                return report_exit_code(task)
             if code is not None:
                 time.sleep(_EXIT_POLL_S)
         raise self._describe_loss()

@@ -61,7 +61,7 @@ class PlacementWatch:
         return task.Err or f"it is still {task.State.value} after {_MAX_UNCLAIMED_S:g} s"
 
 
-def report_end(task: RunTask) -> int:
+def report_exit_code(task: RunTask) -> int:
     """Return the exit code for a task that has ended; if it has none, print the reason."""
     if task.ExitCode is not None:
         return task.ExitCode

@@ -11,7 +11,7 @@ from manager.orchestrator.claims.core.hazards import iter_hazards
 from manager.orchestrator.claims.core.homes import (
     State,
     get_service_user,
-    iter_mounting,
+    iter_services_sharing_mount,
     may_have_claims,
 )
 from manager.orchestrator.claims.core.labels import list_slot_volumes
@@ -135,7 +135,7 @@ def list_create_warnings(state: State, service: Service) -> list[str]:
         "replaces that service, remove the old one first"
         for mount in (user.mounts if user else ())
         if user and mount.is_written
-        for other, theirs in iter_mounting(state, user, mount, {})
+        for other, theirs in iter_services_sharing_mount(state, user, mount, {})
         if theirs.target == mount.target
         and (stored := state.services.find(name=other.name)) is not None
         and find_exclusive_source(state, stored) == mount.source

@@ -59,7 +59,7 @@ def list_nodes_with_copy(
     return [copy.node_id for copy in copies if copy.is_local and copy.node_id not in foreign_ids]
 
 
-def is_given_up(state: State, stack: str, source: str, node_id: str) -> bool:
+def predates_claim_release(state: State, stack: str, source: str, node_id: str) -> bool:
     """Return whether a node's copy of a volume was created before its claim was released."""
     records = [
         claim

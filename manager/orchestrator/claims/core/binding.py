@@ -31,7 +31,7 @@ from manager.orchestrator.claims.core.homes import (
     find_mount_claims,
     get_service_user,
     get_task_user,
-    iter_mounting,
+    iter_services_sharing_mount,
     list_followed_claims,
     list_sharers,
     list_task_claims,
@@ -188,7 +188,7 @@ def _reserve(tx: Transaction, user: VolumeUser, task: Task) -> None:
     for mount in user.mounts:
         has_claim = any(mount.source in c.sources for c in find_mount_claims(tx, user, mount))
         # A reader may start before the writer, and must not create the volume elsewhere.
-        pairs = chain([(user, mount)], iter_mounting(tx, user, mount))
+        pairs = chain([(user, mount)], iter_services_sharing_mount(tx, user, mount))
         if not has_claim and any(needs_home(tx, *pair) for pair in pairs):
             store_claim(tx, build_claim(tx, user, mount.source, task.node_id, is_bound=False))
 

@@ -27,7 +27,7 @@ from manager.state.queries.scopes import may_use_volume
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
-from skep.api.unnamed_volumes import name_unnamed_volume
+from skep.api.unnamed_volumes import build_anonymous_volume_name
 
 State: TypeAlias = View | Transaction
 
@@ -203,7 +203,7 @@ def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
     if not claims:
         return []
     mounts = list_mounts(user.spec.TaskTemplate)
-    replaced = {name_unnamed_volume(user.name, user.slot, mount.Target) for mount in mounts}
+    replaced = {build_anonymous_volume_name(user.name, user.slot, mount.Target) for mount in mounts}
     replaced -= {mount.source for mount in user.mounts}
     return [claim for claim in claims if claim.source not in replaced]
 
@@ -231,7 +231,7 @@ def list_sharers(
     return queue
 
 
-def iter_mounting(
+def iter_services_sharing_mount(
     state: State, user: VolumeUser, mount: DataMount, planned: Planned | None = None
 ) -> Iterator[tuple[VolumeUser, DataMount]]:
     """Yield the other services whose slots all mount this data, with their mounts."""
@@ -252,7 +252,7 @@ def iter_mounting(
 def _list_direct_sharers(
     state: State, user: VolumeUser, mount: DataMount, planned: Planned
 ) -> list[VolumeUser]:
-    pairs = [*iter_mounting(state, user, mount, planned)]
+    pairs = [*iter_services_sharing_mount(state, user, mount, planned)]
     has_claim = any(claim.source for claim in find_mount_claims(state, user, mount))
     if has_claim or any(needs_home(state, *pair) for pair in [(user, mount), *pairs]):
         return [other for other, _ in pairs]

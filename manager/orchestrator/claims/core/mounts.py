@@ -18,7 +18,7 @@ from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
-from skep.api.unnamed_volumes import name_unnamed_volume
+from skep.api.unnamed_volumes import build_anonymous_volume_name
 
 # System paths are never claimed: a service that mounts one wants the local node's version.
 _SYSTEM_TREES: Final = (
@@ -76,7 +76,7 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
     if kind is None or use in (VolumeUse.CACHE, VolumeUse.REMOTE):
         return None
     if kind is DataKind.UNNAMED:
-        source, is_per_slot = name_unnamed_volume(spec.Name, slot, mount.Target), True
+        source, is_per_slot = build_anonymous_volume_name(spec.Name, slot, mount.Target), True
     else:
         # A plan must find the same data, and a new service has no id yet.
         expander, template = SourceExpander(spec.Name, spec.Labels), mount.Source or ""

@@ -36,7 +36,7 @@ def list_data_hazards(
     placed:  new tasks, each with the node that the scheduler would give it.
     """
     hazards = [*predict_moves(state, placed)]
-    hazards += filter(None, (find_left_data(state, service) for service in services))
+    hazards += filter(None, (find_stranded_data(state, service) for service in services))
     named = {hazard.Object for hazard in hazards}
     unnamed = (service for service in services if f"service {service.spec.Name}" not in named)
     risks = filter(None, (_describe_risk(state, service) for service in unnamed))
@@ -54,7 +54,7 @@ def list_service_hazards(state: View | Transaction, service: Service) -> list[Ha
     names = {mount.name for mount in list_exposed_mounts(state, service)}
     sharing = {other.id: other for name in sorted(names) for other in state.services.by(mount=name)}
     splits = _iter_splits(state, sharing.values(), names)
-    own = find_left_data(state, service) or _describe_risk(state, service)
+    own = find_stranded_data(state, service) or _describe_risk(state, service)
     return [*filter(None, [own]), *splits]
 
 
@@ -101,7 +101,7 @@ def predict_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iter
             yield build_hazard(state, service, message, task.node_id)
 
 
-def find_left_data(state: View | Transaction, service: Service) -> Hazard | None:
+def find_stranded_data(state: View | Transaction, service: Service) -> Hazard | None:
     """Return a hazard if a running task's slot has data on another node that nothing uses."""
     names = list_exposed_volumes(state, service)
     if not names:
@@ -152,7 +152,7 @@ def format_adoption(service: Service, node_name: str = "") -> str:
 def check_left_data(view: View) -> Iterator[Finding]:
     """Report the services that have left a copy of their volume on another node."""
     for service in _list_services_with_volumes(view):
-        if (hazard := find_left_data(view, service)) is not None:
+        if (hazard := find_stranded_data(view, service)) is not None:
             yield FindingSubject("service", service.spec.Name).report(
                 FindingLevel.WARNING,
                 "data-left-behind",

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from manager.orchestrator.core.draft import ServiceDraft
-from manager.orchestrator.core.immediate import is_rushed
+from manager.orchestrator.core.immediate import is_rolling_back_immediately
 from manager.orchestrator.core.move import MOVE_TIMEOUT_NS
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.drain.core.lifecycle import is_healthy
@@ -50,7 +50,7 @@ def count_update_stops(draft: ServiceDraft) -> int | None:
     A budget of 0 counts as 1, since the user has asked for an update that stops tasks first.
     """
     budget = get_budget(draft.service.spec)
-    if budget is None or is_rushed(draft.service):
+    if budget is None or is_rolling_back_immediately(draft.service):
         return None
     unavailable = _list_unavailable(draft, draft.slots().values())
     return max(budget, 1) - len(unavailable) - len(draft.omitted.starting)

@@ -24,7 +24,7 @@ from manager.orchestrator.drain.core.budget import (
     is_available,
 )
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
-from manager.scheduler.core.filters import names_cut_off_node
+from manager.scheduler.core.filters import mentions_cut_off_node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_awaited, is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
@@ -136,7 +136,7 @@ def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker
         return False
-    if names_cut_off_node(new.status.Err):  # the service's other tasks may be there too
+    if mentions_cut_off_node(new.status.Err):  # the service's other tasks may be there too
         return True
     if not draft.view.has_new_defaults:
         return _fits_elsewhere(draft, old) and not _serves_elsewhere(draft)

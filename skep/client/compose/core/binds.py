@@ -25,8 +25,8 @@ from skep.client.compose.core.project_files import (
     MAX_STACK_FILES,
     LocalFile,
     LocalTree,
-    is_only_read,
     is_secret,
+    looks_like_config,
 )
 from skep.client.compose.core.values import Section
 
@@ -116,7 +116,7 @@ class BindPlacer:
         # A client on the node sees files that tasks wrote; do not mistake them for config files.
         if tree is None or tree.is_empty or tree.obstacle or path in self.stored.Folders:
             return True
-        return not is_only_read(path, mount["target"], tree)
+        return not looks_like_config(path, mount["target"], tree)
 
     def _place(
         self, name: str, service: Section, original: Section, mount: Section

@@ -79,7 +79,7 @@ def is_secret(path: str, file: LocalFile) -> bool:
     return file.is_private or b"PRIVATE KEY" in file.data or bool(_SECRET_PATH.search(path.lower()))
 
 
-def is_only_read(path: str, target: str, tree: LocalTree) -> bool:
+def looks_like_config(path: str, target: str, tree: LocalTree) -> bool:
     """Return whether a source that is mounted without `ro` or `rw` clearly holds settings."""
     if not tree.is_folder:
         file = tree.files[""]

@@ -24,7 +24,7 @@ from skep.client.compose.core.support import (
     compose_only,
     ignored,
     ignored_by_docker,
-    read_needless,
+    read_ignored_silently,
     refused,
     selects_compose,
 )
@@ -90,7 +90,7 @@ def _read_network_mode(value: Value) -> Any:
         case "host":
             return ignored_by_docker(r.read_text)(value)
         case "bridge" | "default" if value.report.acts_as_compose:
-            return read_needless(value)
+            return read_ignored_silently(value)
         case "bridge" | "default":
             return ignored("the service joins the stack's networks")(value)
         case "none":
@@ -264,7 +264,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "build": ignored("a deploy builds nothing; build and push the image first"),
     "container_name": by_defaults(ignored("it resolves only with --defaults 0.4.0"), r.read_text),
     "domainname": ignored("a service has only a hostname"),
-    "expose": read_needless,
+    "expose": read_ignored_silently,
     "external_links": _read_links,
     "links": by_defaults(_read_links, TEXTS),
     "cgroup_parent": refused("the node chooses the cgroups of tasks"),
@@ -289,9 +289,9 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "scale": r.read_count,
     "uts": read_namespace,
     "annotations": ignored("a service has only labels"),
-    "attach": read_needless,
+    "attach": read_ignored_silently,
     "cpu_shares": ignored("tasks have equal weights; see deploy.resources.reservations"),
-    "develop": read_needless,
+    "develop": read_ignored_silently,
     "pull_policy": ignored("each node pulls the image that the deploy has resolved", "always"),
     "pull_refresh_after": ignored("each node pulls the image that the deploy has resolved"),
     "blkio_config": refused("a service has no limits on block devices"),

@@ -39,7 +39,7 @@ def by_defaults(old: Reader, new: Reader) -> Reader:
     return lambda value: (new if value.report.acts_as_compose else old)(value)
 
 
-def read_needless(_value: Value) -> Unsupported:
+def read_ignored_silently(_value: Value) -> Unsupported:
     """Silently ignore a key that is redundant in a stack or irrelevant to a deploy."""
     return Unsupported()
 

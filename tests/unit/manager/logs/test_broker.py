@@ -10,7 +10,7 @@ import pytest
 
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.logs import subscription
-from manager.logs.broker import LogBroker, NobodyReads, PublishedLogs
+from manager.logs.broker import LogBroker, PublishedLogs, SubscriptionClosed
 from manager.logs.core.merge import BUFFER_BYTES
 from manager.logs.core.selection import LogSelector
 from manager.raft.proposals import NotLeader
@@ -182,7 +182,7 @@ async def test_reconnected_node_resumes_at_the_last_position() -> None:
             message.options,
             message.task_ids,
         ) == (LogOptions(follow=True, timestamps=True), ("t1",))
-        with pytest.raises(NobodyReads):
+        with pytest.raises(SubscriptionClosed):
             await harness.send("w1", first.reading_id, b"late", session=old_session)
         await harness.send("w1", message.reading_id, b"three")
         await until(lambda: reader.text == b"one two three")
@@ -241,7 +241,7 @@ async def test_disconnected_reader_closes_the_subscription_on_nodes() -> None:
         reader.task.cancel()
 
         assert (await harness.wait_message("w1", 2)).is_close
-        with pytest.raises(NobodyReads):
+        with pytest.raises(SubscriptionClosed):
             await harness.send("w1", reading_id, b"late")
 
 
@@ -255,7 +255,7 @@ async def test_stalled_reader_is_dropped_with_a_message(monkeypatch: pytest.Monk
         await harness.send("w1", reading_id, b"first")
         assert (await first).data == b"first"
 
-        with pytest.raises(NobodyReads):
+        with pytest.raises(SubscriptionClosed):
             await harness.send("w1", reading_id, bytes(BUFFER_BYTES), b"more")
 
         rest = b"".join([chunk.data async for chunk in output])
@@ -268,7 +268,7 @@ async def test_unsubscribed_node_cannot_publish() -> None:
         harness.read(LogSelector(task_ids=frozenset({"t1"})), FOLLOW)
         reading_id = (await harness.wait_message("w1")).reading_id
 
-        with pytest.raises(NobodyReads):
+        with pytest.raises(SubscriptionClosed):
             await harness.send("w2", reading_id, b"forged")
 
 

@@ -6,7 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.dispatcher.core.statuses import ForeignTask, NotSeen, apply_report, check_report
+from manager.dispatcher.core.statuses import (
+    ForeignTask,
+    InvalidReportedState,
+    apply_report,
+    check_report,
+)
 from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.times import to_api_time
@@ -75,7 +80,7 @@ def test_report_on_a_task_of_another_node_is_rejected() -> None:
 
 @pytest.mark.parametrize("state", [S.NEW, S.PENDING, S.ASSIGNED, S.REMOVE, S.ORPHANED])
 def test_states_that_only_managers_set_are_rejected(state: TaskState) -> None:
-    with pytest.raises(NotSeen, match=state.value):
+    with pytest.raises(InvalidReportedState, match=state.value):
         check_report("t1", status(state))
 
 

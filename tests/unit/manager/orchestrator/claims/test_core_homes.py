@@ -21,7 +21,7 @@ from skep.api.types.nodes import NodeState
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, StackDefaults
 from skep.api.types.tasks import Placement
-from skep.api.unnamed_volumes import name_unnamed_volume
+from skep.api.unnamed_volumes import build_anonymous_volume_name
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container
@@ -210,7 +210,9 @@ def test_each_replica_has_its_own_unnamed_volume(shop) -> None:
     homes = shop.homes
 
     shop.deploy(stack(app("db", image="postgres:2", count=1)))
-    assert shop.list_nodes("db") == [homes[name_unnamed_volume("shop_db", 1, "/var/lib/data")]]
+    assert shop.list_nodes("db") == [
+        homes[build_anonymous_volume_name("shop_db", 1, "/var/lib/data")]
+    ]
     shop.deploy(stack(app("db", image="postgres:2", count=3)))
 
     assert (shop.homes, sorted(homes.values())) == (homes, [*NODES])
@@ -467,7 +469,7 @@ def test_volume_of_a_former_image_can_be_released_while_the_task_runs(shop) -> N
 def test_node_can_claim_only_the_unnamed_volumes_of_its_own_slot(shop) -> None:
     shop.deploy(stack(app("db")))
     (task,) = live_tasks(shop.view, shop.get("db"))
-    own, other = (name_unnamed_volume("shop_db", slot, "/data") for slot in (1, 2))
+    own, other = (build_anonymous_volume_name("shop_db", slot, "/data") for slot in (1, 2))
     status = replace(task.status, UnnamedVolumes=["pg", other, own])
 
     assert apply_report(task, task.node_id, status, 0).status.UnnamedVolumes == [own]

@@ -285,4 +285,4 @@ def test_only_a_single_voter_is_current_without_asking(voters: int, expected: bo
     cluster = RaftGroup(voters=voters)
     cluster.elect(1)
 
-    assert cluster[1].is_current_alone() is expected
+    assert cluster[1].is_caught_up_sole_voter() is expected

@@ -66,7 +66,7 @@ def test_only_an_address_with_recent_failures_waits_for_its_turns() -> None:
     limiter = exhaust("10.0.0.1")
 
     def reserve(address: str, now_s: float) -> list[float]:
-        return [limiter.reserve_turn(address, now_s) for _ in range(3)]
+        return [limiter.reserve_attempt(address, now_s) for _ in range(3)]
 
     assert reserve("10.0.0.1", 0) == [0, TURN_S, 2 * TURN_S]
     assert reserve("10.0.0.2", 0) == reserve("10.0.0.1", BURST * INTERVAL_S) == [0, 0, 0]
@@ -75,10 +75,10 @@ def test_only_an_address_with_recent_failures_waits_for_its_turns() -> None:
 def test_valid_attempt_does_not_delay_the_next() -> None:
     limiter = exhaust("10.0.0.1")
 
-    limiter.reserve_turn("10.0.0.1", 0)
-    limiter.release_turn("10.0.0.1")
+    limiter.reserve_attempt("10.0.0.1", 0)
+    limiter.release_attempt("10.0.0.1")
 
-    assert limiter.reserve_turn("10.0.0.1", 0) == 0
+    assert limiter.reserve_attempt("10.0.0.1", 0) == 0
 
 
 def test_flood_is_judged_at_one_attempt_a_turn_and_leaves_no_lockout() -> None:
@@ -86,12 +86,12 @@ def test_flood_is_judged_at_one_attempt_a_turn_and_leaves_no_lockout() -> None:
 
     for now_ms in range(100_000):
         with suppress(TooManyFailures):
-            waits_s.append(limiter.reserve_turn("10.0.0.1", now_ms / 1000))
+            waits_s.append(limiter.reserve_attempt("10.0.0.1", now_ms / 1000))
             fail(limiter, "10.0.0.1", now_ms / 1000)
 
     assert len(waits_s) == pytest.approx((100 + MAX_WAIT_S) / TURN_S, abs=1)
     assert max(waits_s) <= MAX_WAIT_S
-    assert limiter.reserve_turn("10.0.0.1", 101 + MAX_WAIT_S) == 0
+    assert limiter.reserve_attempt("10.0.0.1", 101 + MAX_WAIT_S) == 0
 
 
 def test_memory_is_bounded_and_keeps_the_active_addresses() -> None:
