@@ -30,7 +30,7 @@ from skep.api.http.principals import get_access_request, get_operation, get_righ
 from skep.api.http.routing import Depends
 
 _CONTAINER_VERBS: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
-"""The right on a container that an operation on another kind needs, if not the operation's verb."""
+"""The container permission that a non-container operation needs, if not its own verb."""
 _OPERATIONS_FROM_OUTSIDE: Final = frozenset(
     f"Container{name}"
     for name in (
