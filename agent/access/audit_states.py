@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.access.core.fields import list_binding_requirements
-from engine.access.holdings import list_holdings, list_joined_ids
+from engine.access.holdings import list_joined_ids, list_required_entitlements
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.networks.record import NetworkRecord
@@ -66,7 +66,10 @@ def _describe_container(
         fields={"Name": record.name, "Config": record.config, "HostConfig": host},
         references=frozenset(references),
         entitlements=name_entitlements(
-            [*list_holdings(env, record, scope), *list_binding_requirements(host, scope)]
+            [
+                *list_required_entitlements(env, record, scope),
+                *list_binding_requirements(host, scope),
+            ]
         ),
     )
 

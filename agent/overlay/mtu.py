@@ -17,7 +17,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.addresses import Interface
-from engine.core.overlay.overlay import compute_inner_mtu, fit_to_family
+from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
@@ -136,7 +136,7 @@ class MtuFollower:
         limit = compute_inner_mtu(path.address, path.mtu_bytes, is_encrypted=path.is_encrypted)
         mtu = get_route_mtu(network, max(path.mtu_bytes, MIN_LINK_MTU)) or network.mtu
         # Treat ingress as IPv4-only: it always has IPv6, which the user cannot turn off.
-        return fit_to_family(mtu, 6 if network.ipv6 and not network.is_ingress else 4) <= limit
+        return clamp_to_min_mtu(mtu, 6 if network.ipv6 and not network.is_ingress else 4) <= limit
 
 
 def diagnose_mtu(networks: Iterable[NetworkRecord], interfaces: Sequence[Interface]) -> list[str]:

@@ -21,7 +21,7 @@ _CHECK_INTERVAL_S = 1.5
 _CHECKS_TO_RETURN = 3
 
 
-class NoDetour(Unavailable):
+class RelayUnavailable(Unavailable):
     """The leader is unreachable, both directly and through the follower that sent the redirect."""
 
     def __init__(self, leader_address: str, relay_address: str, error: SkepError) -> None:
@@ -45,14 +45,14 @@ class Detour:
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AsyncIterator[None]:
-        """Within the block, relay new leader connections through a follower. Errors: NoDetour."""
+        """Relay the block's new leader connections through a follower. Errors: RelayUnavailable."""
         async with AsyncExitStack() as stack:
             try:
                 self._route = await stack.enter_async_context(
                     self._relays.open(relay_address, leader_address, credentials)
                 )
             except SkepError as error:
-                raise NoDetour(leader_address, relay_address, error) from error
+                raise RelayUnavailable(leader_address, relay_address, error) from error
             log.warning("session.relayed", leader=leader_address, through=relay_address)
             try:
                 yield

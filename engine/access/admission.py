@@ -14,8 +14,8 @@ from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import (
     list_anonymous_volume_users,
     list_attachment_requirements,
-    list_holdings,
     list_joined_ids,
+    list_required_entitlements,
 )
 from engine.access.names import check_own_labels, is_foreign_label
 from engine.containers.confinement import check_endpoint, confine, drop_short_alias
@@ -86,7 +86,7 @@ class UserAdmission:
                 field = f"relabelling the mount {mount.destination}"
                 rights.require_entitlements(stack, [Requirement(field, Entitlement.HOST_PATHS)])
         self.check_networks(record)
-        rights.require_entitlements(stack, list_holdings(self.env, record, scope))
+        rights.require_entitlements(stack, list_required_entitlements(self.env, record, scope))
         rights.require_entitlements(stack, list_binding_requirements(host_config, scope))
 
     def check_networks(self, record: ContainerRecord) -> None:
@@ -116,7 +116,9 @@ class UserAdmission:
                 f"the stack {stack} lacks the right 'use container' on {other.name}, which is "
                 "outside its scope"
             )
-        rights.require_entitlements(other.stack, list_holdings(self.env, other, other_scope))
+        rights.require_entitlements(
+            other.stack, list_required_entitlements(self.env, other, other_scope)
+        )
 
     def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
         rights, stack = self.rights, record.stack
@@ -124,7 +126,9 @@ class UserAdmission:
             check_reference(rights.scopes, stack, "volume", volume.name, volume.stack)
             self._require_use("volume", stack, volume.name, volume.stack)
             for other in list_anonymous_volume_users(self.env, volume, record):
-                holdings = list_holdings(self.env, other, rights.get_scope(other.stack))
+                holdings = list_required_entitlements(
+                    self.env, other, rights.get_scope(other.stack)
+                )
                 rights.require_entitlements(other.stack, holdings)
             return
         rights.require("create", "volume", stack)

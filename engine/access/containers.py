@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from engine.access.admission import UserAdmission
 from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
-from engine.access.holdings import list_holdings
+from engine.access.holdings import list_required_entitlements
 from engine.access.names import check_not_an_id, choose_new_owner
 from engine.containers.confinement import check_endpoint, drop_short_alias, fetch_network
 from engine.containers.env import ContainersEnv
@@ -70,7 +70,7 @@ class ContainerGuard:
     def check_entry(self, container_id: str) -> None:
         """Require every entitlement that a container holds."""
         record = self.env.store.get(container_id)
-        holdings = list_holdings(self.env, record, self.rights.get_scope(record.stack))
+        holdings = list_required_entitlements(self.env, record, self.rights.get_scope(record.stack))
         self.rights.require_entitlements(record.stack, holdings)
 
     def check_start(self, container_id: str) -> None:

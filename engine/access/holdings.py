@@ -30,7 +30,7 @@ from skep.api.types.containers import HostConfig, LogConfig
 from skep.api.types.networks import EndpointSettings
 
 
-def list_holdings(
+def list_required_entitlements(
     env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
 ) -> list[Requirement]:
     """Return the requirements of a container, and of containers whose namespaces it shares."""

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from engine.access.core.fields import list_resolved_mount_requirements
 from engine.access.holdings import (
     list_anonymous_volume_users,
-    list_holdings,
+    list_required_entitlements,
     list_stored_volume_requirements,
 )
 from engine.containers.confinement import confine
@@ -124,7 +124,7 @@ class TaskAdmission:
         """Return a field of a container that a plain deployer of its scope may not set, or ""."""
         scope = self.scopes.by_stack.get(record.stack)
         own_scopes = {"", scope.Name if scope else ""}
-        for holding in list_holdings(self.env, record, scope):
+        for holding in list_required_entitlements(self.env, record, scope):
             grant = holding.socket
             if not (grant and grant.Role in _ROLES_WITHIN_DEPLOYER and grant.Scope in own_scopes):
                 return holding.field

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import structlog
 
-from engine.core.overlay.overlay import compute_inner_mtu, fit_to_family
+from engine.core.overlay.overlay import clamp_to_min_mtu, compute_inner_mtu
 from engine.networks.record import NetworkRecord, SandboxRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
@@ -53,7 +53,7 @@ async def limit_sandbox(
             continue
         if not (mtu := get_route_mtu(network, env.state.link_mtu)) and not may_raise:
             continue
-        mtus = {version: fit_to_family(mtu, version) for version in (4, 6)}
+        mtus = {version: clamp_to_min_mtu(mtu, version) for version in (4, 6)}
         container_id = sandbox.container_id
         try:
             await env.links.set_route_mtu(container_id, endpoint.name, mtus, may_raise=may_raise)

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import Final
 
 from manager.access.targets import find_owner
 from manager.raft.proposals import NotDone, OutcomeUnknown
 from manager.state.core.errors import LaggedBehind
-from manager.state.core.query import View
 from manager.state.core.tables import ACCESS_SETTINGS, CREDENTIALS, USERS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import ACCESS_SETTINGS_ID
@@ -65,13 +63,7 @@ class StoreAccessSource:
     def find_owner(self, request: AccessRequest) -> OwnedObject:
         """Return the object that a request's path names. Errors: NotFound."""
         assert self.store is not None
-        return _import_find_owner()(self.store.view(), request)
-
-
-@cache
-def _import_find_owner() -> Callable[[View, AccessRequest], OwnedObject]:
-    """Import the function once, since an import statement would cost each request 1.5 µs."""
-    return find_owner
+        return find_owner(self.store.view(), request)
 
 
 @dataclass(frozen=True, slots=True)

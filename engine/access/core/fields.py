@@ -1,6 +1,6 @@
 """The entitlements that the fields of containers and execs need.
 
-A field without a row is for administrators only. `JUDGED_ELSEWHERE` marks references to other
+A field without a row is for administrators only. `CHECKED_AT_ADMISSION` marks references to other
 objects, which `engine.access.admission` judges once they are resolved.
 """
 
@@ -33,7 +33,7 @@ from skep.api.access.rights import Requirement
 from skep.api.types.access import AccessScope, Entitlement
 from skep.api.types.containers import HostConfig
 
-JUDGED_ELSEWHERE: Final = HARMLESS
+CHECKED_AT_ADMISSION: Final = HARMLESS
 
 _HARDENING_OPTIONS: Final = frozenset(
     {"no-new-privileges", "no-new-privileges=true", "no-new-privileges:true", "seccomp=builtin"}
@@ -56,7 +56,7 @@ CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
     **_rows("Hostname Domainname User Env Cmd Entrypoint Shell WorkingDir OnBuild", HARMLESS),
     **_rows("AttachStdin AttachStdout AttachStderr Tty OpenStdin StdinOnce ArgsEscaped", HARMLESS),
     **_rows("ExposedPorts Healthcheck NetworkDisabled StopSignal StopTimeout", HARMLESS),
-    **_rows("Image Volumes Labels MacAddress", JUDGED_ELSEWHERE),
+    **_rows("Image Volumes Labels MacAddress", CHECKED_AT_ADMISSION),
 }
 
 RESOURCE_RULES: Final[Mapping[str, FieldRule]] = {
@@ -78,8 +78,10 @@ HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
     **_rows("AutoRemove ConsoleSize ContainerIDFile Init Isolation ShmSize", HARMLESS),
     **_rows("Dns DnsOptions DnsSearch ExtraHosts PublishAllPorts", HARMLESS),
     **_rows("CapDrop GroupAdd ReadonlyRootfs", HARMLESS),
-    **_rows("Binds Mounts Tmpfs VolumeDriver VolumesFrom Links", JUDGED_ELSEWHERE),
-    **_rows("LogConfig MaskedPaths ReadonlyPaths PortBindings Sysctls Ulimits", JUDGED_ELSEWHERE),
+    **_rows("Binds Mounts Tmpfs VolumeDriver VolumesFrom Links", CHECKED_AT_ADMISSION),
+    **_rows(
+        "LogConfig MaskedPaths ReadonlyPaths PortBindings Sysctls Ulimits", CHECKED_AT_ADMISSION
+    ),
     **_rows("NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_for_host),
     **_rows("Annotations Runtime", Entitlement.SECURITY_OPTIONS),
     **_rows("Cgroup StorageOpt", None),
@@ -91,7 +93,7 @@ HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
 
 ENDPOINT_RULES: Final[Mapping[str, FieldRule]] = {
     **_rows("Links GwPriority", HARMLESS),
-    **_rows("IPAMConfig MacAddress Aliases", JUDGED_ELSEWHERE),
+    **_rows("IPAMConfig MacAddress Aliases", CHECKED_AT_ADMISSION),
     # Clients send these back as inspect showed them, and the engine ignores them.
     **_rows("NetworkID EndpointID Gateway IPAddress IPPrefixLen DNSNames", HARMLESS),
     **_rows("IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen", HARMLESS),
@@ -105,7 +107,7 @@ EXEC_RULES: Final[Mapping[str, FieldRule]] = {
 }
 
 VOLUME_RULES: Final[Mapping[str, FieldRule]] = {
-    **_rows("Name Labels Driver DriverOpts", JUDGED_ELSEWHERE),
+    **_rows("Name Labels Driver DriverOpts", CHECKED_AT_ADMISSION),
     "ClusterVolumeSpec": None,
 }
 

@@ -112,7 +112,7 @@ def count_oom_kills(directory: str) -> int:
     return 0
 
 
-def count_slice_kills(cgroup: str) -> int:
+def count_slice_oom_kills(cgroup: str) -> int:
     """Return the OOM kill count of a cgroup's parent slice, or 0 if it is unknown."""
     if scope := _SCOPE.match(cgroup):
         with contextlib.suppress(OSError, ValueError):
@@ -121,7 +121,7 @@ def count_slice_kills(cgroup: str) -> int:
     return 0
 
 
-def was_killed_in_scope(
+def was_oom_killed_in_scope(
     cgroup: str, pid: int, kills_at_start: int, log_path: str = "/dev/kmsg"
 ) -> bool:
     """Return whether an OOM kill in the slice has hit the container since it started.
@@ -129,7 +129,7 @@ def was_killed_in_scope(
     systemd removes an empty scope immediately, along with its OOM counter. The slice's counter
     still includes those kills, and the kernel log names the victims.
     """
-    scope, new_kills = _SCOPE.match(cgroup), count_slice_kills(cgroup) - kills_at_start
+    scope, new_kills = _SCOPE.match(cgroup), count_slice_oom_kills(cgroup) - kills_at_start
     if scope is None or new_kills <= 0:
         return False
     text, slice_name = _read_kernel_log(log_path), Path(scope["slice"]).name

@@ -10,9 +10,9 @@ import msgspec
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import (
     count_oom_kills,
-    count_slice_kills,
+    count_slice_oom_kills,
     memory_cgroup,
-    was_killed_in_scope,
+    was_oom_killed_in_scope,
 )
 from engine.ports.runtime import MonitoredProcess
 from skep.api.errors import Internal
@@ -34,7 +34,7 @@ def save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProce
     """Record a monitor and its process in the directory, and return them."""
     start_time = pidfd.start_time(monitor_pid) or 0
     cgroup = memory_cgroup(pid)
-    identity = MonitorIdentity(monitor_pid, start_time, pid, cgroup, count_slice_kills(cgroup))
+    identity = MonitorIdentity(monitor_pid, start_time, pid, cgroup, count_slice_oom_kills(cgroup))
     (directory / _IDENTITY_FILE).write_bytes(msgspec.json.encode(identity))
     return MonitoredProcess(directory, monitor_pid, start_time, pid)
 
@@ -57,7 +57,7 @@ def was_oom_killed(directory: Path) -> bool:
     identity = read_identity(directory)
     return identity is not None and (
         count_oom_kills(identity.memory_cgroup) > 0
-        or was_killed_in_scope(identity.memory_cgroup, identity.pid, identity.slice_oom_kills)
+        or was_oom_killed_in_scope(identity.memory_cgroup, identity.pid, identity.slice_oom_kills)
     )
 
 

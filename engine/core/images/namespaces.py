@@ -36,7 +36,7 @@ def get_namespace(scope_names: Collection[str]) -> str:
     return prefix + hashlib.sha256(joined.encode()).hexdigest()[:32]
 
 
-def is_of_one_scope(namespace: str) -> bool:
+def is_single_scope(namespace: str) -> bool:
     """Return whether a namespace belongs to a single scope."""
     return namespace != CLUSTER_NAMESPACE and not namespace.startswith(_GROUP_PREFIX)
 

@@ -248,7 +248,7 @@ def compute_inner_mtu(node_address: str, link_mtu: int, *, is_encrypted: bool) -
     return default_mtu(node_address, is_encrypted=is_encrypted, link_mtu=link_mtu)
 
 
-def fit_to_family(mtu: int, version: int) -> int:
+def clamp_to_min_mtu(mtu: int, version: int) -> int:
     """Raise `mtu` to the minimum that an IP version requires; 0 stays 0."""
     return max(mtu, _MIN_IPV6_MTU) if mtu and version == 6 else mtu
 

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
-from engine.core.images.namespaces import get_namespace, is_of_one_scope
+from engine.core.images.namespaces import get_namespace, is_single_scope
 from skep.api.access.repositories import lists_repository
 from skep.api.access.rights import MissingEntitlement, Rights
 from skep.api.access.scopes import ScopeIndex
@@ -48,7 +48,7 @@ class ImageAccess:
         if namespace == self.home:
             return True
         if self.scope_names is UNRESTRICTED:
-            return is_of_one_scope(namespace)
+            return is_single_scope(namespace)
         return namespace in self._scope_namespaces
 
     def has_stack(self, stack: str) -> bool:

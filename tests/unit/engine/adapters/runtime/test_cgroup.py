@@ -2,7 +2,7 @@
 
 import pytest
 
-from engine.adapters.runtime.cgroup import was_killed_in_scope
+from engine.adapters.runtime.cgroup import was_oom_killed_in_scope
 
 LOG = """\
 6,1,1,-;oom-kill:constraint=CONSTRAINT_MEMCG,task_memcg=/a.slice/skep-c1.scope,task=dd,pid=10,uid=0
@@ -28,4 +28,4 @@ def test_only_kills_during_the_run_count(tmp_path, name, pid, kills_at_start, is
     (tmp_path / "kmsg").write_text(LOG)
     cgroup = f"{tmp_path}/a.slice/skep-{name}.scope"
 
-    assert was_killed_in_scope(cgroup, pid, kills_at_start, f"{tmp_path}/kmsg") == is_killed
+    assert was_oom_killed_in_scope(cgroup, pid, kills_at_start, f"{tmp_path}/kmsg") == is_killed

@@ -8,7 +8,7 @@ from engine.core.images.namespaces import (
     CLUSTER_NAMESPACE,
     add_namespace,
     get_namespace,
-    is_of_one_scope,
+    is_single_scope,
     split_namespace,
 )
 from skep.api.errors import InvalidArgument
@@ -41,7 +41,7 @@ def test_stored_name_is_a_reference_that_decodes(scope_names: frozenset[str], na
 
     assert str(parse_normalized(stored)) == stored
     assert split_namespace(stored) == (namespace, name)
-    assert is_of_one_scope(namespace) == (len(scope_names) == 1)
+    assert is_single_scope(namespace) == (len(scope_names) == 1)
 
 
 @given(SCOPE_NAMES, SCOPE_NAMES)
