@@ -263,6 +263,8 @@ def _get_redacted_proxy(name: str) -> str:
         parts = urlsplit(address)
     except ValueError:
         return "xxxxx"
+    if "@" not in parts.netloc:  # the address has no scheme, or its password contains a slash
+        return f"xxxxx:xxxxx@{address.rpartition('@')[2]}"
     host = parts.netloc.rpartition("@")[2]
     return urlunsplit(parts._replace(netloc=f"xxxxx:xxxxx@{host}"))
 

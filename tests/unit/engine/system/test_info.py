@@ -110,6 +110,7 @@ async def test_security_options_follow_the_settings() -> None:
     [
         ("http://proxy:3128", "http://proxy:3128"),
         ("http://me:secret@proxy:3128", "http://xxxxx:xxxxx@proxy:3128"),
+        ("me:secret@proxy:3128", "xxxxx:xxxxx@proxy:3128"),
         ("http://me:se@cret@proxy:3128/x", "http://xxxxx:xxxxx@proxy:3128/x"),
     ],
 )
