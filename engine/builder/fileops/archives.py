@@ -124,7 +124,7 @@ class ArchiveUnpacker:
         except OSError as error:
             report = f"{error.errno or 0} {_format_os_error(error)}"
         except (ValueError, MemoryError) as error:
-            report = f"0 {error or 'out of memory'}"
+            report = f"0 {str(error) or 'out of memory'}"
         else:
             return 0
         os.write(error_fd, report.encode(errors="replace")[:_MAX_ERROR_BYTES])

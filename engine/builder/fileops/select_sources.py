@@ -9,9 +9,8 @@ from __future__ import annotations
 import errno
 import os
 import posixpath
-import stat
 
-from engine.adapters.openat2 import open_in_root
+from engine.adapters.openat2 import open_in_root, open_regular_file
 
 TYPE_CHECKING = False  # importing typing and re2 would slow down the worker process
 if TYPE_CHECKING:
@@ -120,14 +119,15 @@ def open_source(root: int, path: str, flags: int) -> int:
 def read_small_file(root: int, path: str, max_bytes: int) -> bytes | None:
     """Return the first `max_bytes` of a file, None if it is missing. Errors: OSError."""
     try:
-        fd = open_source(root, path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
-    except MissingPath:
+        fd = open_regular_file(root, path)
+    except OSError as error:
+        if error.errno in _NOT_FOUND_ERRNOS:
+            return None
+        raise
+    if fd is None:
         return None
     try:
-        stats = os.fstat(fd)
-        if not stat.S_ISREG(stats.st_mode):
-            return None
-        return os.read(fd, min(stats.st_size, max_bytes))
+        return os.read(fd, min(os.fstat(fd).st_size, max_bytes))
     finally:
         os.close(fd)
 
