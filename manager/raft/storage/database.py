@@ -23,6 +23,7 @@ from sqlalchemy import (
     tuple_,
     update,
 )
+from sqlalchemy.dialects import sqlite
 
 from manager.raft.core.messages import Entry, EntryId
 from manager.raft.storage.commit_mark import CommitMark
@@ -30,9 +31,14 @@ from manager.raft.storage.interface import StoredSnapshot, WriteBatch
 from manager.raft.storage.record_codec import RecordCodec, SnapshotRecord, StateRecord
 from manager.raft.storage.tables import CHUNK, LOG, SNAPSHOT, STATE
 
-# Every write runs these two statements, and building one takes longer than running it.
-_INSERT_ENTRIES = insert(LOG)
-_UPDATE_STATE = update(STATE).where(STATE.c.id == 1)
+# Every write runs these two statements, so they are compiled once, and passed to the driver.
+_DIALECT = sqlite.dialect(paramstyle="named")
+_INSERT_ENTRIES = str(insert(LOG).compile(dialect=_DIALECT))
+_UPDATE_STATE = str(
+    update(STATE)
+    .where(STATE.c.id == bindparam("row"))
+    .compile(dialect=_DIALECT, column_keys=["payload", "checksum"])
+)
 
 _CHECKPOINT_BYTES = 4 << 20
 _PAGE_BYTES = 4096
@@ -223,7 +229,7 @@ class RaftFile:
             }
             for entry in entries
         ]
-        self._writer.execute(_INSERT_ENTRIES, rows)
+        self._writer.exec_driver_sql(_INSERT_ENTRIES, rows)
         self._wal_bytes += sum(len(row["payload"]) for row in rows) + _PAGE_BYTES
         return replace(state, last_index=last.index, last_term=last.term)
 
@@ -251,7 +257,7 @@ class RaftFile:
 
     def _put_state(self, state: StateRecord) -> StateRecord:
         state = replace(state, sequence=state.sequence + 1)
-        self._writer.execute(_UPDATE_STATE, self._codec.seal_state(state))
+        self._writer.exec_driver_sql(_UPDATE_STATE, {"row": 1, **self._codec.seal_state(state)})
         return state
 
     def _on_commit(self, state: StateRecord) -> None:
