@@ -89,8 +89,11 @@ def _move_ids(sets: dict[str, Ids], index: TableIndex[T], before: list[T], after
     """Reindex the updated objects whose indexed fields have changed."""
     is_changed = list(map(ne, map(index.values, before), map(index.values, after)))
     if any(is_changed):
-        _remove_ids(sets, _group_ids(list(compress(before, is_changed)), index))
-        _add_ids(sets, _group_ids(list(compress(after, is_changed)), index))
+        old = _group_ids(list(compress(before, is_changed)), index)
+        new = _group_ids(list(compress(after, is_changed)), index)
+        if old != new:  # a changed spec leaves most of its keys as they are
+            _remove_ids(sets, old)
+            _add_ids(sets, new)
 
 
 def _add_ids(sets: dict[str, Ids], ids_by_key: _IdsByKey) -> None:
