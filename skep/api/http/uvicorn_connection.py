@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from functools import lru_cache
 from typing import Any, Final, cast
 
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -90,7 +91,7 @@ class UvicornTransport(asyncio.Transport):
         data = cast("bytes", data)
         if self.is_head_pending and not data.startswith(_CONTINUE_STATUS_LINE):
             self.is_head_pending = False
-            data = self._complete_head(data)
+            data = _complete_head(data, self._header_lines)
             if b"\r\nContent-Length: " in data:
                 self._held_head = data
                 return
@@ -123,8 +124,10 @@ class UvicornTransport(asyncio.Transport):
         self.is_paused = False
         self._on_flow_change()
 
-    def _complete_head(self, head: bytes) -> bytes:
-        status_line, *lines = head.split(b"\r\n")
-        headers = [line.partition(b":") for line in lines]
-        rest = b"\r\n".join([name.title() + colon + value for name, colon, value in headers])
-        return b"%b\r\n%b%b" % (status_line, self._header_lines, rest)
+
+@lru_cache(maxsize=64)  # most responses repeat an earlier head
+def _complete_head(head: bytes, header_lines: bytes) -> bytes:
+    status_line, *lines = head.split(b"\r\n")
+    headers = [line.partition(b":") for line in lines]
+    rest = b"\r\n".join([name.title() + colon + value for name, colon, value in headers])
+    return b"%b\r\n%b%b" % (status_line, header_lines, rest)
