@@ -89,7 +89,7 @@ def _list_damaged_links(notifications: Iterable[Notification]) -> Iterator[str]:
     for kind, _, payload in notifications:
         # The removal of a port from its bridge is also announced as a deletion.
         if kind == netlink.DELETE_LINK or (kind == netlink.NEW_LINK and _was_set_down(payload)):
-            yield netlink.parse_link(payload).name
+            yield netlink.parse_link_name(payload)
         elif kind == netlink.DELETE_ADDRESS:
             indexes.add(payload[4:8])
         elif kind == netlink.DELETE_ROUTE:

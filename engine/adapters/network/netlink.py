@@ -326,13 +326,19 @@ def parse_link(payload: bytes) -> LinkInfo:
     attributes = dict(parse_attributes(payload[IFINFOMSG.size :]))
     index = struct.unpack_from("=i", payload, 4)[0]
     master = struct.unpack("=I", attributes.get(_IFLA_MASTER, b"\0\0\0\0"))[0]
-    name = attributes[_IFLA_IFNAME].rstrip(b"\0").decode(errors="replace")
     flags = struct.unpack_from("=I", payload, 8)[0]
     info = dict(parse_attributes(attributes.get(_IFLA_LINKINFO, b"")))
     kind = info.get(_INFO_KIND, b"").rstrip(b"\0").decode()
     mac = attributes.get(_IFLA_ADDRESS, b"").hex(":")
     mtu = struct.unpack("=I", attributes.get(_IFLA_MTU, b"\0\0\0\0"))[0]
-    return LinkInfo(index, name, master, flags, kind, mac, mtu)
+    return LinkInfo(index, parse_link_name(payload), master, flags, kind, mac, mtu)
+
+
+def parse_link_name(payload: bytes) -> str:
+    """Return an interface's name, which is the first of some fifty attributes."""
+    attributes = parse_attributes(payload[IFINFOMSG.size :])
+    name = next(value for kind, value in attributes if kind == _IFLA_IFNAME)
+    return name.rstrip(b"\0").decode(errors="replace")
 
 
 def list_addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:

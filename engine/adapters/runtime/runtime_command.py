@@ -29,10 +29,10 @@ def get_runtime_name(runtime: RuntimeBinary) -> str:
 
 def state_root(exec_root: Path, runtime: RuntimeBinary, container_id: str) -> Path:
     """Return the runtime's `--root` directory for a container, which holds its state."""
-    private_root = exec_root / "containers" / container_id / PRIVATE_STATE_DIRECTORY
-    return (
-        private_root if private_root.is_dir() else exec_root / "runtime" / get_runtime_name(runtime)
-    )
+    private_root = exec_root.joinpath("containers", container_id, PRIVATE_STATE_DIRECTORY)
+    if private_root.is_dir():
+        return private_root
+    return exec_root.joinpath("runtime", get_runtime_name(runtime))
 
 
 def build_global_arguments(root: Path, runtime: RuntimeBinary, log: Path | None) -> list[str]:
