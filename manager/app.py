@@ -87,7 +87,7 @@ def create_manager_app(
     env: AppEnv, access: AccessControl, forwarders: Sequence[Middleware]
 ) -> FastAPI:
     """Return the application. The caller sets the state that only some routes need."""
-    app = create_app(ROUTERS, access, forwarders)
+    app = create_app(ROUTERS, access, forwarders, busiest=services.router)
     app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's manual does
     app.state.cluster_env = env
     app.state.limit_env = limit_env

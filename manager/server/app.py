@@ -9,6 +9,7 @@ from typing import NoReturn
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.middleware import Middleware
+from fastapi.routing import APIRoute
 from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp
 
@@ -28,7 +29,11 @@ from skep.api.http.authentication import AuthenticationGate
 
 
 def create_app(
-    routers: Iterable[APIRouter], access: AccessControl, forwarders: Sequence[Middleware] = ()
+    routers: Iterable[APIRouter],
+    access: AccessControl,
+    forwarders: Sequence[Middleware] = (),
+    *,
+    busiest: APIRouter | None = None,
 ) -> FastAPI:
     """Return an application with API versions, Docker's error bodies and the access check.
 
@@ -37,6 +42,8 @@ def create_app(
 
     forwarders:  middleware that may send a request elsewhere, outermost first. It runs before the
                  access check, which is left to the process that serves the request.
+    busiest:     the router whose routes are added to the application itself. FastAPI matches the
+                 routes of an included router twice for each request.
     """
     app = FastAPI(
         openapi_url=None,  # the document is an operation like any other, with a row in the table
@@ -44,7 +51,10 @@ def create_app(
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     for router in routers:
-        app.include_router(router)
+        if router is busiest:
+            _add_routes(app, router)
+        else:
+            app.include_router(router)
     app.exception_handler(HTTPException)(_translate_http_exception)
     app.exception_handler(RequestValidationError)(_translate_validation_error)
     # The middleware that is added last runs first.
@@ -72,6 +82,17 @@ def list_leader_middleware(
         Middleware(LeaderProxy, leadership, leader, has_rollout_history),
         Middleware(RequestPacer, load),
     ]
+
+
+def _add_routes(app: FastAPI, router: APIRouter) -> None:
+    for route in router.routes:
+        assert isinstance(route, APIRoute)
+        app.add_api_route(
+            route.path,
+            route.endpoint,
+            methods=[*(route.methods or ())],
+            dependencies=route.dependencies,
+        )
 
 
 def _route_lifespan(app: ASGIApp, router: ASGIApp) -> ASGIApp:

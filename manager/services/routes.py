@@ -27,7 +27,7 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse, get_header
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
-from skep.api.http.query import Arguments
+from skep.api.http.query import Arguments, parse_query
 from skep.api.types.revisions import RevisionDiff, ServiceRevision
 from skep.api.types.service_volumes import ServiceVolumes
 from skep.api.types.services import (
@@ -63,8 +63,9 @@ async def post_service(
 
 
 @router.get("/services/{ref}")
-async def get_service(ref: str, env: Env, query: Query) -> JsonResponse:
+async def get_service(ref: str, env: Env, request: Request) -> JsonResponse:
     """Show one service."""
+    query = await parse_query(request)  # a dependency would slow down every update
     insert_defaults = query.strict_boolean("insertDefaults")
     return JsonResponse(await inspect_service(env, ref, insert_defaults=insert_defaults))
 
@@ -78,13 +79,10 @@ async def delete_service(ref: str, env: Env) -> EmptyResponse:
 
 @router.post("/services/{ref}/update")
 async def post_service_update(
-    ref: str,
-    env: Env,
-    query: Query,
-    request: Request,
-    spec: Annotated[ServiceSpec, body(ServiceSpec)],
+    ref: str, env: Env, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
 ) -> JsonResponse:
     """Update a service; `rollback=previous` reverts its last change."""
+    query = await parse_query(request)  # as in `get_service`
     version = parse_object_version("service", query)
     match query.text("rollback"):
         case "" | "none":

@@ -25,6 +25,17 @@ async def test_dependency_can_be_overridden() -> None:
         assert [node["ID"] for node in await api.get("/v1.47/nodes")] == ["m1", "w1", "w2"]
 
 
+async def test_dependency_of_the_busiest_router_can_be_overridden() -> None:
+    async with small_cluster() as cluster, small_cluster() as other:
+        api = ManagerApp(cluster)
+        spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
+        api.app.dependency_overrides[get_cluster_env] = lambda: other.env
+
+        await api.request("POST", "/services/create", spec)
+
+        assert [len(side.store.view().services) for side in (cluster, other)] == [0, 1]
+
+
 async def test_added_middleware_sees_a_response_on_the_socket(tmp_path) -> None:
     async with small_cluster() as cluster:
         app = ManagerApp(cluster).app

@@ -4,33 +4,30 @@ The warnings are for clients that show no plan, such as `docker`.
 """
 
 from __future__ import annotations
+
 from functools import partial
+
 from manager.orchestrator.claims.core.hazards import iter_hazards
-from manager.orchestrator.claims.core.homes import State
-from manager.orchestrator.claims.core.homes import get_service_user
-from manager.orchestrator.claims.core.homes import iter_services_sharing_mount
-from manager.orchestrator.claims.core.homes import may_have_claims
+from manager.orchestrator.claims.core.homes import (
+    State,
+    get_service_user,
+    iter_services_sharing_mount,
+    may_have_claims,
+)
 from manager.orchestrator.claims.core.labels import list_slot_volumes
-from manager.orchestrator.claims.core.mounts import DataKind
-from manager.orchestrator.claims.core.mounts import describe_data
-from manager.orchestrator.core.dependencies import list_dependencies_on
-from manager.orchestrator.core.dependencies import parse_dependencies
-from manager.orchestrator.core.overlap import find_exclusive_source
-from manager.orchestrator.core.overlap import has_several_replicas
+from manager.orchestrator.claims.core.mounts import DataKind, describe_data
+from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
+from manager.orchestrator.core.overlap import find_exclusive_source, has_several_replicas
 from manager.state.objects.service import Service
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.stacks import list_revisions
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.autoscale import AUTOSCALING
-from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
-from skep.api.labels.table.rollouts import Strategy
-from skep.api.labels.table.services import STATEFUL
-from skep.api.labels.table.services import VOLUME_USE
-from skep.api.types.hazards import Hazard
-from skep.api.types.hazards import HazardKind
-from skep.api.types.services import ServiceSpec
-from skep.api.types.services import UpdateOrder
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
+from skep.api.labels.table.services import STATEFUL, VOLUME_USE
+from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 _TWO_WRITERS = "would run two tasks on one volume"
