@@ -20,6 +20,7 @@ from skep.api.types.configs import ConfigSpec
 from skep.api.types.contents import ContentVersion
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import StackDeployRequest, StackSpec
 from skep.api.types.swarm import SwarmSpec
 
 _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
@@ -30,6 +31,7 @@ _DECODERS: Final[dict[str, Callable[[bytes], Any]]] = {
 _SWARM_DECODER: Final = build_json_decoder(SwarmSpec)
 _VERSION_DECODER: Final = build_json_decoder(ContentVersion)
 _FIELDS_DECODER: Final = build_json_decoder(dict[str, Any])
+_DEPLOY_DECODER: Final = build_json_decoder(StackDeployRequest)
 _STACK_PATH: Final = re.compile(r"/stacks/[^/]+/(?:deploy|plan|rollback)")
 _ROTATE_PATH: Final = re.compile(r"/secrets/.+/rotate")
 _PATH_WITH_SPEC: Final = re.compile(rf"/({'|'.join(_DECODERS)})/(?:create|(.+)/update)")
@@ -82,7 +84,12 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         return WriteRequest(path, keeps_secrets=restores.lower() not in ("1", "t", "true"))
     if _STACK_PATH.fullmatch(path) and body:
         fields = _FIELDS_DECODER(body) or {}
-        return WriteRequest(path, stack_fields=frozenset(filter(fields.get, fields)))
+        members = (
+            () if path.endswith("/rollback") else _list_writes(_DEPLOY_DECODER(body).Spec, view)
+        )
+        return WriteRequest(
+            path, stack_fields=frozenset(filter(fields.get, fields)), members=members
+        )
     match = _PATH_WITH_SPEC.fullmatch(path)
     # The spec in a rollback request is ignored.
     is_rollback = request.query_params.getlist("rollback") == ["previous"]
@@ -93,3 +100,13 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
     return WriteRequest(
         path, _DECODERS[collection](body), candidates[0].spec if len(candidates) == 1 else None
     )
+
+
+def _list_writes(stack: StackSpec, view: View) -> tuple[WriteRequest, ...]:
+    """Return a write for each service, secret and config of a stack."""
+    writes = []
+    for collection in _DECODERS:
+        for spec in getattr(stack, collection.title()):
+            stored = getattr(view, collection).find(name=spec.Name)
+            writes.append(WriteRequest("", spec, None if stored is None else stored.spec))
+    return tuple(writes)

@@ -14,19 +14,23 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from manager.orchestrator.core import cron_schedule, dependencies
 from manager.rollouts.core import policy
 from skep.api.access.table import COMPATIBILITY_ROUTES, IDENTITY_ROUTES, OPERATIONS, find_operation
 from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
-from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, normalize_labels
+from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_spellings
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
 from skep.api.labels.table.rollouts import ROLLOUT_COMPARE, ROLLOUT_STRATEGY, ROLLOUTS, STATUSES
+from skep.api.labels.table.secrets import ROTATE
 from skep.api.labels.table.services import DEPENDS_ON, SCHEDULE, VOLUME_USE
 from skep.api.labels.table.vault import VAULT
-from skep.api.labels.volume_use import has_volume_label
+from skep.api.labels.tasks import has_same_tasks
+from skep.api.labels.volume_use import map_volume_labels
+from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.swarm import SwarmSpec
@@ -41,6 +45,7 @@ class WriteRequest(Struct, frozen=True):
     lacks_data: it is a rotation that leaves the value to the secret's source.
     keeps_secrets: it is a service's rollback that asks to leave the secrets alone.
     stack_fields: the fields that it sets, if it is a stack's deploy, plan or rollback.
+    members: the writes of the services, secrets and configs in a stack's deploy or plan.
     """
 
     path: str
@@ -49,6 +54,7 @@ class WriteRequest(Struct, frozen=True):
     lacks_data: bool = False
     keeps_secrets: bool = False
     stack_fields: frozenset[str] = frozenset()
+    members: tuple[WriteRequest, ...] = ()
     method: str = "POST"
 
 
@@ -58,8 +64,10 @@ class Feature(Struct, frozen=True, kw_only=True):
     label:    the label, or label prefix, that enables the feature on objects of `scopes`.
     driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
+              An update that changes its result is a new use.
     is_used_by_secret:  the same for a secret's spec.
     stack_fields:  the fields of a stack's request that enable the feature.
+    alternative:   what a user can do without an upgrade.
     """
 
     name: str
@@ -67,9 +75,10 @@ class Feature(Struct, frozen=True, kw_only=True):
     label: str = ""
     scopes: tuple[LabelScope, ...] = ()
     driver: str = ""
-    is_used: Callable[[ServiceSpec], bool] | None = None
+    is_used: Callable[[ServiceSpec], object] | None = None
     is_used_by_secret: Callable[[SecretSpec], bool] | None = None
     stack_fields: tuple[str, ...] = ()
+    alternative: str = ""
 
     def has_label(self, key: str) -> bool:
         """Return whether a label belongs to the feature."""
@@ -157,7 +166,7 @@ FEATURES: Final = (
     _NEWER_SPELLINGS,
     REVISION_NOTES,
     HOTFIXES,
-    Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=has_volume_label),
+    Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=map_volume_labels),
 )
 
 
@@ -189,9 +198,11 @@ class FeatureUnavailable(Conflict):
 
     def __init__(self, feature: Feature) -> None:
         label = f" (label {feature.label.rstrip('.')})" if feature.label else ""
+        alternative = f"{feature.alternative}, or " if feature.alternative else ""
         super().__init__(
-            f"{feature.name}{label} need a newer version of Skep on all managers: upgrade the "
-            "managers that run an older version first (docker node ls shows their versions)"
+            f"{feature.name}{label} need a newer version of Skep on all managers: {alternative}"
+            "upgrade the managers that run an older version first (docker node ls shows their "
+            "versions)"
         )
 
 
@@ -202,14 +213,16 @@ def find_missing_feature(
     match = find_operation(request.method, request.path)
     if match is not None and (since := match[0].since) and ROUTE_FEATURES[since].schema > schema:
         return ROUTE_FEATURES[since]
-    return next(
-        (
-            feature
-            for feature in features
-            if feature.schema > schema and _uses_feature(request, feature)
-        ),
-        None,
-    )
+    newer = [feature for feature in features if feature.schema > schema]
+    for part in (request, *request.members):
+        if feature := next((feature for feature in newer if _uses_feature(part, feature)), None):
+            return feature
+        # An older leader would store these values as they are.
+        if part.spec is not None and _NEWER_SPELLINGS in newer:
+            stored = [] if part.stored is None else [part.stored]
+            for key, text in convert_spellings(part.spec, stored).items():
+                return replace(_NEWER_SPELLINGS, label=key, alternative=f"write {key}={text}")
+    return None
 
 
 def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
@@ -220,19 +233,18 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
     if not request.stack_fields.isdisjoint(feature.stack_fields):
         return True
     spec, stored = request.spec, request.stored
-    if feature is _NEWER_SPELLINGS:  # an older leader would store them as they are
-        return spec is not None and normalize_labels(spec, [stored] if stored else []) is not spec
-    if spec is None or not _is_in_spec(feature, spec):
+    if spec is None or not (use := _find_use(feature, spec)):
         return False
-    # An older release may have stored the labels. Such a service must remain scalable.
+    # An older release may have stored the labels. Such an object can still be updated.
     return (
         stored is None
-        or _labels(feature, spec) != _labels(feature, stored)
-        or _has_new_content(spec, stored)
+        or (use, _labels(feature, spec)) != (_find_use(feature, stored), _labels(feature, stored))
+        or _starts_feature(feature, spec, stored)
     )
 
 
-def _is_in_spec(feature: Feature, spec: Spec) -> bool:
+def _find_use(feature: Feature, spec: Spec) -> object:
+    """Return a true value if a spec uses a feature."""
     if feature.is_used_by_secret is not None:
         return isinstance(spec, SecretSpec) and feature.is_used_by_secret(spec)
     if feature.is_used is not None:
@@ -254,13 +266,10 @@ def _labels(feature: Feature, spec: Spec) -> dict[str, str]:
     return {key: value for key, value in spec.Labels.items() if feature.has_label(key)}
 
 
-def _has_new_content(spec: Spec, stored: Spec) -> bool:
-    """Return whether an update replaces a service's tasks, or a secret's or config's data."""
-    return _content(spec) not in (b"", _content(stored))
-
-
-def _content(spec: Spec) -> object:
-    """Return the part of a spec that `_has_new_content` compares; b"" if there is none."""
-    if isinstance(spec, SwarmSpec):
-        return b""
-    return (spec.TaskTemplate, spec.EndpointSpec) if isinstance(spec, ServiceSpec) else spec.Data
+def _starts_feature(feature: Feature, spec: Spec, stored: Spec) -> bool:
+    """Return whether an update asks for a rollout or a rotation, which an older leader lacks."""
+    if isinstance(spec, ServiceSpec) and isinstance(stored, ServiceSpec):
+        return feature.has_label(ROLLOUT_STRATEGY.name) and not has_same_tasks(spec, stored)
+    if isinstance(spec, SecretSpec | ConfigSpec) and isinstance(stored, SecretSpec | ConfigSpec):
+        return feature.has_label(ROTATE.name) and spec.Data not in (b"", stored.Data)
+    return False

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
-from skep.api.labels.registry import LABELS, find_label
+from skep.api.labels.registry import GROUPS, LABELS, find_label, guess_labels
 from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Need
 from skep.api.labels.table.networks import OVERLAY_PORT
-from skep.api.labels.table.rollouts import ROLLOUT_CHECK, ROLLOUT_STRATEGY
+from skep.api.labels.table.rollouts import ROLLOUT_CHECK
 from skep.api.labels.value_types import AUTO
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.networks import NetworkCreateRequest
@@ -45,7 +45,6 @@ _STRICT_SCOPES: Final = (LabelScope.SERVICE, LabelScope.SECRET, LabelScope.SWARM
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_COMPARED_LENGTH: Final = 48
 _MAX_WARNINGS: Final = 20
-_MAX_GUESSES: Final = 3
 _TYPO_SIMILARITY: Final = 0.85
 _HINT_SIMILARITY: Final = 0.7
 
@@ -67,11 +66,24 @@ class _Labelled(NamedTuple):
 
 
 def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
-    """Rewrite a spec's new label values in a spelling that every release can parse.
+    """Return a spec with the spellings to store. `stored` begins with the current spec.
 
-    A value that is `stored` already stays as it is, so that it keeps its meaning.
+    A task label keeps its spelling while it keeps its meaning, since a change replaces the tasks.
     """
-    changes = {
+    labels = spec.Labels | convert_spellings(spec, stored)
+    for key, old in stored[0].Labels.items() if stored and isinstance(spec, ServiceSpec) else ():
+        label = find_label(key) if key.startswith(PREFIX) and key in labels else None
+        if label and label.replaces_tasks and label.has_same_meaning(old, labels[key]):
+            labels[key] = old
+    return spec if labels == spec.Labels else replace(spec, Labels=labels)
+
+
+def convert_spellings(spec: Spec, stored: Sequence[Spec]) -> dict[str, str]:
+    """Return the labels with a newer spelling, each in a spelling that every release reads.
+
+    A value that is `stored` already is left out, so that it keeps its meaning.
+    """
+    return {
         key: normalized
         for key, text in spec.Labels.items()
         if (label := LABELS.get(key))
@@ -79,7 +91,6 @@ def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
         and all(old.Labels.get(key) != text for old in stored)
         and (normalized := label.normalize(text)) != text
     }
-    return replace(spec, Labels=spec.Labels | changes) if changes else spec
 
 
 def check_labels(
@@ -130,7 +141,7 @@ def check_names(
     suspects.sort(key=unchanged.__contains__)
     warnings = []
     for key in suspects[:_MAX_WARNINGS]:
-        hint, is_mistake = _diagnose(key, scope)
+        hint, is_mistake = _diagnose(key, labels[key], scope)
         message = _describe_no_effect(key, hint)
         if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_withheld_at(level):
             raise MistypedLabel(message)
@@ -204,21 +215,23 @@ def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
     return label.type is not AUTO or label.find({key: value}) is not None
 
 
-def _diagnose(key: str, scope: LabelScope) -> tuple[str, bool]:
+def _diagnose(key: str, value: str, scope: LabelScope) -> tuple[str, bool]:
     """Return a hint for an ineffective label ("" for none), and whether to reject the label."""
     if label := find_label(key):
         if scope in label.scopes:
             return "write the value auto or off", True
         return f"Skep reads it only on {' or '.join(label.scopes)}", not label.is_internal
-    return _diagnose_unknown(key, scope)
+    return _diagnose_unknown(key, value, scope)
 
 
-def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
+def _diagnose_unknown(key: str, value: str, scope: LabelScope) -> tuple[str, bool]:
     name, similarity = _find_closest_label(key[:_MAX_COMPARED_LENGTH])
     scopes = LABELS[name].scopes
     scope_hint = "" if scope in scopes else f" on {' or '.join(scopes)}"
+    guess = " or ".join(guess_labels(key, value, [scope]))
     if similarity >= _TYPO_SIMILARITY:
-        return f"write {name}{scope_hint}", True
+        is_group = key.removeprefix(PREFIX) in GROUPS
+        return f"write {guess if is_group and guess else name + scope_hint}", True
     for reserved_prefix in _RESERVED_PREFIXES:
         if key.lower().startswith(reserved_prefix):
             valid_labels = ", ".join(sorted(n for n in LABELS if n.startswith(reserved_prefix)))
@@ -227,23 +240,10 @@ def _diagnose_unknown(key: str, scope: LabelScope) -> tuple[str, bool]:
     if prefix is None or prefix["separator"] != ".":
         return "", False  # a label such as `skep-demo` is not meant for Skep
     is_similar = similarity >= _HINT_SIMILARITY
-    guess = _guess_labels(key, scope) or (f"{name}{scope_hint}" if is_similar else "")
+    guess = guess or (f"{name}{scope_hint}" if is_similar else "")
     # Clients show no warnings for secrets or the swarm, so reject the label instead.
     is_rejected = is_similar and scope in scopes and scope is not LabelScope.SERVICE
     return "Skep has no such label" + (f"; did you mean {guess}?" if guess else ""), is_rejected
-
-
-def _guess_labels(key: str, scope: LabelScope) -> str:
-    """Suggest labels that end in the key's last word, or a strategy of that name; "" if none."""
-    word = key.lower().rpartition(".")[2].replace("_", "-")
-    if scope is LabelScope.SERVICE and word in ROLLOUT_STRATEGY.type.words:
-        return f"{ROLLOUT_STRATEGY}={word}"
-    names = [
-        name
-        for name, label in LABELS.items()
-        if name.endswith(f".{word}") and scope in label.scopes and not label.is_internal
-    ]
-    return " or ".join(names[:_MAX_GUESSES])
 
 
 def _find_closest_label(key: str) -> tuple[str, float]:

@@ -63,6 +63,9 @@ class Topic(Struct, frozen=True):
 class Need(Struct, frozen=True):
     """A condition without which a label has no effect.
 
+    A need without a test is only listed: the feature's own code checks it, because it depends on a
+    secret's driver, on the label's value, or on something else that only the managers know.
+
     text:               completes the sentence "it needs …".
     is_met:             tests the labels of the same object.
     is_met_by_service:  tests the rest of a service's spec.
@@ -192,6 +195,11 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
             return text
         respelled = self.type.respell(unquote(text).lower())
         return respelled if respelled and self._is_readable(respelled) else text
+
+    def has_same_meaning(self, first: str, second: str) -> bool:
+        """Return whether two stored values are equal, or are valid spellings of one value."""
+        values = [self.find({self.name: text}) for text in (first, second)]
+        return first == second or (values[0] is not None and values[0] == values[1])
 
     def accepts(self, text: str) -> bool:
         """Return whether a user may write this value, in any spelling."""

@@ -11,10 +11,11 @@ from skep.api.types.containers import Mount
 from skep.api.types.services import ServiceSpec
 
 
-def has_volume_label(spec: ServiceSpec) -> bool:
-    """Return whether a service mounts a volume with the label."""
+def map_volume_labels(spec: ServiceSpec) -> dict[str, str]:
+    """Return the label's values in a service's mounts as written, by the mounts' targets."""
     container = spec.TaskTemplate.ContainerSpec
-    return container is not None and any(VOLUME_USE.is_set(_labels(m)) for m in container.Mounts)
+    mounts = container.Mounts if container else []
+    return {m.Target: _labels(m)[VOLUME_USE.name] for m in mounts if VOLUME_USE.is_set(_labels(m))}
 
 
 def get_volume_use(mount: Mount) -> VolumeUse | None:

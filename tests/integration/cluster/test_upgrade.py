@@ -268,6 +268,37 @@ def test_cluster_of_the_third_release_keeps_its_tasks_and_its_behavior(tmp_path:
         assert _node_level(worker) == "0.3.0"
 
 
+@pytest.mark.timeout(300)  # a restart of a daemon
+def test_newer_label_of_a_stack_does_not_reach_a_leader_of_the_third_release(
+    tmp_path: Path,
+) -> None:
+    release = unpack_release(THIRD_RELEASE, "0.3.0", tmp_path)
+    with hosts_on_a_lan(3, partial(UpgradableHost, program=release)) as hosts:
+        create_swarm(hosts, managers=3, heartbeat=HEARTBEAT)
+        load_busybox(hosts)
+        leader = leader_of(hosts)
+        upgraded = next(host for host in hosts if host is not leader)
+        upgraded.change_release(None)
+        wait_for_managers(upgraded, 3)
+        assert leader_of(hosts) is leader
+        file = tmp_path / "new.yml"
+        file.write_text("services: {app: {image: busybox, x-skep: {dns.early: on}}}")
+
+        for action in ("plan", "deploy"):
+            command = f"skep stack {action} --resolve-image never -c {file} new 2>&1"
+            refusal = shell.run(upgraded, command, exit_code=1)
+            assert "(label skep.dns.early) need a newer version of Skep" in refusal
+        assert leader.docker("service", "ls", "-q").stdout == ""
+
+        # A Compose file gets no newer label from the client.
+        compose = tmp_path / "compose.yaml"
+        compose.write_text("services: {app: {image: busybox, command: sleep 1d}}")
+        shell.run(upgraded, f"cd {tmp_path}; skep stack deploy --resolve-image never shop")
+
+        create_service(leader, "web", "--label=skep.dns.early=auto", *SERVER)
+        upgraded.docker("service", "update", "-d", "--env-add=ROUND=2", "web")
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(600)
 def test_access_policy_reaches_a_worker_of_the_second_release_at_its_upgrade(

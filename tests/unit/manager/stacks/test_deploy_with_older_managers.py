@@ -7,13 +7,19 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 from starlette.requests import Request
 
 from manager.server.feature_gate import FeatureGate
 from manager.stacks.status import inspect_stack
+from manager.state.core.transaction import Transaction
 from manager.upgrades.core.features import FeatureUnavailable
-from skep.api.types.stacks import DeployState, StackDeployRequest
+from skep.api.types.containers import Mount, VolumeOptions
+from skep.api.types.objects import Driver
+from skep.api.types.secrets import SecretSpec
+from skep.api.types.stacks import DeployState, StackDeployRequest, StackSpec
 from tests.fakes import small_cluster
+from tests.stateful.specs import with_container
 from tests.unit.manager.stacks.harness import BROKEN, Shop, service, stack
 
 
@@ -32,11 +38,8 @@ def test_crashing_deploy_is_rolled_back_without_the_newer_fields(shop: Shop) -> 
     assert (state, status.FailedTasks, status.Revision.Commit) == (DeployState.ROLLED_BACK, [], "")
 
 
-@pytest.mark.parametrize(
-    "fields", [{"Message": "a"}, {"Commit": "a"}, {"Replace": True}, {"SkipCanary": True}]
-)
-def test_newer_field_is_refused_before_it_reaches_an_older_leader(shop: Shop, fields: dict) -> None:
-    request = StackDeployRequest(Spec=stack(service("web")), **fields)
+def send(shop: Shop, request: StackDeployRequest, action: str = "deploy") -> bytes:
+    """Send a request through the gate; return the body that the leader would get."""
     forwarded = []
 
     async def forward(scope, receive, _send) -> None:
@@ -45,18 +48,72 @@ def test_newer_field_is_refused_before_it_reaches_an_older_leader(shop: Shop, fi
     async def read_barrier() -> None:
         """Return at once: the state is current."""
 
-    async def post(body: StackDeployRequest) -> None:
-        async def receive() -> dict:
-            return {"type": "http.request", "body": msgspec.json.encode(body)}
+    async def receive() -> dict:
+        return {"type": "http.request", "body": msgspec.json.encode(request)}
 
-        scope = {"type": "http", "method": "POST", "path": "/stacks/shop/deploy", "headers": []}
+    async def post() -> None:
+        scope = {"type": "http", "method": "POST", "path": f"/stacks/shop/{action}", "headers": []}
         gate = FeatureGate(forward, shop.leader.store, SimpleNamespace(read_barrier=read_barrier))
         await gate(scope, receive, None)
 
+    shop.call(post())
+    return b"".join(forwarded)
+
+
+@pytest.mark.parametrize(
+    "fields", [{"Message": "a"}, {"Commit": "a"}, {"Replace": True}, {"SkipCanary": True}]
+)
+def test_newer_field_is_refused_before_it_reaches_an_older_leader(shop: Shop, fields: dict) -> None:
+    request = StackDeployRequest(Spec=stack(service("web")), **fields)
+    older = StackDeployRequest(Spec=request.Spec, CheckoutCommit="aaa")
+
     with pytest.raises(FeatureUnavailable):
-        shop.call(post(request))
+        send(shop, request)
     with pytest.raises(FeatureUnavailable):
         shop.start(request.Spec, **fields)
-    shop.call(post(StackDeployRequest(Spec=request.Spec, CheckoutCommit="aaa")))
 
-    assert (len(forwarded), shop.services) == (1, [])
+    assert (send(shop, older), shop.services) == (msgspec.json.encode(older), [])
+
+
+CACHE = Mount(
+    Type="volume",
+    Source="shop_tmp",
+    Target="/tmp",
+    VolumeOptions=VolumeOptions(Labels={"skep.volume": "cache"}),
+)
+PINNED = SecretSpec(
+    Name="shop_key", Driver=Driver(Name="vault"), Labels={"skep.vault.path": "a/b?version=1"}
+)
+
+
+@pytest.mark.parametrize("action", ["deploy", "plan"])
+@pytest.mark.parametrize(
+    ("spec", "label"),
+    [
+        (stack(service("web", labels={"skep.dns.early": "on"})), "skep.dns.early"),
+        (stack(service("web", labels={"skep.http.retry": "never"})), "skep.http.retry"),
+        (stack(service("web", labels={"skep.secrets.env-file": "a"})), "skep.secrets.env-file"),
+        (stack(service("db"), with_container(service("web"), Mounts=[CACHE])), "skep.volume"),
+        (StackSpec(Name="shop", Secrets=[PINNED]), "skep.vault"),
+    ],
+)
+def test_newer_label_is_refused_before_it_reaches_an_older_leader(
+    shop: Shop, spec: StackSpec, label: str, action: str
+) -> None:
+    with pytest.raises(FeatureUnavailable, match=rf"\(label {label}\) need a newer version"):
+        send(shop, StackDeployRequest(Spec=spec), action)
+
+
+def test_newer_label_that_an_older_leader_has_stored_does_not_block_a_deploy(shop: Shop) -> None:
+    labels = {"skep.dns.early": "auto"}
+    shop.deploy(stack(service("web")))
+
+    def store_label(tx: Transaction) -> None:
+        (web,) = tx.services
+        tx.services.update(replace(web, spec=replace(web.spec, Labels=web.spec.Labels | labels)))
+
+    shop.call(shop.leader.store.update(store_label))
+    request = StackDeployRequest(Spec=stack(service("web", "v2", labels=labels)))
+
+    assert send(shop, request) == msgspec.json.encode(request)
+    assert shop.deploy(request.Spec) == DeployState.DEPLOYED

@@ -13,6 +13,7 @@ from manager.upgrades.core.features import (
     FEATURES,
     ROUTE_FEATURES,
     Feature,
+    FeatureUnavailable,
     WriteRequest,
     find_missing_feature,
     get_schema,
@@ -22,6 +23,8 @@ from skep.api.access.table import OPERATIONS
 from skep.api.formats import CLUSTER_SCHEMA
 from skep.api.labels.check import SCOPE_BY_SPEC_TYPE
 from skep.api.labels.registry import LABELS
+from skep.api.types.container_spec import ContainerSpec
+from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -122,5 +125,21 @@ def test_newer_spelling_needs_managers_that_convert_it():
 
     feature = find_missing_feature(WriteRequest("/services/create", spec), 3)
 
-    assert feature.name == "newer spellings of switches and durations"
+    assert FeatureUnavailable(feature).message.startswith(
+        "newer spellings of switches and durations (label skep.rebalance) need a newer version of "
+        "Skep on all managers: write skep.rebalance=auto, or upgrade the managers"
+    )
     assert find_missing_feature(WriteRequest(UPDATE, forced, spec), 3) is None
+
+
+def test_stored_label_is_refused_only_if_it_changes():
+    def build(image, early="auto", use="cache"):
+        mount = Mount(Target="/data", VolumeOptions=VolumeOptions(Labels={"skep.volume": use}))
+        template = TaskSpec(ContainerSpec=ContainerSpec(Image=image, Mounts=[mount]))
+        return ServiceSpec(Labels={"skep.dns.early": early}, TaskTemplate=template)
+
+    specs = [build("v2"), build("v1", early="off"), build("v1", use="shared")]
+
+    features = [find_missing_feature(WriteRequest(UPDATE, spec, build("v1")), 3) for spec in specs]
+
+    assert [f and f.label for f in features] == [None, "skep.dns.early", "skep.volume"]

@@ -71,12 +71,22 @@ def test_unknown_label_is_named_in_a_warning(key: str) -> None:
         ("skep.strategy", "skep.rollout.strategy"),
         ("skep.canary", "skep.rollout.strategy=canary"),
         ("skep.host", "skep.http.host"),
+        ("skep.cron", "skep.schedule"),
+        ("skep.rollout", "skep.rollout.strategy"),
     ],
 )
 def test_guessed_name_gets_a_hint(key, guess):
     assert check_labels({key: "x"}, LabelScope.SERVICE) == [
         f'label "{key}" has no effect: Skep has no such label; did you mean {guess}?'
     ]
+
+
+def test_name_of_a_group_leads_to_the_label_that_turns_it_on():
+    (warning,) = check_labels({"skep.rollout": "canary"}, LabelScope.SERVICE)
+
+    assert warning.endswith("did you mean skep.rollout.strategy=canary?")
+    with pytest.raises(MistypedLabel, match=r"write skep\.autoscale\.max$"):
+        check_labels({"skep.autoscale": "true"}, LabelScope.SERVICE)
 
 
 CANARY = {"skep.http.port": "80", "skep.rollout.strategy": "canary"}
@@ -164,6 +174,25 @@ def test_invalid_value_on_a_volume_only_causes_a_warning():
 )
 def test_only_a_newer_spelling_is_stored_differently(spec_type, key, sent, stored):
     assert normalize_labels(spec_type(Labels={key: sent})).Labels == {key: stored}
+
+
+@pytest.mark.parametrize(
+    ("key", "old", "sent", "stored"),
+    [
+        ("skep.host.privileged", "off", "false", "off"),
+        ("skep.host.privileged", "off", "disabled", "off"),
+        ("skep.host.privileged", "off", "true", "true"),
+        ("skep.host.privileged", "auto", "true", "true"),  # the stored value is invalid
+        ("skep.identity.lifetime", "1h30m", "90m", "1h30m"),
+        ("skep.identity.lifetime", "1h", "soon", "soon"),
+        ("skep.secrets.change-mode", "None", "none", "None"),
+        ("skep.stop-delay", "1m", "60s", "60s"),  # it replaces no tasks
+    ],
+)
+def test_task_label_keeps_its_spelling_while_it_keeps_its_meaning(key, old, sent, stored):
+    spec = normalize_labels(ServiceSpec(Labels={key: sent}), [ServiceSpec(Labels={key: old})])
+
+    assert spec.Labels == {key: stored}
 
 
 def test_value_that_an_older_release_stored_keeps_its_meaning():

@@ -105,3 +105,14 @@ async def test_change_is_a_canary_and_an_abort_restores_the_label() -> None:
 
         assert {task.id for task in cluster.running(service_id)} == stable_ids
         assert cluster.service(service_id).spec.Labels[LABEL] == "HUP"
+
+
+@pytest.mark.usefixtures("leaders")
+async def test_other_spelling_of_a_value_changes_nothing() -> None:
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(labelled("HUP"))
+        before = cluster.service(service_id).spec
+
+        await cluster.change(service_id, labelled("HUP", **{"skep.secrets.change-mode": "Signal"}))
+
+        assert cluster.service(service_id).spec == before
