@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -14,7 +15,8 @@ from skep.client.command import UsageError
 def select_labels(word: str) -> tuple[Label[Any] | None, list[Label[Any]]]:
     """Return the label that a word names, and the others whose names start with the word.
 
-    The word may lack `skep.`. Errors: UsageError if no label matches.
+    The word may lack `skep.`. If it is no part of a name, return the labels whose texts have it.
+    Errors: UsageError if no label matches.
     """
     prefix = PREFIX + word.partition("=")[0].removeprefix(PREFIX).removesuffix("*")
     exact = find_label(prefix)
@@ -24,10 +26,17 @@ def select_labels(word: str) -> tuple[Label[Any] | None, list[Label[Any]]]:
     rest = prefix.removeprefix(PREFIX).lower()
     names = [name.removeprefix(PREFIX) for name in LABELS]
     guesses = [name for name in names if rest.rpartition(".")[2] in name.split(".")[1:]]
+    if not guesses and (found := [row for row in LABELS.values() if _mentions(row, rest)]):
+        return None, found
     guesses = guesses or difflib.get_close_matches(rest, [*names, *GROUPS], n=1)
     hint = " or ".join(PREFIX + guess for guess in guesses)
     advice = f"Did you mean {hint}?" if hint else "`skep help labels` lists them all."
     raise UsageError(f"Skep has no label `{prefix}`. {advice}")
+
+
+def _mentions(label: Label[Any], word: str) -> bool:
+    texts = [label.help, label.type.kind, label.type.hint, *(need.text for need in label.needs)]
+    return re.search(rf"\b{re.escape(word)}\b", " ".join(texts).lower()) is not None
 
 
 def group_by_topic(labels: Iterable[Label[Any]]) -> dict[Topic, list[Label[Any]]]:

@@ -42,8 +42,6 @@ def check_stateful_service(spec: ServiceSpec) -> None:
 
 
 def _find_update_fault(spec: ServiceSpec) -> str:
-    if spec.Mode.Replicated is None:
-        return "only a replicated service has slots that can be bound to nodes"
     strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
     if strategy is not Strategy.ROLLING:
         return f"a {strategy} rollout {_TWO_WRITERS}; use rolling updates"

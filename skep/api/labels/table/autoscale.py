@@ -120,7 +120,7 @@ AUTOSCALE_MIN: Final = Label(
     since="0.3.0",
     access=Access.USER,
     default="1",
-    needs=(_NEEDS_MAX,),
+    needs=(_NEEDS_MAX, Need("skep.autoscale.requests or .query, if it is 0")),
     max_length=_MAX_LENGTH,
     help="The fewest replicas. With 0, a request or the query starts the first task.",
 )
@@ -130,7 +130,7 @@ AUTOSCALE_CPU: Final = Label[ResourceTarget | None](
     topic=AUTOSCALING,
     since="0.3.0",
     access=Access.USER,
-    needs=(_NEEDS_MAX,),
+    needs=(_NEEDS_MAX, Need("--reserve-cpu, if it is a percentage")),
     max_length=_MAX_LENGTH,
     help="The target for a task's CPU usage.",
 )
@@ -140,7 +140,7 @@ AUTOSCALE_MEMORY: Final = Label[ResourceTarget | None](
     topic=AUTOSCALING,
     since="0.3.0",
     access=Access.USER,
-    needs=(_NEEDS_MAX,),
+    needs=(_NEEDS_MAX, Need("--reserve-memory, if it is a percentage")),
     max_length=_MAX_LENGTH,
     help="The target for a task's memory usage.",
 )
@@ -150,7 +150,10 @@ AUTOSCALE_REQUESTS: Final = Label(
     topic=AUTOSCALING,
     since="0.3.0",
     access=Access.USER,
-    needs=(_NEEDS_MAX,),
+    needs=(
+        _NEEDS_MAX,
+        Need("skep.http.port, and a host name, published port or network that leads to it"),
+    ),
     max_length=_MAX_LENGTH,
     help="The target for a task's rate of requests through the gateway.",
 )

@@ -100,6 +100,7 @@ HTTP_TARGET_PORT: Final = Label(
     topic=HTTP,
     since="0.3.0",
     access=Access.USER,
+    needs=(Need("an overlay network, if the service has networks"),),
     max_length=_MAX_LENGTH,
     help="The port on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
 )

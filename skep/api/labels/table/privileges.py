@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Topic, needs_label
+from skep.api.labels.row import Access, Label, Need, Topic, needs_label
 from skep.api.labels.value_types import BOOLEAN, ValueType, duration, sequence, text
 
 PRIVILEGES: Final = Topic("privileges of services", "privileges.md", "skep.host.")
@@ -74,6 +74,7 @@ HOST_DEVICES: Final = Label(
     topic=PRIVILEGES,
     since="0.3.0",
     access=Access.PRIVILEGE,
+    needs=(Need(f"--generic-resource, if it lists {RESERVED_DEVICES}"),),
     replaces_tasks=True,
     help="The node's devices that the tasks get, as with `docker run --device`.",
 )

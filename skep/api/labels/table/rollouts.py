@@ -170,6 +170,7 @@ ROLLOUT_STRATEGY: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="rolling",
+    needs=(Need("a service that is not a job, for canary and blue-green"),),
     help="How an update replaces the tasks. `rolling` is Docker's rolling update; setting it "
     "switches the other labels of rollouts off.",
 )

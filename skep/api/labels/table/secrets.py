@@ -165,6 +165,7 @@ EXPIRES: Final = Label(
     help="When a version expires: at a date, or some time after its creation.",
 )
 
+_NEEDS_GENERATOR: Final = Need("--driver generate")
 GENERATE_FORMAT: Final = Label(
     name="skep.generate",
     type=choice(ValueFormat),
@@ -173,6 +174,7 @@ GENERATE_FORMAT: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="password",
+    needs=(_NEEDS_GENERATOR,),
     may_be_empty=True,
     help="The format of the value that the driver `generate` creates.",
 )
@@ -184,6 +186,7 @@ GENERATE_LENGTH: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="32",
+    needs=(_NEEDS_GENERATOR,),
     help="The characters of a password, or the random bytes of another format. A UUID has none.",
 )
 # The managers check cron expressions and time zones, with libraries that the client lacks.
@@ -204,6 +207,7 @@ GENERATE_RENEW: Final = Label[int | str](
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="never",
+    needs=(_NEEDS_GENERATOR,),
     help="When the cluster generates a new version.",
 )
 GENERATE_TIMEZONE: Final = Label(
@@ -214,6 +218,7 @@ GENERATE_TIMEZONE: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="UTC",
+    needs=(_NEEDS_GENERATOR, Need(f"a cron expression in {GENERATE_RENEW}")),
     help=f"The time zone of a cron expression in `{GENERATE_RENEW}`.",
 )
 

@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
 from skep.api.labels.value_types import (
@@ -219,22 +220,32 @@ DRAIN_ORDER: Final = Label(
     needs=(_needs_replicated("a drain moves only the tasks of replicated services"),),
     help="Whether a drain starts a task's replacement first, or stops the task first.",
 )
-STATEFUL: Final = Label(
+STATEFUL: Final[Label[bool]] = Label(
     name="skep.stateful",
     type=BOOLEAN,
     topic=DATA,
     since="0.3.0",
     access=Access.USER,
     default_note="by the service's mounts",
+    needs=(
+        Need(
+            "the mode replicated: only a replicated service has slots that can be bound to nodes",
+            is_met_by_service=lambda spec: spec.Mode.Replicated or not STATEFUL.read(spec.Labels),
+        ),
+        Need("a named, writable volume for each replica"),
+        Need("rolling updates and rollbacks in the order stop-first"),
+    ),
     help="`true` binds each replica to its node and its volumes. With `false`, the service runs "
     "anywhere, whatever it mounts.",
 )
 VOLUME_USE: Final = Label(
     name="skep.volume",
-    type=choice(VolumeUse, ignores_case=False),
+    # The managers store the labels of a mount as they are, so there is no other spelling.
+    type=replace(choice(VolumeUse, ignores_case=False), respell=None),
     topic=DATA,
     since="0.4.0",
     scopes=(LabelScope.VOLUME,),
+    access=Access.USER,
     default_note="the volume stays on one node, and has one writer",
     needs=(
         Need(

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, LabelScope, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
 from skep.api.labels.value_types import CONTENT_NAME, choice, duration, text
 
 VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
@@ -94,6 +94,7 @@ VAULT_SYNC_ROLE: Final = Label(
     is_sensitive=True,
     help="The role in which the leader logs in, for synced secrets.",
 )
+_NEEDS_DRIVER: Final = Need("--driver vault")
 VAULT_ROLE: Final = Label(
     name="skep.vault.role",
     type=_ROLE,
@@ -102,6 +103,7 @@ VAULT_ROLE: Final = Label(
     scopes=(LabelScope.SECRET, LabelScope.SWARM),
     access=Access.USER,
     default_note="on the swarm `skep-task`; on a secret, the swarm's",
+    needs=(Need("--driver vault, if it is on a secret"),),
     may_be_empty=True,
     is_sensitive=True,
     help="On the swarm, the role in which tasks log in for leased secrets. On a secret, its own.",
@@ -113,6 +115,7 @@ VAULT_PATH: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
+    needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
     is_sensitive=True,
     help="The value's path in Vault's API. `?version=3` at its end pins a version of KV.",
@@ -125,6 +128,7 @@ VAULT_MODE: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="synced",
+    needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
     is_sensitive=True,
     help="The leader copies a synced secret; a node fetches a leased secret for each task.",
@@ -137,6 +141,7 @@ VAULT_FIELD: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default_note="all fields, as JSON",
+    needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
     is_sensitive=True,
     help="The field whose value is the secret's content.",
@@ -148,6 +153,7 @@ VAULT_TEMPLATE: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
+    needs=(_NEEDS_DRIVER,),
     max_length=_MAX_VALUE_LENGTH,
     may_be_empty=True,
     is_raw=True,
@@ -162,9 +168,11 @@ VAULT_INTERVAL: Final = Label(
     access=Access.USER,
     default="1m",
     default_note="for a leased secret none",
+    needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
     help="The time after which the value is read again at the latest.",
 )
+_NEEDS_LEASE: Final = Need(f"{VAULT_MODE}=leased")
 VAULT_GRACE: Final = Label(
     name="skep.vault.grace",
     type=duration("0s", "30d"),
@@ -173,6 +181,7 @@ VAULT_GRACE: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="30s",
+    needs=(_NEEDS_DRIVER, _NEEDS_LEASE),
     may_be_empty=True,
     help="How long the old lease of a leased secret stays valid after its replacement.",
 )
@@ -183,6 +192,7 @@ VAULT_PARAM: Final = Label(
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
+    needs=(_NEEDS_DRIVER, _NEEDS_LEASE),
     max_length=_MAX_VALUE_LENGTH,
     is_raw=True,
     is_sensitive=True,

@@ -79,6 +79,8 @@ def _describe_group(kind: str, prefix: str) -> Schema:
         if "." in key and not keys[key.partition(".")[0]]:
             schema["doNotSuggest"] = True  # editors offer the nested form
         schemas[key] = schema
+        if prefix == PREFIX:
+            schemas[PREFIX + key] = {**schema, "doNotSuggest": True}
     group = _describe_keys(schemas)
     group["patternProperties"]["^x-"] = True
     return {"type": ["object", "null"], **group, "additionalProperties": False}

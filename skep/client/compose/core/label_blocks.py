@@ -11,7 +11,7 @@ from functools import cache
 from itertools import islice
 from typing import Any, Final
 
-from skep.api.labels.registry import GROUPS, LABELS, find_label
+from skep.api.labels.registry import GROUPS, LABELS, find_label, guess_labels
 from skep.api.labels.row import PREFIX, Label, LabelScope
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.readers import LABEL_BLOCK
@@ -56,7 +56,7 @@ def label_block_of(kind: str) -> r.Reader:
             reader.read_group(PREFIX, value)
         elif value.is_mapping:  # releases up to 0.3.0 ignored the key, so it may have other uses
             for key, entry in _iterate_entries(value):
-                value.report.warn(entry.location, f"ignored: {reader.explain(PREFIX, key)}")
+                value.report.warn(entry.location, f"ignored: {reader.explain(PREFIX, key, entry)}")
         else:
             value.report.warn(value.location, "ignored: it is not a mapping of labels")
         return reader.block
@@ -85,7 +85,7 @@ def _add_labels(
         section.put(key, inner, inner.location)
         section = inner
     for name, text in labels.items():
-        if row.normalize(section.get(name, text)) != text:
+        if not row.has_same_meaning(row.normalize(section.get(name, text)), text):
             file, line, _ = section.locate(name)
             message = f"differs from the label {name} in {file}:{line}: remove one of them"
             report.reject(labels.locate(name), message)
@@ -95,7 +95,8 @@ def _add_labels(
 def _is_for_skep(block: Value) -> bool:
     """Return whether any key of the block starts with a label group's name, allowing for typos."""
     entries = islice(_iterate_entries(block), _MAX_COMPARED_KEYS if block.is_mapping else 0)
-    words = (key[:_MAX_COMPARED_LENGTH].partition(".")[0].lower() for key, _ in entries)
+    keys = (key.removeprefix(PREFIX)[:_MAX_COMPARED_LENGTH] for key, _ in entries)
+    words = (key.partition(".")[0].lower() for key in keys)
     return any(difflib.get_close_matches(word, GROUPS, 1, _TYPO_SIMILARITY) for word in words)
 
 
@@ -115,14 +116,14 @@ class _BlockReader:
     def read_group(self, prefix: str, group: Value) -> None:
         for key, entry in _iterate_entries(group):
             try:
-                self._read_entry(prefix, key, entry)
+                self._read_entry(
+                    prefix, key.removeprefix(PREFIX if prefix == PREFIX else ""), entry
+                )
             except InvalidValue as error:
                 self._report.reject(entry.location, str(error))
 
-    def explain(self, prefix: str, key: str) -> str:
+    def explain(self, prefix: str, key: str, entry: Value) -> str:
         """Return the message for an unknown key."""
-        if key.startswith(PREFIX):
-            return f"write the key without {PREFIX}"
         if label := find_label(prefix + key):
             places = " or ".join(label.scopes)
             return "Skep sets it itself" if label.is_internal else f"Skep reads it only on {places}"
@@ -134,17 +135,27 @@ class _BlockReader:
         if prefix.removesuffix(".") in LABELS:
             parent = prefix.split(".")[-2]
             return f"unknown key; write `{parent}: VALUE`, and `{parent}.{min(keys)}` beside it"
+        if prefix == PREFIX and (guess := self._guess(key, entry)):
+            return f"unknown key; did you mean {guess}?"
         command = f"skep help labels {prefix.removeprefix(PREFIX)}".rstrip(". ")
         return f"unknown key; see `{command}`"
+
+    def _guess(self, key: str, entry: Value) -> str:
+        """Return the hint that a label gets, for the key and its first child, or for the key."""
+        children = islice(_iterate_entries(entry), 1 if entry.is_mapping else 0)
+        for name in (*(f"{key}.{child}" for child, _ in children), key):
+            if guesses := guess_labels(PREFIX + name, "", LABEL_PATHS[self._kind]):
+                return " or ".join(g.removeprefix(PREFIX).replace("=", ": ") for g in guesses)
+        return ""
 
     def _read_entry(self, prefix: str, key: str, entry: Value) -> None:
         name, row = prefix + key, find_label(prefix + key)
         if row and row.name.removeprefix(PREFIX) not in list_block_keys(self._kind):
-            raise InvalidValue(self.explain(prefix, key))
+            raise InvalidValue(self.explain(prefix, key, entry))
         is_group = key in list_block_keys(self._kind, prefix)
         children = list_block_keys(self._kind, f"{name}.") if is_group else {}
         if not row and not children:
-            raise InvalidValue(self.explain(prefix, key))
+            raise InvalidValue(self.explain(prefix, key, entry))
         if entry.node.tag in (RESET, OVERRIDE):
             self._report.require_compose()
             if entry.node.tag == RESET or entry.is_mapping:
@@ -156,7 +167,7 @@ class _BlockReader:
         if children and entry.is_mapping:
             self.read_group(f"{name}.", entry)
         elif row:
-            self._put(self._get_labels(row, entry), name, _read_value(row, entry), entry)
+            self._put(row, name, entry)
         else:
             raise InvalidValue(f"must be a mapping, with keys such as {next(iter(children))}")
 
@@ -165,9 +176,10 @@ class _BlockReader:
         self.block.locations.setdefault(row.name, entry.location)
         return labels
 
-    def _put(self, labels: Dictionary, name: str, text: str, entry: Value) -> None:
+    def _put(self, row: Label[Any], name: str, entry: Value) -> None:
         """Add a label. YAML merges one level only, so a dotted key may override an anchor's."""
-        if labels.get(name, text) != text:
+        labels, text = self._get_labels(row, entry), _read_value(row, entry)
+        if not row.has_same_meaning(labels.get(name, text), text):
             line = labels.locate(name).line
             was_inherited = line < self._first_line
             if was_inherited == (entry.location.line < self._first_line):

@@ -63,6 +63,33 @@ def test_label_that_is_also_a_prefix_is_shown_before_the_others(
     assert list_names(output) == ["skep.rollout.webhook.secret"]
 
 
+@pytest.mark.parametrize(
+    ("word", "name"), [("canary", "skep.rollout.strategy"), ("Cron", "skep.schedule")]
+)
+def test_other_word_is_looked_up_in_values_and_help(
+    word: str, name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert list_names(show(capsys, word))[0] == name
+
+
+@pytest.mark.parametrize(
+    ("name", "need"),
+    [
+        ("stateful", "the mode replicated"),
+        ("stateful", "a named, writable volume"),
+        ("autoscale.requests", "skep.http.port"),
+        ("generate.length", "--driver generate"),
+        ("generate.timezone", "a cron expression in skep.generate.renew"),
+        ("vault.field", "--driver vault"),
+        ("vault.grace", "skep.vault.mode=leased"),
+    ],
+)
+def test_help_names_what_a_label_needs(
+    name: str, need: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert need in " ".join(show(capsys, name).partition("  Needs")[2].split())
+
+
 def test_label_with_a_chosen_name_finds_its_row(capsys: pytest.CaptureFixture[str]) -> None:
     assert show(capsys, "secrets.env.DB_URL").startswith("skep.secrets.env.NAME:\n")
 

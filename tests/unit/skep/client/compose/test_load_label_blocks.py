@@ -26,6 +26,8 @@ def get_labels(loaded: LoadedStack, name: str = "web") -> dict[str, str]:
     [
         ("rollout: {strategy: canary}", {"rollout.strategy": "canary"}),
         ("rollout.strategy: canary", {"rollout.strategy": "canary"}),
+        ("skep.http.port: 80", {"http.port": "80"}),
+        ("skep.http: {port: 80}", {"http.port": "80"}),
         ("rollout: {notify.format: json}", {"rollout.notify.format": "json"}),
         ("rollout: {steps: [10:5m, 50:pause, 100]}", {"rollout.steps": "10:5m,50:pause,100"}),
         ("rollout: {steps: [10: 5m, 100]}", {"rollout.steps": "10:5m,100"}),
@@ -111,7 +113,8 @@ def test_block_adds_to_the_labels_that_other_keys_become(folder: Folder) -> None
         ("http: {}, steps: 1", "steps: unknown key; did you mean rollout.steps?"),
         ("http: {}, team: shop", "team: unknown key; see `skep help labels`"),
         ("http: {tls: true}", "http.tls: unknown key; see `skep help labels http`"),
-        ("http: {}, skep.stateful: true", "skep.stateful: write the key without skep."),
+        ("skep.statefull: true", "skep.statefull: unknown key; did you mean stateful?"),
+        ("http: {}, cron: x", "cron: unknown key; did you mean schedule?"),
         (
             "schedule: {cron: x}",
             "schedule.cron: unknown key; write `schedule: VALUE`, and `schedule.missed` beside it",
@@ -131,6 +134,18 @@ def test_mistake_is_an_error_with_its_line(block: str, message: str, folder: Fol
     error = folder.load_error(stack_file(f"x-skep: {{{block}}}"))
 
     assert error == f"compose.yaml:4: services.web.x-skep.{message}"
+
+
+def test_same_label_may_have_another_spelling(folder: Folder) -> None:
+    keys = "deploy: {labels: [skep.stateful=true]}\n    x-skep: {stateful: on, skep.stateful: 1}"
+
+    assert get_labels(folder.load(stack_file(keys))) == {"stateful": "true"}
+
+
+def test_use_of_a_volume_has_one_spelling_as_under_labels(folder: Folder) -> None:
+    error = folder.load_error(stack_file() + "volumes: {data: {x-skep: {volume: Cache}}}\n")
+
+    assert error.endswith("x-skep.volume: invalid value: write cache, remote or shared")
 
 
 def test_same_label_with_another_value_is_an_error(folder: Folder) -> None:
@@ -200,8 +215,12 @@ def test_included_file_has_its_own_variables(folder: Folder) -> None:
     [
         ("x-skep: {team: '${NO:?}'}", "x-skep.team: ignored: unknown key; see `skep help labels`"),
         (
-            "x-skep: {skep.stateful: 1}",
-            "x-skep.skep.stateful: ignored: write the key without skep.",
+            "x-skep: {canary: {steps: [10, 100]}}",
+            "x-skep.canary: ignored: unknown key; did you mean rollout.steps?",
+        ),
+        (
+            "x-skep: {canary: true}",
+            "x-skep.canary: ignored: unknown key; did you mean rollout.strategy: canary?",
         ),
         ("x-skep: [a]", "x-skep: ignored: it is not a mapping of labels"),
         ("x-skep: true", "x-skep: ignored: it is not a mapping of labels"),

@@ -3,7 +3,11 @@
 import pytest
 from msgspec.structs import fields
 
-from manager.access.admission.core.fields import RULES, list_service_requirements
+from manager.access.admission.core.fields import (
+    RULES,
+    list_node_label_requirements,
+    list_service_requirements,
+)
 from manager.access.admission.core.networks import NETWORK_SPEC_RULES
 from manager.access.admission.core.secrets_and_configs import SECRET_AND_CONFIG_RULES
 from manager.state.core.service_spec import with_defaults
@@ -43,11 +47,18 @@ def test_every_field_has_a_rule(kind, rules):
 
 
 def test_every_label_that_users_set_has_a_decision():
-    scopes = {LabelScope.SERVICE, LabelScope.SECRET, LabelScope.NETWORK}
+    scopes = {LabelScope.SERVICE, LabelScope.SECRET, LabelScope.NETWORK, LabelScope.VOLUME}
     settable = {
         k for k, label in LABELS.items() if scopes & {*label.scopes} and not label.is_internal
     }
     assert settable == {k for k, label in LABELS.items() if label.access is not Access.ADMIN}
+
+
+@pytest.mark.parametrize("label", [r for r in LABELS.values() if LabelScope.VOLUME in r.scopes])
+def test_row_of_a_volume_label_says_who_may_set_it(label):
+    requirements = list_node_label_requirements({label.name: "x"}, "shop", "")
+
+    assert (label.access is Access.ADMIN) == bool(requirements)
 
 
 def test_entitled_fields_are_refused_at_create_and_update(teams):

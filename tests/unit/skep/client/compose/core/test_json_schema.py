@@ -44,6 +44,7 @@ def test_command_prints_a_valid_schema(capsys: pytest.CaptureFixture[str]) -> No
         example("labels.md", "block"),
         stack_file("x-skep: {rebalance: true, http: {port: '${PORT:-80}'}, rollout.bake: $BAKE}"),
         stack_file("x-skep: {schedule: '@daily', schedule.missed: Skip, x-note: 1, http: null}"),
+        stack_file("x-skep: {skep.http.port: 80, skep.rollout: {check.up: up}}"),
         stack_file("x-skep: {schedule: {overlap: wait}, secrets: {env: {DB_URL: db}}}"),
         stack_file("x-skep: {rollout: {check.up: up == 1, steps: [10: 5m, 100]}}"),
         stack_file("deploy: {labels: {team: shop, skep.rollout.strategy: '${HOW}'}}"),
