@@ -12,11 +12,9 @@ import structlog
 from msgspec.structs import replace
 from starlette.types import ASGIApp
 
-from agent.access.replica import AccessReplica
-from agent.access.sync import AccessSync
+from agent.access.replica import AccessReplica, AccessSync
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
-from agent.adapters.credential_tmpfs import TmpfsCredentialFiles
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
@@ -28,7 +26,7 @@ from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.overlay_journal import OverlayJournal
 from agent.adapters.relay_client import GrpcRelays
 from agent.adapters.task_database import TaskDatabase
-from agent.adapters.task_tmpfs import TmpfsTaskFiles
+from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.disks import DiskWatch
@@ -39,8 +37,7 @@ from agent.overlay.gateway import check_gateway
 from agent.overlay.mtu import MtuFollower
 from agent.overlay.sync import OverlaySync
 from agent.plugins import controller as plugin_controller
-from agent.ports.manager_api import LocalManagerClient
-from agent.ports.manager_process import ManagerLauncher
+from agent.ports.manager import LocalManagerClient, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.secrets.credentials import remove_credentials
 from agent.startup.origin import follow_cluster_level
@@ -56,12 +53,12 @@ from agent.tunnel.dialer import serve_tunnel
 from agent.tunnel.server import TunnelServer
 from agent.volume_wiring import create_volumes, unmount_volumes
 from agent.volumes.node_volumes import NodeVolumes
-from engine.containers.disconnect import disconnect
+from engine.containers.connect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.overlay.gateway import close_gateway
 from engine.paths.report import probe_paths
-from engine.ports.attachments import NoAttachments
+from engine.ports.cluster import NoAttachments
 from engine.wiring import Engine
 from skep.api.errors import NotFound, SkepError
 from skep.api.types.cluster_networks import HostNetworks

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import structlog
 
-from agent.volumes import containers, plugins
+from agent.volumes import node_volumes, plugins
 from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.record import ContainerRecord
 from engine.wiring import Engine
@@ -24,14 +24,14 @@ def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
     has_records = _locate_records(engine).exists()
     volumes = NodeVolumes(
         _create_plugins(engine),
-        partial(containers.list_volume_users, engine.containers.store),
+        partial(node_volumes.list_volume_users, engine.containers.store),
         clock,
         lambda: has_records or bool(_list_plugins(engine)),
     )
 
     def check_start(record: ContainerRecord) -> None:
         if holders := volumes.list_holders():
-            containers.check_start(engine.containers.store, holders, record)
+            node_volumes.check_start(engine.containers.store, holders, record)
 
     engine.containers.start_checks["cluster volumes"] = check_start
     return volumes

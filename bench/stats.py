@@ -19,7 +19,7 @@ import tracemalloc
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from agent.stats.core.rates import build_report
+from agent.stats.core.usage import build_report
 from agent.stats.kernel_counters import KernelCounters, TaskProcess
 from bench.scale.fleet import Fleet
 from bench.scale.managers import build_spec, read_cpu_s, run_cluster

@@ -15,7 +15,7 @@ from engine.images.access.views import restrict_images
 from engine.system.env import DiskUsage, SystemEnv, UsageKind, Version
 from engine.system.totals import sum_volumes
 from engine.usages import count_objects, measure_build_cache, measure_containers, measure_images
-from engine.volumes.list import usage as measure_volumes
+from engine.volumes.inspect import usage as measure_volumes
 from skep.api.access.operation import Resource
 from skep.api.access.redactor import render_owned
 from skep.api.access.rights import Rights

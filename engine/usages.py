@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
 from engine.builder.cache.core.usage import CacheUsage
-from engine.builder.cache.usage import list_cache_usage as build_usage
+from engine.builder.cache.prune import list_cache_usage as build_usage
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
 from engine.containers.list import list_containers
@@ -15,7 +15,7 @@ from engine.images.env import ImagesEnv
 from engine.images.list import list_images
 from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
-from engine.volumes.list import usage as volume_usage
+from engine.volumes.inspect import usage as volume_usage
 from skep.api.types.system import BuildCache
 from skep.process.times import to_api_time
 

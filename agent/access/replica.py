@@ -1,4 +1,4 @@
-"""A node's copy of the cluster's policy, users and credentials.
+"""A node's copy of the cluster's policy, users and credentials, and the loop that updates it.
 
 The node keeps it on disk, and enforces it while no manager answers. A document that this release
 cannot read grants no rights.
@@ -12,6 +12,7 @@ from typing import TypeVar
 import msgspec
 import structlog
 
+from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from engine.ports.records import RecordChange, Records
 from skep.api.access.documents import (
     AUTHORITY_KEY,
@@ -24,6 +25,8 @@ from skep.api.access.documents import (
 )
 from skep.api.errors import SkepError
 from skep.api.types.access import AccessPolicy, Credential, User
+from skep.process.notifier import Notifier
+from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
@@ -129,3 +132,41 @@ class AccessReplica:
             return
         # A document that changed during the write remains unsaved.
         self._unsaved_keys -= {c.key for c in changes if c.document == self._documents.get(c.key)}
+
+
+class AccessSync:
+    """Follows the leader's updates. Session messages report whether a policy exists."""
+
+    def __init__(self, replica: AccessReplica) -> None:
+        self._replica = replica
+        self._is_enabled = False
+        self._changed = Notifier()
+        self._removals = 0
+
+    async def set_enabled(self, *, is_enabled: bool) -> None:
+        """Record whether the cluster has a policy."""
+        if self._is_enabled and not is_enabled:
+            self._removals += 1
+        self._is_enabled = is_enabled
+        self._changed.notify()
+        await self._replica.set_enabled(is_enabled=is_enabled)
+
+    async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
+        """Apply and confirm updates while the session lasts. Errors: those of the dispatcher."""
+        while True:
+            await self._changed.wait_for(lambda: self._is_enabled)
+            await self._follow_until_removed(dispatcher, session_id)
+
+    async def _follow_until_removed(self, dispatcher: DispatcherClient, session_id: str) -> None:
+        # A removal empties the copy, so a new policy needs a new stream with all documents.
+        removals = self._removals
+
+        async def follow() -> None:
+            async for update in dispatcher.watch_access(session_id):
+                if self._removals != removals:
+                    return
+                await self._replica.apply(update)
+                await dispatcher.confirm_access(session_id, update.sequence)
+            raise SessionClosed
+
+        await wait_first(follow(), self._changed.wait_for(lambda: self._removals != removals))

@@ -17,7 +17,7 @@ from agent.core.connections import count_inbound, parse_exposed_tcp_ports, parse
 from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
-from agent.health.pulls import PullWatch
+from agent.health.tasks import PullWatch
 from agent.ports.executor import ExitStatus, RunningContainer
 from engine.access.tasks import create_admission
 from engine.containers.api_socket import remount_limited_socket

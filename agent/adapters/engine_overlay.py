@@ -19,15 +19,14 @@ from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.connections import CountingState, count_connections, stop_counting_host
 from engine.overlay.encryption import is_rekeying_due, set_keys
 from engine.overlay.env import OverlayEnv
-from engine.overlay.flows import age_flows, delete_unanswered_flows
+from engine.overlay.flows import age_flows, delete_unanswered_flows, reset_zero_weight_connections
 from engine.overlay.gateway import prepare_routes
 from engine.overlay.ingress import close_ingress
 from engine.overlay.namespace import list_overlay_networks
 from engine.overlay.networks import put_overlay, remove_overlay
 from engine.overlay.record import build_overlay_record
 from engine.overlay.update import apply_update
-from engine.overlay.zero_weight import reset_zero_weight_connections
-from engine.ports.attachments import AssignedAddresses
+from engine.ports.cluster import AssignedAddresses
 from skep.api.addresses import overlaps
 from skep.api.errors import NotFound, Unsupported
 from skep.api.node_networks import is_node_local

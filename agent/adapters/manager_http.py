@@ -11,7 +11,7 @@ from typing import Any, cast
 
 import httptools
 
-from agent.ports.manager_api import Header, ManagerConnectionLost, ManagerRequest, ResponseStream
+from agent.ports.manager import Header, ManagerConnectionLost, ManagerRequest, ResponseStream
 from skep.api.http.raw_stream import RawStream
 from skep.api.http.send_buffer import enlarge_send_buffer
 from skep.api.swarm_errors import ManagerNotReady

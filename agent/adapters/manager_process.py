@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from agent.own_program import build_command
-from agent.ports.manager_process import (
+from agent.ports.manager import (
     ManagerArguments,
     ManagerExit,
     ManagerFailed,

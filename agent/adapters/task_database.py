@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from agent.ports.task_records import StoredRecords, TaskRecord
+from agent.ports.task_storage import StoredRecords, TaskRecord
 from engine.adapters.database import DatabaseRecords, open_records
 from engine.ports.records import RecordChange
 from skep.api.errors import Internal

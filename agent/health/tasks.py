@@ -1,4 +1,4 @@
-"""Find tasks that look healthy but cannot work: disconnected, paused or stopped ones.
+"""Find tasks that look healthy but cannot work, and image pulls that hang.
 
 Other nodes keep sending to the task's address. `docker network connect` is no remedy, because it
 gives the container another address.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, Never
 
 from agent.core.assignments import RunningTask
 from agent.core.task_to_container import is_predefined
@@ -18,10 +18,17 @@ from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from skep.api.types.assignments import AssignedNetwork
 from skep.api.types.node_health import NodeProblem
+from skep.api.types.tasks import WAITS_FOR_REGISTRY
+from skep.process.clock import Clock
+from skep.registry.session import RegistryActivity
 
 _BRIEF_COMMIT_S: Final = 5.0
 
 _STOPPED: Final = b"T"
+
+# Checks are counted instead of seconds, so that a stall of this node is not blamed on the registry.
+_CHECK_INTERVAL_S: Final = 1.0
+_MAX_SILENT_CHECKS: Final = 10
 
 
 async def check_disconnected_tasks(
@@ -114,3 +121,42 @@ def _read_stat(pid: int) -> tuple[bytes, int]:
     """Return a process's state and parent pid. The name before them may contain any character."""
     state, parent, _ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split(None, 2)
     return state, int(parent)
+
+
+class PullWatch:
+    """Tracks the unresponsive registries that the node's tasks wait for."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._silent_hosts: dict[object, str] = {}
+
+    async def watch(self, activity: RegistryActivity, set_notice: Callable[[str], None]) -> Never:
+        """Set a task's notice while the registry is unresponsive; clear it when cancelled."""
+        key, answer_count, silent_checks = object(), activity.answer_count, 0
+        try:
+            while True:
+                await self._clock.sleep(_CHECK_INTERVAL_S)
+                if activity.answer_count != answer_count:
+                    answer_count, silent_checks = activity.answer_count, 0
+                    if self._silent_hosts.pop(key, None):
+                        set_notice("")
+                elif activity.awaited_hosts:
+                    silent_checks += 1
+                    host = activity.awaited_hosts[0]
+                    if silent_checks >= _MAX_SILENT_CHECKS and self._silent_hosts.get(key) != host:
+                        self._silent_hosts[key] = host
+                        set_notice(f"{WAITS_FOR_REGISTRY} {host} does not answer")
+        finally:
+            if self._silent_hosts.pop(key, None):
+                set_notice("")
+
+    def list_problems(self) -> list[NodeProblem]:
+        """Return a problem for each silent registry."""
+        return [
+            NodeProblem(
+                reason="registry-silent",
+                message=f"new tasks wait for their image, because the registry {host} does not "
+                "answer: check the registry, and the node's DNS, firewall and proxy",
+            )
+            for host in sorted(set(self._silent_hosts.values()))
+        ]

@@ -9,9 +9,8 @@ from agent.core.migration.inventory import Inventory, get_name, get_volume_names
 from agent.core.migration.plan import MigrationPlan
 from agent.core.migration.requests import build_network_request
 from agent.migration.env import MigrationEnv
-from agent.migration.images import copy_images, group_by_base_layer
 from agent.migration.switch import finish_switchover, switch_over
-from agent.migration.volumes import copy_volume
+from agent.migration.transfer import copy_images, copy_volume, group_by_base_layer
 from skep.api.errors import SkepError
 
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from engine.core.volume import matches_name
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Unavailable

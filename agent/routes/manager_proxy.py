@@ -18,7 +18,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error
-from agent.ports.manager_api import Header, LocalManagerClient, ManagerRequest, ResponseStream
+from agent.ports.manager import Header, LocalManagerClient, ManagerRequest, ResponseStream
 from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image, with_warnings
 from skep.api.access.route_index import get_prefix
 from skep.api.access.table import OPERATIONS, find_operation

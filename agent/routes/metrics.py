@@ -12,7 +12,7 @@ from msgspec import Struct
 from starlette.types import Receive, Scope, Send
 
 from agent.core.swarm_status import is_control_available
-from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from agent.routes.prometheus import NodeCollector
 from agent.swarm.env import SwarmMembership
 from engine.system.env import ObjectCounts

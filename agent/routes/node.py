@@ -11,7 +11,7 @@ from starlette.requests import Request
 from agent.access.audit import NodeAudit
 from agent.core.swarm_status import ManagerPhase
 from agent.health.diagnosis import describe_stopped_manager, expire
-from agent.ports.manager_api import ManagerRequest, fetch
+from agent.ports.manager import ManagerRequest, fetch
 from agent.startup.origin import set_node_level
 from agent.swarm.env import SwarmEnv
 from agent.swarm.networks import NodeNetworksEnv

@@ -12,7 +12,7 @@ import structlog
 
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TemplateNodeInfo, build_template_context
-from agent.ports.task_files import CredentialFiles
+from agent.ports.task_storage import CredentialFiles
 from agent.secrets.env import IDENTITY_SUFFIX, LEASES_SUFFIX, CredentialsEnv
 from agent.secrets.identity_token import TokenFile, TokenIssuer
 from agent.secrets.leases import delivery

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from agent.ports.dispatcher import IdentityToken
-from agent.ports.task_files import CredentialFiles
+from agent.ports.task_storage import CredentialFiles
 from skep.api.errors import SkepError
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock

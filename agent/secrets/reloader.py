@@ -16,7 +16,7 @@ import structlog
 from agent.core.task_files import TaskFile
 from agent.core.task_to_container import task_name
 from agent.ports.executor import Executor
-from agent.ports.task_files import TaskFiles
+from agent.ports.task_storage import TaskFiles
 from skep.api.errors import NoSuchContainer, SkepError
 from skep.api.labels.change_mode import get_change_signal
 from skep.api.types.assignments import AssignedTask

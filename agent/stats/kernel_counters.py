@@ -10,8 +10,8 @@ from contextlib import suppress
 from msgspec import Struct
 
 from agent.core.task_to_container import LABEL_PREFIX
-from agent.stats.core import parse
-from agent.stats.core.rates import CounterReading, TaskCounters, UsageCounters
+from agent.stats.core import usage
+from agent.stats.core.usage import CounterReading, TaskCounters, UsageCounters
 from engine.adapters.runtime.stats_files import parse_counter_paths
 from engine.containers.record import ContainerRecord
 from skep.process.clock import Clock
@@ -72,13 +72,13 @@ class KernelCounters:
         return CounterReading(node, tasks)
 
     def _read_node(self) -> UsageCounters:
-        traffic = parse.parse_traffic(_read_text("/proc/self/net/dev"))
+        traffic = usage.parse_traffic(_read_text("/proc/self/net/dev"))
         devices = {name for name in traffic if os.path.exists(f"/sys/class/net/{name}/device")}
-        uplinks = [traffic[name] for name in parse.select_uplinks(traffic, devices)]
+        uplinks = [traffic[name] for name in usage.select_uplinks(traffic, devices)]
         return UsageCounters(
-            cpu_s=parse.parse_host_cpu_s(_read_text("/proc/stat")),
+            cpu_s=usage.parse_host_cpu_s(_read_text("/proc/stat")),
             time_s=self._clock.now_s(),
-            memory_bytes=parse.parse_host_memory_bytes(_read_text("/proc/meminfo")),
+            memory_bytes=usage.parse_host_memory_bytes(_read_text("/proc/meminfo")),
             receive_bytes=sum(received for received, _ in uplinks),
             transmit_bytes=sum(transmitted for _, transmitted in uplinks),
         )
@@ -86,11 +86,11 @@ class KernelCounters:
     def _read_task(self, process: TaskProcess, paths: dict[str, str]) -> TaskCounters:
         # Timestamp each task separately, since a busy daemon can delay this thread between tasks.
         time_s = self._clock.now_s()
-        cpu_s, memory_bytes = parse.parse_cgroup(
+        cpu_s, memory_bytes = usage.parse_cgroup(
             {name: _read_text(path) for name, path in paths.items()}
         )
         net_dev = _read_text(f"/proc/{process.pid}/net/dev") if process.has_own_network else ""
-        traffic = parse.parse_traffic(net_dev).values()
+        traffic = usage.parse_traffic(net_dev).values()
         return TaskCounters(
             time_s=time_s,
             cpu_s=cpu_s,
@@ -105,7 +105,7 @@ class KernelCounters:
 def _find_cgroup_files(process: TaskProcess) -> dict[str, str]:
     """Return the paths of a container's counters by name. Errors: OSError, ValueError."""
     paths = parse_counter_paths(_read_text(f"/proc/{process.pid}/cgroup"), process.container_id)
-    names = parse.CGROUP_V2_FILES if "memory.current" in paths else parse.CGROUP_V1_FILES
+    names = usage.CGROUP_V2_FILES if "memory.current" in paths else usage.CGROUP_V1_FILES
     return {name: str(paths[name]) for name in names if name in paths and paths[name].exists()}
 
 

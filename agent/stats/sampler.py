@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from agent.stats.core.rates import CounterReading, build_report
+from agent.stats.core.usage import CounterReading, build_report
 from skep.api.errors import SkepError
 from skep.api.types.usage import UsageReport
 from skep.process.clock import Clock

@@ -12,8 +12,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.ports.certificates import SourceAddress
-from agent.ports.manager_api import LocalManagerClient
-from agent.ports.manager_process import ManagerArguments
+from agent.ports.manager import LocalManagerClient, ManagerArguments
 from agent.ports.node_file import NodeFile
 from agent.swarm.node import SwarmNode
 from skep.api.types.cluster_networks import HostNetworks

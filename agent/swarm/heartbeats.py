@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from agent.core.reconnect import get_ping_interval_s
+from agent.core.manager_link import get_ping_interval_s
 from agent.ports.dispatcher import LeaderRedirect
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock

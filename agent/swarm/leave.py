@@ -8,7 +8,7 @@ import msgspec
 import structlog
 
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_api import ManagerRequest, fetch
+from agent.ports.manager import ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.node import SwarmNode
 from skep.api.errors import Internal, SkepError

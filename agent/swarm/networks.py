@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from agent.core.addresses import Interface
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error, is_control_available
-from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from engine.access.networks import NetworkGuard
 from engine.core.networks.network_filters import matches
 from engine.core.networks.network_options import DRIVERS, find_unknown_options, parse_options
@@ -25,9 +25,8 @@ from engine.networks import swarm_scope
 from engine.networks.create import NetworkExists, create, names_plugin
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import inspect, list_networks
-from engine.networks.prune import prune
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
-from engine.networks.remove import remove
+from engine.networks.remove import prune, remove
 from engine.overlay.env import OverlayEnv
 from engine.overlay.inspect import describe_services
 from skep.api.access.principal import Principal

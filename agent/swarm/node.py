@@ -15,10 +15,10 @@ from typing import Any, assert_never
 import msgspec
 import structlog
 
-from agent.access.sync import AccessSync
+from agent.access.replica import AccessSync
 from agent.core.addresses import split_host_port
+from agent.core.manager_link import ManagerPeers
 from agent.core.node_state import KnownManager, SavedNodeState
-from agent.core.peers import ManagerPeers
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.diagnosis import DiagnosisEnv, diagnose
 from agent.health.monitor import HealthMonitor
@@ -27,12 +27,12 @@ from agent.ports.certificates import Certificates
 from agent.ports.dispatcher import (
     DispatcherClient,
     DispatcherClientFactory,
+    Relays,
     SessionMessage,
     SessionRequest,
 )
-from agent.ports.manager_process import ManagerArguments, ManagerLauncher
+from agent.ports.manager import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
-from agent.ports.relay import Relays
 from agent.stats.sampler import UsageSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.detour import Detour

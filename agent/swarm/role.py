@@ -9,7 +9,7 @@ from dataclasses import replace
 import structlog
 
 from agent.ports.certificates import Certificates
-from agent.ports.manager_process import ManagerArguments, ManagerReady
+from agent.ports.manager import ManagerArguments, ManagerReady
 from agent.ports.node_file import NodeFile
 from agent.swarm.supervisor import Supervisor
 from skep.api.types.nodes import NodeRole

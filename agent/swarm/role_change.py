@@ -11,7 +11,7 @@ from typing import TypeVar
 import msgspec
 import structlog
 
-from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmMembership
 from skep.api.errors import NotFound, SkepError, Unavailable
 from skep.api.types.nodes import Node, NodeRole, NodeState

@@ -22,9 +22,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.host_networks import has_moved
-from agent.core.leader_link import LeaderLink, LinkFailure
-from agent.core.peers import ManagerPeers
-from agent.core.reconnect import Failure, choose_backoff
+from agent.core.manager_link import Failure, LeaderLink, LinkFailure, ManagerPeers, choose_backoff
 from agent.ports.dispatcher import (
     DispatcherClient,
     DispatcherClientFactory,

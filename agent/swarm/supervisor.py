@@ -10,7 +10,7 @@ import structlog
 from msgspec import Struct
 
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_process import (
+from agent.ports.manager import (
     ManagerArguments,
     ManagerExit,
     ManagerFailed,

@@ -8,7 +8,7 @@ from contextlib import suppress
 import msgspec
 
 from agent.core.swarm_status import ManagerPhase, get_manager_unavailable_error
-from agent.ports.manager_api import LocalManagerClient, ManagerRequest, fetch
+from agent.ports.manager import LocalManagerClient, ManagerRequest, fetch
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import ManagerErrorResponse
 from skep.api.errors import Unavailable

@@ -17,7 +17,7 @@ from agent.core.host_access import build_principal
 from agent.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
 from agent.core.task_to_container import TaskContainer, get_http_port, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
-from agent.ports.task_files import TaskFiles, TaskSockets
+from agent.ports.task_storage import TaskFiles, TaskSockets
 from agent.secrets.credentials import TaskCredentials
 from agent.tasks.claimed_volumes import (
     check_claimed_volumes,

@@ -7,7 +7,7 @@ import asyncio
 import structlog
 
 from agent.ports.dispatcher import DispatcherClient
-from agent.ports.task_records import TaskRecordStore
+from agent.ports.task_storage import TaskRecordStore
 from skep.api.errors import SkepError
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier

@@ -26,8 +26,13 @@ from agent.core.task_to_container import (
 from agent.overlay.sync import OverlaySync
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.executor import Executor, TaskLogReader
-from agent.ports.task_files import CredentialFiles, TaskFiles, TaskSockets
-from agent.ports.task_records import TaskRecord, TaskRecordStore
+from agent.ports.task_storage import (
+    CredentialFiles,
+    TaskFiles,
+    TaskRecord,
+    TaskRecordStore,
+    TaskSockets,
+)
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv

@@ -19,7 +19,7 @@ from typing import Any, cast
 import msgspec
 
 from agent.adapters.dispatcher_client import GrpcDispatchers
-from agent.core.peers import ManagerPeers
+from agent.core.manager_link import ManagerPeers
 from agent.ports.dispatcher import DispatcherClient, SessionClosed, SessionMessage, SessionRequest
 from agent.swarm.session import ManagerSession, SessionEnv
 from protos.errors import translate_rpc_errors

@@ -27,7 +27,7 @@ from engine.core.runtime.mount_record import MountRecord
 from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
-from engine.security.core.mount_labels import PRIVATE, get_relabel_mode
+from engine.security.core.labels import PRIVATE, get_relabel_mode
 from skep.api.access.fields.references import ListedKind, check_reference, check_unlisted
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import AdminRequired, Requirement, Rights

@@ -16,8 +16,8 @@ import structlog
 from engine.adapters.filesystems import sync_filesystems
 from engine.adapters.large_tree_copy import copy_in_process, is_large_tree
 from engine.adapters.openat2 import open_in_root
+from engine.adapters.trash import delete_tree_best_effort
 from engine.adapters.tree_copy import copy_tree
-from engine.adapters.tree_delete import delete_tree_best_effort
 from engine.adapters.volume_mount import is_mounted, mount_device, unmount_all
 from engine.core.volume import (
     MountPlan,

@@ -13,7 +13,7 @@ from engine.builder.env import BuildEnv
 from engine.builder.exporters.export_cache import INLINE
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.linter.lint import create_linter
-from engine.builder.plan.builtin_args import INLINE_CACHE, MULTI_PLATFORM, is_enabled
+from engine.builder.plan.options import INLINE_CACHE, MULTI_PLATFORM, is_enabled
 from engine.builder.plan.steps import LocalFiles, Source, StepFiles
 from engine.builder.progress.events import VertexWarning
 from engine.builder.progress.journal import ProgressJournal

@@ -9,7 +9,7 @@ import structlog
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.runtime.docker_socket import (
+from engine.core.runtime.docker_paths import (
     format_other_engine_warning,
     is_docker_socket,
     is_limited_socket,

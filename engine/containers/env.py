@@ -14,13 +14,11 @@ from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.networks.env import NetworksEnv
 from engine.ports.archiver import Archiver
-from engine.ports.bundles import Bundles
 from engine.ports.container_files import ContainerFiles, Rootfs
 from engine.ports.host import Kernel, ProcessLister, StatsFiles
-from engine.ports.log_delivery import LogDelivery
-from engine.ports.logs import LogFiles, LogRotator
+from engine.ports.logs import LogDelivery, LogFiles, LogRotator
 from engine.ports.plugins import Plugins
-from engine.ports.runtime import Monitor, OciRuntime
+from engine.ports.runtime import Bundles, Monitor, OciRuntime
 from engine.security.apparmor import AppArmor
 from engine.settings import LiveSettings
 from engine.trust.enforcer import TrustEnforcer

@@ -10,14 +10,13 @@ import structlog
 from msgspec import Struct
 
 from engine.containers.env import ContainersEnv
-from engine.containers.exec_create import check_can_exec, publish_exec_event
+from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
 from engine.containers.exec_instance import (
     ExecInstance,
     apply_exec_event,
     delete_instance,
     get_instance,
 )
-from engine.containers.exec_process import prepare_process
 from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.containers.exec_state import ExecEvent

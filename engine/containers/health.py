@@ -9,9 +9,8 @@ from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.exec_create import publish_exec_event
+from engine.containers.exec_create import prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
-from engine.containers.exec_process import prepare_process
 from engine.containers.record import ContainerRecord
 from engine.containers.secret_env import read_secret_env
 from engine.core.containers.container_state import Status

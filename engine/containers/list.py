@@ -23,10 +23,9 @@ from engine.core.containers.container_filters import (
     includes_stopped,
     matches,
 )
-from engine.core.containers.container_state import Status
+from engine.core.containers.container_state import Status, status_text
 from engine.core.containers.links import parse_links
-from engine.core.containers.status_text import status_text
-from engine.core.images.namespaces import split_namespace
+from engine.core.images.image_names import split_namespace
 from skep.api.errors import SkepError
 from skep.api.references import parse_normalized
 from skep.api.types.containers import (

@@ -26,8 +26,7 @@ from engine.core.logs.line_reader import BufferedOutput, LineReader, LogLine
 from engine.core.logs.log_drivers import REMOTE_DRIVERS, LineEncoder
 from engine.core.logs.log_options import is_plugin_driver
 from engine.core.logs.log_source import LogSource
-from engine.ports.log_delivery import LogConnection, LogDelivery, LogDestination
-from engine.ports.logs import FilePosition, LogCursor
+from engine.ports.logs import FilePosition, LogConnection, LogCursor, LogDelivery, LogDestination
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.containers import LogConfig
 from skep.process.backoff import Backoff

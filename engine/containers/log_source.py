@@ -8,8 +8,7 @@ import structlog
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_details import extra_attributes
-from engine.core.logs.log_source import LogSource
+from engine.core.logs.log_source import LogSource, extra_attributes
 from engine.core.logs.log_tag import InvalidTag, TagContext, expand_tag
 from engine.core.timestamps import format_utc
 from skep.api.ids import short_id

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import update_etc_files
 from engine.containers.record import ContainerRecord
-from engine.networks.disconnect import disconnect as unplug
+from engine.networks.connect import disconnect as unplug
 from engine.networks.open_sandbox import to_sandbox
 from skep.api.errors import SkepError
 

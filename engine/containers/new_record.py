@@ -26,7 +26,7 @@ from engine.core.containers.container_state import LifecycleState
 from engine.core.containers.ignored_options import list_ignored_options
 from engine.core.containers.merge import command_line, merge
 from engine.core.runtime import docker_paths
-from engine.core.runtime.docker_socket import is_limited_socket
+from engine.core.runtime.docker_paths import is_limited_socket
 from engine.core.runtime.environment import check_cwd
 from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
 from engine.core.runtime.mount_record import (

@@ -1,15 +1,21 @@
-"""Remove a container, for `docker rm`."""
+"""Remove containers, for `docker rm` and `docker container prune`."""
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
+
+from msgspec import Struct
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import delete_files, unregister
 from engine.containers.stop import terminate
+from engine.core.containers.container_filters import check_prune_filters
 from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
+from engine.core.timestamps import parse_until
 from skep.api.errors import Conflict, SkepError
+from skep.api.filters import passes_label_filters
 from skep.api.signals import KILL
 
 _KILL_TIMEOUT_S = 10
@@ -56,3 +62,45 @@ async def _delete_or_mark_dead(env: ContainersEnv, record: ContainerRecord) -> N
         env.store.reserve_name(record.name, record.id)
         await env.store.put(replace(record, state=state))
         raise
+
+
+class ContainerPruneResponse(Struct, frozen=True):
+    """The removed containers and the reclaimed bytes."""
+
+    ContainersDeleted: list[str] | None = None
+    SpaceReclaimed: int = 0
+
+
+async def prune(
+    env: ContainersEnv,
+    filters: Mapping[str, Collection[str]] | None = None,
+) -> ContainerPruneResponse:
+    """Remove the stopped containers that match the `label`, `label!` and `until` filters.
+
+    Errors:  InvalidFilter.
+    """
+    filters = filters or {}
+    check_prune_filters(filters)
+    now_ns = env.clock.now_ns()
+    before_ns = min(
+        (parse_until(text, now_ns) for text in filters.get("until", ())), default=now_ns
+    )
+    removed_ids: list[str] = []
+    reclaimed_bytes = 0
+    for record in env.store.all():
+        labels = record.config.Labels or {}
+        if (
+            record.state.is_running
+            or record.created_ns > before_ns
+            or not passes_label_filters(labels, filters)
+        ):
+            continue
+        try:
+            size_bytes = await env.images.snapshotter.usage(record.id)
+            await remove(env, record.id)
+        except SkepError:
+            continue  # a concurrent request has started or removed the container
+        removed_ids.append(record.id)
+        reclaimed_bytes += size_bytes
+    env.events.publish("container", "prune", "", {"reclaimed": str(reclaimed_bytes)})
+    return ContainerPruneResponse(removed_ids or None, reclaimed_bytes)

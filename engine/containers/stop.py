@@ -1,4 +1,4 @@
-"""Stop a container, for `docker stop`: send its stop signal, then SIGKILL after a timeout."""
+"""Stop a container or send it a signal, for `docker stop` and `docker kill`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.teardown import get_runtime
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.runtime.runtime_errors import RuntimeFailed
-from skep.api.errors import Expired, NotModified
+from skep.api.errors import Conflict, Expired, Internal, NotModified
 from skep.api.signals import KILL, TERM, parse_signal
 
 log = structlog.get_logger(__name__)
@@ -151,3 +151,45 @@ def _stop_timeout_s(env: ContainersEnv, record: ContainerRecord) -> int:
 async def _completes_within(future: asyncio.Future[int], timeout_s: float | None) -> bool:
     done, _ = await asyncio.wait({future}, timeout=timeout_s)
     return bool(done)
+
+
+class CannotKill(Conflict):
+    """The container is not running."""
+
+    def __init__(self, ref: str, container_id: str) -> None:
+        super().__init__(f"cannot kill container: {ref}: container {container_id} is not running")
+
+
+class KillFailed(Internal):
+    """The container is still running after SIGKILL."""
+
+    def __init__(self, ref: str) -> None:
+        super().__init__(
+            f"cannot kill container: {ref}: tried to kill container, "
+            "but did not receive an exit event"
+        )
+
+
+async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
+    """Signal a container's init process; with KILL (the default), wait until it has exited.
+
+    The stop signal and KILL count as a stop by the user: the restart policy does not apply.
+    Errors:  NoSuchContainer, InvalidArgument, CannotKill, KillFailed.
+    """
+    signal_number = parse_signal(signal) if signal else KILL
+    record = env.store.resolve(ref)
+    if not record.state.is_running:
+        raise CannotKill(ref, record.id)
+    live = env.live.get_or_create(record.id)
+    if signal_number in {KILL, get_stop_signal(record)}:
+        live.stop_requested = True
+        if await cancel_restart(env, record.id):
+            return
+    exited = live.exited.subscribe()
+    try:
+        await send_signal(env, record.id, signal_number)
+        if signal_number == KILL and not (await asyncio.wait({exited}, timeout=_KILL_TIMEOUT_S))[0]:
+            raise KillFailed(ref)
+    finally:
+        exited.cancel()
+    await env.networks.drivers.wait_for_release(record.id, live.teardown)

@@ -15,10 +15,9 @@ from engine.containers.events import publish_event
 from engine.containers.health import watch_health
 from engine.containers.inspect import render_container
 from engine.containers.launch import launch
-from engine.containers.live import LiveContainer
+from engine.containers.live import RETENTION_S, LiveContainer, RecentExit
 from engine.containers.log_delivery import start_delivery
 from engine.containers.log_rotation import rotate_in_background
-from engine.containers.recent_exits import RETENTION_S, RecentExit
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
 from engine.containers.teardown import get_runtime, teardown

@@ -16,8 +16,8 @@ from engine.containers.env import ContainersEnv
 from engine.containers.inspect import render_container
 from engine.containers.log_source import render_tag_or_id
 from engine.containers.record import ContainerRecord
-from engine.core.logs.log_details import extra_attributes
 from engine.core.logs.log_options import parse_rotation
+from engine.core.logs.log_source import extra_attributes
 from engine.docker_files.core.formats import JsonLineEncoder, render_config
 from engine.docker_files.journal import JournalEntry
 from engine.docker_files.json_file import JsonLogFile

@@ -1,9 +1,10 @@
-"""Stream past and new events to a client."""
+"""Deliver past and new events: as a stream to a client, or in batches to a manager."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
+from contextlib import closing, suppress
 
 import msgspec
 
@@ -11,12 +12,15 @@ from engine.core.event_filters import EventFilters, compile_filters
 from engine.events.bus import EventBus, EventCheck, EventSubscription
 from skep.api.access.unrestricted import Unrestricted
 from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_events import KEEPALIVE_S, ContainerEventBatch
 from skep.api.types.events import EventMessage
 from skep.process.clock import Clock
 from skep.process.times import SECOND_NS
 
 _ENCODER = msgspec.json.Encoder()
 _TYPES_WITH_LEGACY_FIELDS = frozenset({"container", "image"})
+
+_BATCH_DELAY_S = 0.02
 
 
 class EventQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -123,3 +127,44 @@ def _with_legacy_fields(message: EventMessage) -> EventMessage:
     if message.Type == "container" and image:
         legacy_fields["from_"] = image
     return msgspec.structs.replace(message, **legacy_fields)
+
+
+async def stream_batches(
+    bus: EventBus,
+    clock: Clock,
+    after_ns: int,
+    *,
+    include_execs: bool,
+    check: EventCheck | Unrestricted,
+) -> AsyncIterator[bytes]:
+    """Yield batches as JSON lines: first the history after `after_ns`, then new events.
+
+    Every batch is read from the bus's history, so a slow reader needs no queue. If events were
+    evicted before it read them, the batch reports the gap in `LostUntil`.
+    """
+    keepalive_due_s = clock.now_s()
+    while True:
+        batch = read_batch(bus, after_ns, include_execs=include_execs, check=check)
+        after_ns = batch.Until
+        with closing(bus.subscribe(check)) as subscription:
+            if not (batch.Events or batch.LostUntil or clock.now_s() >= keepalive_due_s):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(keepalive_due_s - clock.now_s()):
+                        await subscription.next()
+                continue
+        yield msgspec.json.encode(batch) + b"\n"
+        keepalive_due_s = clock.now_s() + KEEPALIVE_S
+        await clock.sleep(_BATCH_DELAY_S)
+
+
+def read_batch(
+    bus: EventBus, after_ns: int, *, include_execs: bool, check: EventCheck | Unrestricted
+) -> ContainerEventBatch:
+    """Return the container events from the history that are later than `after_ns`."""
+    events = [
+        event
+        for event in bus.history(after_ns + 1, None, check)
+        if event.Type == "container" and (include_execs or not event.Action.startswith("exec_"))
+    ]
+    lost_until_ns = bus.history_start_ns if bus.history_start_ns > after_ns else 0
+    return ContainerEventBatch(Events=events, Until=bus.checkpoint(), LostUntil=lost_until_ns)

@@ -12,8 +12,7 @@ from msgspec import UNSET
 from engine.gateway.core.plan import AddressesByNetwork, GatewayEndpoint
 from engine.gateway.core.tables import ISOLATION_TABLE, OPEN_PORTS_TABLE
 from engine.networks.close_sandbox import close_sandbox
-from engine.networks.connect import connect
-from engine.networks.disconnect import disconnect
+from engine.networks.connect import connect, disconnect
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.reconfigure import compute_default_routes
 from engine.networks.record import EndpointRecord

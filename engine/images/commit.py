@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from engine.core.images.chain import chain_id
 from engine.core.images.image_config import (
     ConfigRootFS,
     History,
     ImageConfigFile,
+    chain_id,
     encode_config,
     parse_image_config,
 )

@@ -1,17 +1,27 @@
-"""Inspect an image."""
+"""Inspect an image, and return its history (`docker history`)."""
 
 from __future__ import annotations
 
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from engine.core.images.image_config import History, parse_image_config
+from engine.core.images.image_filters import ImageFilterFields
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
 from engine.images.select_platform import choose_image, describe_manifest, resolve_index
+from skep.api.references import parse_normalized
 from skep.api.types.containers import ContainerConfig, DriverData
-from skep.api.types.images import FullImageConfig, ImageConfig, ImageInspect, ImageMetadata, RootFS
-from skep.process.times import to_api_time
+from skep.api.types.images import (
+    FullImageConfig,
+    ImageConfig,
+    ImageHistoryItem,
+    ImageInspect,
+    ImageMetadata,
+    RootFS,
+)
+from skep.process.times import SECOND_NS, to_api_time
 from skep.registry.core.manifest import OciPlatform
 
 DESCRIPTOR_SINCE = (1, 48)
@@ -19,6 +29,8 @@ _OCI_CONFIG_SINCE = (1, 50)
 _LEGACY_BUILDER_FIELDS_REMOVED_IN = (1, 52)
 _VIRTUAL_SIZE_REMOVED_IN = (1, 44)
 _CONTAINER_FIELDS_REMOVED_IN = (1, 45)
+
+_MISSING_ID = "<missing>"
 
 
 def inspect(
@@ -101,3 +113,46 @@ def _render_graph_driver(env: ImagesEnv, image: ImageRecord) -> DriverData:
     if lower[1:]:
         paths["LowerDir"] = ":".join(lower[1:])
     return DriverData("overlay2", paths)
+
+
+def list_history(
+    env: ImagesEnv, ref: str, platform: OciPlatform | None = None
+) -> list[ImageHistoryItem]:
+    """Return the history entries, newest first; only the newest has an id.
+
+    Errors:  NoSuchImage; NotFound if the image does not match the requested platform.
+    """
+    image = choose_image(env, ref, *filter(None, [platform]))
+    config = parse_image_config(env.blobs.read(image.id))
+    sizes = iter([env.store.get_layer_size(chain) for chain in image.chain_ids])
+    items = [
+        _to_history_item(step, 0 if step.empty_layer else next(sizes, 0)) for step in config.history
+    ]
+    # Layers that the history does not mention get an entry too.
+    items += [_to_history_item(History(created=config.created), size) for size in sizes]
+    items.reverse()
+    if not items:
+        items = [_to_history_item(History(created=config.created), 0)]
+    return [_with_id_and_tags(env, image, items[0]), *items[1:]]
+
+
+def _to_history_item(step: History, size: int) -> ImageHistoryItem:
+    return ImageHistoryItem(
+        Comment=step.comment,
+        Created=ImageFilterFields(step.created, {}).created_ns // SECOND_NS,
+        CreatedBy=step.created_by,
+        Id=_MISSING_ID,
+        Size=size,
+        Tags=None,
+    )
+
+
+def _with_id_and_tags(
+    env: ImagesEnv, image: ImageRecord, item: ImageHistoryItem
+) -> ImageHistoryItem:
+    names = [parse_normalized(reference) for reference in env.store.references(image.id)]
+    tags = [name.familiar for name in names if name.tag]
+    return ImageHistoryItem(
+        Comment=item.Comment, Created=item.Created, CreatedBy=item.CreatedBy, Size=item.Size,
+        Id=image.id, Tags=tags or None,
+    )  # fmt: skip

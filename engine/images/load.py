@@ -6,8 +6,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from engine.core.images.chain import chain_ids
-from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
+from engine.core.images.image_config import MAX_CONFIG_BYTES, chain_ids, parse_image_config
 from engine.core.images.platform import format_platform, matches_platform
 from engine.images.add_platform import merge_index
 from engine.images.archive_plan import PlannedImage, PlannedIndex, plan_archive

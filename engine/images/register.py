@@ -9,8 +9,7 @@ from contextlib import ExitStack
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.images.chain import chain_id, chain_ids
-from engine.core.images.image_config import parse_image_config
+from engine.core.images.image_config import chain_id, chain_ids, parse_image_config
 from engine.core.images.push_plan import build_manifest, encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import has_only_gzip_layers, read_stored_manifest, with_descriptor

@@ -10,9 +10,8 @@ from typing import Any
 
 import msgspec
 
-from engine.core.images.namespaces import split_namespace
-from engine.images.catalog import ImageCatalog
-from engine.images.indexes import IndexTable, decode_index_record, encode_index_record
+from engine.core.images.image_names import split_namespace
+from engine.images.catalog import ImageCatalog, IndexTable, decode_index_record, encode_index_record
 from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from engine.networks.record import SWARM, EndpointRecord, NetworkRecord
 from engine.overlay.env import OverlayEnv
-from engine.ports.attachments import AssignedAddresses
+from engine.ports.cluster import AssignedAddresses
 from skep.api.addresses import parse_ip
 from skep.api.errors import (
     AmbiguousPrefix,

@@ -29,6 +29,7 @@ from engine.overlay.addresses import (
 from engine.overlay.balance import rebuild_balancer, remove_balancer
 from engine.overlay.connections import stop_counting_host
 from engine.overlay.env import OverlayEnv
+from engine.overlay.filters import list_tunnel_ports
 from engine.overlay.flows import delete_flows_to_endpoints
 from engine.overlay.gateway import close_gateway
 from engine.overlay.ingress import close_ingress
@@ -39,7 +40,6 @@ from engine.overlay.namespace import (
     remove_stale_namespaces,
 )
 from engine.overlay.path_mtu import limit_sandbox
-from engine.overlay.tunnel_filter import list_tunnel_ports
 from engine.ports.network import LinkSpec
 from skep.api.errors import SkepError
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings

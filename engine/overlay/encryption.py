@@ -17,8 +17,8 @@ from engine.core.overlay.esp import (
 )
 from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.networks.record import NetworkRecord
-from engine.overlay.encryption_state import EncryptionSpec
 from engine.overlay.env import OverlayEnv
+from engine.overlay.state import EncryptionSpec
 from engine.ports.network import Repairs
 from skep.api.addresses import get_ip_version
 from skep.api.types.overlay import OverlayKey

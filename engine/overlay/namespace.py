@@ -18,13 +18,13 @@ from engine.overlay.encryption import (
     remove_stale_encryption,
 )
 from engine.overlay.env import OverlayEnv
-from engine.overlay.source_filter import sync_source_filter
-from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_filter import (
+from engine.overlay.filters import (
     clear_tunnel_senders,
     remove_stale_tunnel_filter,
     set_tunnel_senders,
+    sync_source_filter,
 )
+from engine.overlay.state import NetworkState
 from engine.ports.overlay import OverlayNamespaceSpec
 
 log = structlog.get_logger(__name__)

@@ -23,6 +23,7 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.balance import update_balancers
 from engine.overlay.encryption import is_encrypted, sync_encryption
 from engine.overlay.env import OverlayEnv
+from engine.overlay.filters import list_tunnel_ports, set_tunnel_senders
 from engine.overlay.flows import delete_flows, retire_targets
 from engine.overlay.namespace import (
     close_unused_namespace,
@@ -31,7 +32,6 @@ from engine.overlay.namespace import (
     update_namespace,
 )
 from engine.overlay.state import NetworkState
-from engine.overlay.tunnel_filter import list_tunnel_ports, set_tunnel_senders
 from skep.api.types.overlay import Member, OverlayService, TargetsChange
 
 

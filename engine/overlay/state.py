@@ -1,4 +1,4 @@
-"""In-memory state of overlay networks: members, services and per-sandbox load balancers.
+"""In-memory state of overlay networks: members, services, peers and encryption.
 
 A member is an endpoint on a network, on any node. A target is a member that receives the traffic
 of a service.
@@ -8,25 +8,69 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
+from msgspec import Struct
+
 from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.balance import BalancerTable
-from engine.core.overlay.discovery import targets_by_address
+from engine.core.overlay.discovery import filter_targets, targets_by_address
+from engine.core.overlay.esp import Associations, TunnelPath
 from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
-from engine.core.overlay.reachable import filter_targets
 from engine.core.overlay.source_filter import SourceFilter
 from engine.core.overlay.tunnel_filter import TunnelFilter
+from engine.networks.record import OverlayRecord
 from engine.networks.sandbox import SYSTEM_SANDBOXES
-from engine.overlay.encryption_state import EncryptionState
-from engine.ports.attachments import Attachments, NoAttachments
+from engine.ports.cluster import Attachments, NoAttachments
 from engine.ports.gateway import NodeGateway
 from skep.api.types.gateway import HttpRoute
 from skep.api.types.node_health import BrokenPath
-from skep.api.types.overlay import Member, OverlayService, canary_side_id
+from skep.api.types.overlay import Member, OverlayKey, OverlayService, canary_side_id
 from skep.process.notifier import Notifier
+
+
+class EncryptionSpec(Struct, frozen=True):
+    """The desired IPsec configuration.
+
+    tunnels:  the (VNI, UDP port) of each encrypted tunnel.
+    paths:    the (local address, peer address, UDP port) of each peer.
+    keys:     the managers' keys, or None until they have been received.
+    """
+
+    tunnels: frozenset[tuple[int, int]]
+    paths: frozenset[TunnelPath]
+    keys: tuple[OverlayKey, ...] | None
+
+    @property
+    def vnis(self) -> set[int]:
+        """The VXLAN ids of the tunnels."""
+        return {vni for vni, _ in self.tunnels}
+
+    @property
+    def ports(self) -> set[int]:
+        """The UDP ports of the tunnels; in practice a single one."""
+        return {port for _, port in self.tunnels}
+
+
+@dataclass(slots=True)
+class EncryptionState:
+    """Encrypted networks by id, their keys, and the spec last applied to the kernel.
+
+    inherited:  the previous daemon's security associations, used until the managers send the keys.
+    on_use:     called before a network is encrypted, so that the keeper starts watching IPsec.
+    """
+
+    networks: dict[str, OverlayRecord] = field(default_factory=dict)
+    keys: tuple[OverlayKey, ...] | None = None
+    applied: EncryptionSpec | None = field(
+        default_factory=lambda: EncryptionSpec(frozenset(), frozenset(), None)
+    )
+    inherited: Associations | None = None
+    on_use: Callable[[], None] = lambda: None
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class FlowTarget(NamedTuple):

@@ -1,33 +1,40 @@
-"""Look up the plugins of this node."""
+"""Look up the plugins of this node, and activate legacy plugins."""
 
 from __future__ import annotations
 
 import asyncio
 import builtins
-from collections.abc import Callable, Collection
+import math
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 import structlog
 
-from engine.plugins import legacy, supervise
+from engine.plugins import supervise
 from engine.plugins.env import PluginsEnv
+from engine.plugins.remote import RemotePlugin
 from engine.ports.plugins import Plugin
 from skep.api.errors import SkepError
 from skep.api.plugins import discovery
+from skep.api.plugins.client import PluginClient
+from skep.api.plugins.discovery import PluginDirectories, PluginError
 from skep.process.tasks import run_to_completion
 
 log = structlog.get_logger(__name__)
+
+_HANDSHAKE_TIMEOUT_S: Final = 10.0
+_PROBE_TIMEOUT_S: Final = 2.0
+_HUNG_RETRY_S: Final = 30.0
 
 
 class PluginCatalog:
     """Implements `Plugins`."""
 
-    def __init__(
-        self, exec_root: Path, directories: discovery.PluginDirectories | None = None
-    ) -> None:
-        self._exec_root = exec_root
-        self._directories = directories
-        self._legacy: legacy.LegacyPlugins | None = None
+    def __init__(self, exec_root: Path, directories: PluginDirectories | None = None) -> None:
+        self._directories = directories or PluginDirectories(exec_root=exec_root)
+        self._legacy = LegacyPlugins(self._directories)
         self._create_env: Callable[[], PluginsEnv] | None = None
         self._env: PluginsEnv | None = None
         self._env_lock = asyncio.Lock()
@@ -64,7 +71,7 @@ class PluginCatalog:
         """Return a plugin; see `Plugins.get`."""
         if self._env is not None and (record := self._env.store.find(name)):
             return self._env.store.get_client(record, capability)
-        return await (await self._load_legacy()).get(name, capability)
+        return await self._legacy.get(name, capability)
 
     async def list(self, capability: str) -> builtins.list[Plugin]:
         """Return the plugins with a capability; see `Plugins.list`."""
@@ -73,8 +80,8 @@ class PluginCatalog:
 
     async def list_names(self) -> dict[str, builtins.list[str]]:
         """Return the names of the usable plugins, by their capability in lower case."""
-        files = await asyncio.to_thread(discovery.list_legacy_plugins, self._get_directories())
-        plugins = await (await self._load_legacy()).probe(files) if files else {}
+        files = await asyncio.to_thread(discovery.list_legacy_plugins, self._directories)
+        plugins = await self._legacy.probe(files) if files else {}
         for record in self._env.store.all() if self._env else ():
             for alias in record.aliases:
                 plugins.pop(alias, None)
@@ -107,16 +114,61 @@ class PluginCatalog:
         for callback in self._subscribers:
             callback()
 
-    def _get_directories(self) -> discovery.PluginDirectories:
-        return self._directories or discovery.PluginDirectories(exec_root=self._exec_root)
-
-    async def _load_legacy(self) -> legacy.LegacyPlugins:
-        self._legacy = self._legacy or legacy.LegacyPlugins(self._get_directories())
-        return self._legacy
-
     async def _restore_env(self) -> PluginsEnv:
         assert self._create_env is not None
         env = await asyncio.to_thread(self._create_env)
         await supervise.restore(env)
         self._env = env
         return env
+
+
+@dataclass(frozen=True, slots=True)
+class _Handshake:
+    """A cached handshake result, valid until the plugin's file changes or until `expires_s`."""
+
+    changed_ns: int = 0
+    expires_s: float = 0
+    capabilities: frozenset[str] = frozenset()
+    socket_path: str = ""
+
+
+class LegacyPlugins:
+    """The plugins that run on the host, outside the daemon's control."""
+
+    def __init__(self, directories: PluginDirectories) -> None:
+        self._directories = directories
+        self._clients: dict[tuple[str, str], Plugin] = {}
+        self._handshakes: dict[str, _Handshake] = {}
+
+    async def get(self, name: str, capability: str) -> Plugin:
+        """Return a plugin, even if it has gone away since its activation; see `Plugins.get`."""
+        key = name, capability.lower()
+        if key not in self._clients:
+            handshake = self._handshakes.get(name, _Handshake())
+            plugin = RemotePlugin(name, capability, self._directories, handshake.socket_path)
+            if capability.lower() not in handshake.capabilities:
+                await plugin.activate(_HANDSHAKE_TIMEOUT_S)
+            self._clients.setdefault(key, plugin)
+        return self._clients[key]
+
+    async def probe(self, files: Mapping[str, int]) -> dict[str, frozenset[str]]:
+        """Return the capabilities of the plugins from `list_legacy_plugins`, in lower case."""
+        await asyncio.gather(*(self._refresh(*file) for file in files.items()))
+        return {name: self._handshakes[name].capabilities for name in files}
+
+    async def _refresh(self, name: str, changed_ns: int) -> None:
+        now_s = asyncio.get_running_loop().time
+        last = self._handshakes.get(name, _Handshake())
+        if last.changed_ns == changed_ns and now_s() < last.expires_s:
+            return
+        try:
+            async with asyncio.timeout(_PROBE_TIMEOUT_S):
+                capabilities, socket_path = await PluginClient(name, "", self._directories).probe()
+            self._handshakes[name] = _Handshake(changed_ns, math.inf, capabilities, socket_path)
+        except (PluginError, TimeoutError) as error:
+            if last.changed_ns != changed_ns:
+                log.warning("plugin.not_activated", plugin=name, reason=str(error) or "timed out")
+            # Cache timeouts, so that a hung plugin does not slow down every listing.
+            expires_s = now_s() + _HUNG_RETRY_S if isinstance(error, TimeoutError) else 0
+            known = last.capabilities | {kind for other, kind in self._clients if other == name}
+            self._handshakes[name] = _Handshake(changed_ns, expires_s, known, last.socket_path)

@@ -15,8 +15,8 @@ from engine.plugins.content import open_blobs, stage_content, unpack_rootfs
 from engine.plugins.core.config import CONFIG_MEDIA_TYPE, MAX_CONFIG_BYTES
 from engine.plugins.core.record import PluginContent, PluginRecord, normalize_name
 from engine.plugins.disk import run_on_disk
+from engine.plugins.distribution import parse_config
 from engine.plugins.env import PluginsEnv, publish_event
-from engine.plugins.pull import parse_config
 from engine.ports.storage import BlobStore
 from skep.api.errors import InvalidArgument
 from skep.api.ids import new_id

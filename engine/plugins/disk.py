@@ -16,6 +16,7 @@ import errno
 import os
 import secrets
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar, TypeVarTuple
 
@@ -24,13 +25,14 @@ import structlog
 
 from engine.adapters.filesystems import sync_filesystems
 from engine.adapters.images.rootfs_directory import allow_traversal
-from engine.adapters.tree_delete import delete_tree_best_effort
-from engine.plugins.core.paths import PluginPaths, resolve_host_path
-from engine.plugins.core.record import PluginRecord
-from engine.plugins.mounts import unmount_tree
+from engine.adapters.mounts import detach
+from engine.adapters.trash import delete_tree_best_effort
+from engine.adapters.volume_mount import list_mount_points
+from engine.plugins.core.record import PluginPaths, PluginRecord, resolve_host_path
 from skep.api.errors import Internal, NoSpaceLeft
 from skep.api.ids import short_id
 from skep.api.plugins.discovery import INDEX_FILE, ManagedAddress
+from skep.process import linux
 from skep.process.atomic_files import fsync_paths, replace_file
 from skep.process.tasks import finish_in_thread
 
@@ -169,3 +171,38 @@ def _read_link(path: Path) -> str | None:
         if error.errno in {errno.EINVAL, errno.ENOENT, errno.ENOTDIR, errno.ENOTCONN}:
             return None
         raise
+
+
+# Share and release a plugin's mounts. These functions block, and raise OSError.
+
+
+def make_shared(directory: Path) -> None:
+    """Make a directory a shared mount, so that the host sees the plugin's mounts in it."""
+    directory.mkdir(mode=0o755, exist_ok=True)
+    if directory.resolve() not in list_mount_points(directory.resolve()):
+        linux.mount(str(directory), directory, None, linux.MS_BIND, None)
+        # Leave the parent's peer group, or each mount would also appear beneath this one.
+        linux.mount(None, directory, None, linux.MS_PRIVATE, None)
+    linux.mount(None, directory, None, linux.MS_SHARED, None)
+
+
+def detach_dead_mounts(directory: Path) -> None:
+    """Detach a crashed plugin's dead FUSE mounts, which would block remounting after a restart."""
+    for path in list_mount_points(directory.resolve(), "fuse"):
+        try:
+            os.statvfs(path)
+        except OSError as error:
+            if error.errno in {errno.ENOTCONN, errno.ECONNABORTED}:
+                detach(path)
+
+
+def unmount_tree(directory: Path) -> None:
+    """Detach all mounts in a directory; fail if one remains."""
+    while mounts := list_mount_points(directory.resolve()):
+        # Detaching the outermost mount detaches its submounts, avoiding lookups in dead mounts.
+        outermost = min(mounts)
+        with suppress(OSError):  # the unmount must not propagate to the source of a bind
+            linux.mount(None, outermost, None, linux.MS_REC | linux.MS_PRIVATE, None)
+        detach(outermost)
+        if len(list_mount_points(directory.resolve())) >= len(mounts):
+            raise OSError(errno.EBUSY, "cannot unmount", str(outermost))

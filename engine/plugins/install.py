@@ -9,13 +9,12 @@ from msgspec.structs import replace
 
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.plugins.content import stage_content
-from engine.plugins.core.config import check_privileges
-from engine.plugins.core.options import carry_over_values
+from engine.plugins.core.config import carry_over_values, check_privileges
 from engine.plugins.core.record import PluginRecord, normalize_name
 from engine.plugins.disk import run_on_disk
-from engine.plugins.enable import check_disabled
+from engine.plugins.distribution import pull_content, resolve_plugin
 from engine.plugins.env import PluginsEnv, publish_event
-from engine.plugins.pull import pull_content, resolve_plugin
+from engine.plugins.operations import check_disabled
 from skep.api.ids import new_id
 from skep.api.references import parse_normalized
 from skep.api.types.plugins import PluginPrivilege

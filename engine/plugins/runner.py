@@ -13,14 +13,18 @@ from pathlib import Path
 from typing import Any, Final
 
 from engine.plugins.content import mount_rootfs
+from engine.plugins.core.config import resolve_settings
 from engine.plugins.core.oci_spec import build_plugin_spec
-from engine.plugins.core.options import resolve_settings
 from engine.plugins.core.record import PluginRecord
-from engine.plugins.disk import PluginDisk, run_on_disk
-from engine.plugins.mounts import detach_dead_mounts, make_shared, unmount_tree
-from engine.ports.bundles import Bundles
+from engine.plugins.disk import (
+    PluginDisk,
+    detach_dead_mounts,
+    make_shared,
+    run_on_disk,
+    unmount_tree,
+)
 from engine.ports.host import Kernel
-from engine.ports.runtime import Monitor, MonitoredProcess, MonitorSpec, OciRuntime
+from engine.ports.runtime import Bundles, Monitor, MonitoredProcess, MonitorSpec, OciRuntime
 from engine.settings import LiveSettings
 from skep.api.errors import InvalidArgument
 from skep.process.printable import sanitize_line

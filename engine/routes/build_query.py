@@ -13,10 +13,10 @@ import msgspec
 from engine.builder.attestations.core.options import parse_attestations
 from engine.builder.cache.core.usage import PruneRule
 from engine.builder.classic.build import ContextSource
-from engine.builder.plan.builtin_args import HOSTNAME
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.plan.options import (
     CONTEXT,
+    HOSTNAME,
     BuildOptions,
     ContextKind,
     StepLimits,

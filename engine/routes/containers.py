@@ -13,15 +13,13 @@ from starlette.responses import Response
 
 from engine.containers.create import create
 from engine.containers.inspect import inspect, with_legacy_aliases, with_legacy_config
-from engine.containers.kill import kill
 from engine.containers.links import unlink
 from engine.containers.list import list_containers, without_annotations
 from engine.containers.pause import pause, unpause
-from engine.containers.prune import ContainerPruneResponse, prune
-from engine.containers.remove import remove
-from engine.containers.rename import rename
+from engine.containers.remove import ContainerPruneResponse, prune, remove
 from engine.containers.start import restart, start
-from engine.containers.stop import stop
+from engine.containers.stop import kill, stop
+from engine.containers.update import rename
 from engine.containers.wait import wait
 from engine.core.containers.create_versions import (
     PLATFORM_SINCE,

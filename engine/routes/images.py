@@ -12,19 +12,17 @@ from starlette.responses import Response
 
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
-from engine.images import attestations, import_url
+from engine.images import attestations, import_
 from engine.images.distribution import inspect_distribution, login, search
 from engine.images.env import ImagesEnv
-from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, import_image
-from engine.images.inspect import inspect
+from engine.images.inspect import inspect, list_history
 from engine.images.list import CONTAINER_COUNT_SINCE, get_cached_image_list, list_images
 from engine.images.load import load
 from engine.images.progress import NO_PROGRESS
-from engine.images.prune import prune
 from engine.images.pull import parse_pull_reference, pull
 from engine.images.push import push
-from engine.images.remove import remove
+from engine.images.remove import prune, remove
 from engine.images.save import save
 from engine.images.tag import tag
 from engine.routes.envs import Images, Trust, get_compatibility_level
@@ -102,7 +100,7 @@ async def create_image(request: Request, env: Images, trust: Trust, query: Query
         return StreamResponse(await stream_import(env, request.stream(), spec))
 
     async def download(feed: ProgressFeed) -> None:
-        feed.report_message((await import_url.import_url(env, source, spec, feed)).id)
+        feed.report_message((await import_.import_url(env, source, spec, feed)).id)
 
     return StreamResponse(await while_connected(request, stream_progress(env.clock, download)))
 

@@ -6,8 +6,7 @@ from typing import Annotated
 
 from starlette.requests import Request
 
-from engine.containers.connect import connect
-from engine.containers.disconnect import disconnect
+from engine.containers.connect import connect, disconnect
 from engine.routes.envs import Containers
 from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED

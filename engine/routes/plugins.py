@@ -7,16 +7,12 @@ from typing import Annotated
 from starlette.requests import Request
 
 from engine.plugins.catalog import PluginCatalog
-from engine.plugins.configure import configure
 from engine.plugins.core.config import list_privileges
 from engine.plugins.create import create
-from engine.plugins.enable import disable, enable
+from engine.plugins.distribution import push, resolve_plugin
 from engine.plugins.env import PluginsEnv
-from engine.plugins.inspect import list_plugins, to_api
 from engine.plugins.install import choose_name, install, upgrade
-from engine.plugins.pull import resolve_plugin
-from engine.plugins.push import push
-from engine.plugins.remove import remove
+from engine.plugins.operations import configure, disable, enable, list_plugins, remove, to_api
 from engine.routes.progress import ProgressFeed, stream_progress
 from skep.api.http.bodies import (
     EmptyResponse,

@@ -5,8 +5,7 @@ from __future__ import annotations
 from starlette.requests import Request
 from starlette.responses import Response
 
-from engine.events.batches import stream_batches
-from engine.events.stream import EventQuery, EventStream
+from engine.events.stream import EventQuery, EventStream, stream_batches
 from engine.routes.buildkit import is_from_buildx
 from engine.routes.envs import System, get_ping_state
 from engine.routes.guards import get_event_check

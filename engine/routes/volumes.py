@@ -13,10 +13,8 @@ from engine.ports.cluster import ClusterVolumes
 from engine.routes.envs import Volumes, get_compatibility_level
 from engine.routes.guards import get_volume_guard
 from engine.volumes.create import create
-from engine.volumes.inspect import discover, inspect, to_api
-from engine.volumes.list import list_volumes
-from engine.volumes.prune import prune
-from engine.volumes.remove import remove
+from engine.volumes.inspect import discover, inspect, list_volumes, to_api
+from engine.volumes.remove import prune, remove
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import NotFound
 from skep.api.filters import to_prune_filters

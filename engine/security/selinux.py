@@ -21,14 +21,16 @@ from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.mount_record import MountRecord
 from engine.security.core.labels import (
     LEVEL_COUNT,
+    PRIVATE,
     ContainerLabels,
     PolicyContexts,
     choose_labels,
     find_free_level,
+    get_relabel_mode,
+    is_system_path,
     parse_contexts,
     to_shared,
 )
-from engine.security.core.mount_labels import PRIVATE, get_relabel_mode, is_system_path
 from skep.api.access.fields.mounts import is_bind_volume
 from skep.api.errors import Internal, InvalidArgument
 from skep.process.tasks import finish_in_thread

@@ -16,8 +16,7 @@ from pathlib import Path
 import structlog
 
 from engine.adapters.network.dns_server import DnsServers
-from engine.core.networks.dns import DnsDirectory, Forward
-from engine.core.networks.dns_cache import AnswerCache
+from engine.core.networks.dns import AnswerCache, DnsDirectory, Forward
 from engine.gateway.haproxy import dead_connections
 from engine.standby.snapshot import ResolverSnapshot, read_snapshot
 from skep.process.clock import SystemClock

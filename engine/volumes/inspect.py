@@ -1,14 +1,57 @@
-"""Inspect a volume."""
+"""List and inspect volumes, and measure their disk usage."""
 
 from __future__ import annotations
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
+from engine.core.volume import LIST_KEYS, PLUGIN_CAPABILITY, is_plugin, is_same_driver, matches_name
+from engine.plugins.volumes import discovery
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
 from skep.api.errors import NotFound
-from skep.api.types.volumes import Volume, VolumeUsage
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.types.volumes import Volume, VolumeListResponse, VolumeUsage
+
+
+async def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
+    """Return the volumes that match the filters, sorted by name. Errors: InvalidFilter."""
+    filters.check(LIST_KEYS)
+    dangling = filters.flag("dangling")
+    drivers = filters.get("driver", ())
+    has_plugins = not drivers or any(map(is_plugin, drivers))
+    paths, warnings = await _list_plugin_mountpoints(env) if has_plugins else ({}, [])
+    volumes = [
+        to_api(env, record)
+        for record in env.store.all()
+        if (record.is_local or record.name in paths)
+        and (not drivers or any(is_same_driver(record.driver, driver) for driver in drivers))
+        and matches_name(filters, record.name)
+        and passes_label_filters(record.labels or {}, filters)
+        and (dangling is None or dangling != bool(env.store.references(record.name)))
+    ]
+    return VolumeListResponse(
+        [replace(volume, Mountpoint=volume.Mountpoint or paths[volume.Name]) for volume in volumes],
+        warnings or None,
+    )
+
+
+async def _list_plugin_mountpoints(env: VolumesEnv) -> tuple[dict[str, str], list[str]]:
+    plugins = [] if env.plugins is None else await env.plugins.list(PLUGIN_CAPABILITY)
+    if not plugins and not env.store.list_plugin_volumes():
+        return {}, []
+    return await discovery.list_mountpoints(env, plugins)
+
+
+async def usage(env: VolumesEnv) -> list[Volume]:
+    """Return every local volume with its size in bytes and its reference count."""
+    volumes: list[Volume] = []
+    for record in env.store.list_local():
+        size = await env.disk.usage(record.name)
+        usage_data = VolumeUsage(RefCount=len(env.store.references(record.name)), Size=size)
+        volumes.append(to_api(env, record, usage_data))
+    return volumes
 
 
 async def inspect(env: VolumesEnv, name: str) -> Volume:

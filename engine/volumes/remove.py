@@ -1,15 +1,18 @@
-"""Remove a volume."""
+"""Remove volumes: one by its name, or all unused ones (`docker volume prune`)."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from engine.core.volume import ANONYMOUS_LABEL
+from engine.core.volume import ANONYMOUS_LABEL, PRUNE_KEYS
 from engine.plugins.volumes import driver
 from engine.volumes.driver import get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
-from skep.api.errors import Conflict
+from skep.api.errors import Conflict, NotFound, PermissionDenied
+from skep.api.filters import Filters, passes_label_filters
+from skep.api.labels.table.services import VOLUME_CLAIM
+from skep.api.types.volumes import VolumesPruneResponse
 
 
 class VolumeInUse(Conflict):
@@ -54,3 +57,45 @@ def _check_removal(
         check(record)
     if container_ids := env.store.references(record.name):
         raise VolumeInUse(record.name, container_ids)
+
+
+async def prune(
+    env: VolumesEnv,
+    filters: Filters,
+    *,
+    all_by_default: bool = False,
+) -> VolumesPruneResponse:
+    """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
+
+    `all_by_default` is the default of that filter, which is true before API 1.42. A volume that a
+    container acquires during the prune is kept, and so is the volume of a stateful service. As in
+    Docker, the volumes of plugins are never pruned: other nodes may use them.
+
+    Errors:  InvalidFilter.
+    """
+    filters.check(PRUNE_KEYS)
+    include_named = filters.flag("all") or (all_by_default and "all" not in filters)
+
+    def check(current: VolumeRecord) -> None:
+        if not current.is_local:
+            raise Conflict("another driver has created the volume again")
+
+    removed: list[str] = []
+    reclaimed_bytes = 0
+    for record in env.store.list_local():
+        is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
+        if not (include_named or is_anonymous) or not passes_label_filters(
+            record.labels or {}, filters
+        ):
+            continue
+        if env.store.references(record.name) or VOLUME_CLAIM.name in (record.labels or {}):
+            continue
+        size = await env.disk.usage(record.name)
+        try:
+            await remove(env, record.name, check=check)
+        except (Conflict, NotFound, PermissionDenied):  # now in use, removed or recreated
+            continue
+        removed.append(record.name)
+        reclaimed_bytes += size
+    env.events.publish("volume", "prune", "", {"reclaimed": str(reclaimed_bytes)})
+    return VolumesPruneResponse(removed, reclaimed_bytes)

@@ -10,7 +10,7 @@ import pytest
 
 from agent.adapters import manager_process
 from agent.adapters.manager_process import SubprocessLauncher
-from agent.ports.manager_process import ManagerArguments
+from agent.ports.manager import ManagerArguments
 
 ARGUMENTS = ManagerArguments(state_dir=Path("/unused"), listen="", advertise="")
 # Stands in for the manager: it reads its input, reports its process ID as the node's, and waits.

@@ -25,7 +25,7 @@ from engine.builder.plan.steps import RemoteFile
 from engine.builder.sources import git
 from engine.builder.sources.http_download import HttpDownloader
 from engine.builder.sources.source_cache import SourceCache
-from engine.images import import_url
+from engine.images import import_
 from engine.settings import LiveSettings, Settings
 from manager.access.oidc.id_token_verifier import create_verifier
 from manager.ca import external_issuer
@@ -195,7 +195,7 @@ class SilentProgress:
 async def import_from_url(server: Server) -> None:
     server.add("/file", "content")
     url = f"{server.url}/file"
-    chunks = [chunk async for chunk in import_url._download(url, url, SilentProgress(), 999)]
+    chunks = [chunk async for chunk in import_._download(url, url, SilentProgress(), 999)]
     assert b"".join(chunks) == b'"content"'
 
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Sequence
 
 from engine.overlay.networks import put_overlay
-from engine.ports.attachments import AssignedAddresses
+from engine.ports.cluster import AssignedAddresses
 from skep.api.errors import Internal
 from tests.fakes.node import Daemon
 from tests.fakes.overlay import overlay_network

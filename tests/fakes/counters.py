@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from agent.stats.core.rates import CounterReading, UsageCounters
+from agent.stats.core.usage import CounterReading, UsageCounters
 from agent.stats.sampler import UsageSampler
 from skep.process.clock import Clock
 

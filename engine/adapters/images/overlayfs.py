@@ -10,7 +10,7 @@
     upper, work, merged   the directories of the container's overlay mount
     layers            the short names of its lower layers, top first
     views             the short names of the layers used by its `--mount type=image` mounts
-    diff, mount-id    see docker_layout.py
+    diff, mount-id    see rootfs_directory.py
 <data root>/{layers,roots}/new-*
                       staging directories, which are renamed when they are complete
 <data root>/trash/    files being deleted
@@ -36,7 +36,7 @@ from typing import TypeVar, TypeVarTuple
 import structlog
 
 from engine.adapters.filesystems import set_topdir_flag
-from engine.adapters.images import docker_layout
+from engine.adapters.images import rootfs_directory
 from engine.adapters.images.disk_usage import measure_writable_layer
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
 from engine.adapters.images.unlisted import has_inherited_attributes, inherit_attributes
@@ -44,7 +44,7 @@ from engine.adapters.images.unpack_process import UnpackPool
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.trash import Trash
-from engine.core.images.chain import chain_id
+from engine.core.images.image_config import chain_id
 from engine.core.runtime.id_maps import IdMaps
 from engine.ports.storage import Layer
 from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, NotFound, SkepError
@@ -200,13 +200,13 @@ class OverlaySnapshotter:
         return {
             "LowerDir": ":".join([f"{layers}/{name}/diff" for name in names]),
             "MergedDir": f"{directory}/merged",
-            "UpperDir": docker_layout.get_upper_dir(directory),
+            "UpperDir": rootfs_directory.get_upper_dir(directory),
             "WorkDir": f"{directory}/work",
         }
 
     def rootfs_paths(self, container_id: str, chain_ids: Sequence[str]) -> tuple[Path, list[Path]]:
         """Return the writable layer's directory, and the lower layers' directories, top first."""
-        upper = Path(docker_layout.get_upper_dir(f"{self._roots}/{container_id}"))
+        upper = Path(rootfs_directory.get_upper_dir(f"{self._roots}/{container_id}"))
         return upper, [self.layer_path(chain) for chain in reversed(chain_ids)]
 
     def layer_path(self, chain_id: str) -> Path:
@@ -335,7 +335,7 @@ class OverlaySnapshotter:
         try:
             stage_rootfs(staging, links, marker_files, self._owner)
             if _DOCKERENV in marker_files:  # a container's rootfs, not a build step's
-                docker_layout.adapt_new_rootfs(staging, container_id)
+                rootfs_directory.adapt_new_rootfs(staging, container_id)
             if durable:
                 fsync_paths(staging / "layers", staging)
             staging.rename(self._roots / container_id)
@@ -407,9 +407,9 @@ class OverlaySnapshotter:
 
     def _add_docker_paths(self, container_ids: set[str]) -> None:
         try:
-            docker_layout.create_overlay2_symlinks(self._roots)
+            rootfs_directory.create_overlay2_symlinks(self._roots)
             for container_id in container_ids:
-                docker_layout.adapt_existing_rootfs(self._roots / container_id)
+                rootfs_directory.adapt_existing_rootfs(self._roots / container_id)
         except OSError as error:  # the daemon must start on a full disk too
             log.warning("storage.docker_paths_missing", reason=str(error))
 

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from engine.adapters.logs.datagram_connection import DatagramConnection
-from engine.adapters.logs.log_growth import LogWriteWatcher
+from engine.adapters.logs.log_watch import LogWriteWatcher
 from engine.adapters.logs.stream_connection import StreamConnection
 from engine.core.logs.log_server import LogServer, TlsOptions
-from engine.ports.log_delivery import LogConnection
+from engine.ports.logs import LogConnection
 from skep.api.errors import Internal, Unavailable
 from skep.api.outbound.tls import create_client_context, load_client_certificate
 from skep.process.atomic_files import replace_file_unsynced

@@ -16,8 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-from engine.adapters.logs.log_growth import LogWriteWatcher
 from engine.adapters.logs.log_segments import compress, list_rotated_files, shift_files
+from engine.adapters.logs.log_watch import LogWriteWatcher
 from skep.api.errors import Internal
 
 T = TypeVar("T")

@@ -17,9 +17,12 @@ from engine.adapters.network.host_links import delete_link, link_exists, transla
 from engine.adapters.network.link_parents import create_subinterface, ensure_parent
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network, is_pinned, unpin_namespace, unshare_network
-from engine.adapters.network.route_mtu import set_route_mtu
 from engine.adapters.network.sandbox_links import connect_to_overlay
-from engine.adapters.network.sandbox_routes import route_by_source, set_default_routes
+from engine.adapters.network.sandbox_routes import (
+    route_by_source,
+    set_default_routes,
+    set_route_mtu,
+)
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread

@@ -1,4 +1,4 @@
-"""Set a sandbox's default routes and policy routing rules.
+"""Set a sandbox's default routes, its policy routing rules, and the MTU of its routes.
 
 These functions leave the calling thread in the sandbox's namespace.
 """
@@ -7,11 +7,16 @@ from __future__ import annotations
 
 import errno
 import socket
+import struct
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from engine.adapters.network import namespaces, netlink
-from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
+from engine.adapters.network.host_links import link_exists
+from engine.adapters.network.namespaces import enter_namespace
+from engine.adapters.network.netlink import GET_ROUTE, NEW_ROUTE
+from engine.adapters.network.netlink_attributes import pack_attribute, pack_u32, parse_attributes
+from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.ports.network import DefaultRoute
 
 _SOURCE_TABLE = 100
@@ -50,3 +55,65 @@ def _delete_default_routes(connection: NetlinkSocket, family: int) -> None:
             if error.errno in not_found_errnos:
                 return
             raise
+
+
+# Set the MTU of the routes over one link of a sandbox.
+#
+# Source:  linux/rtnetlink.h (struct rtmsg, RTA_METRICS, RTAX_*).
+
+_ROUTE = struct.Struct("=BBBBBBBBI")
+_REPLACE_FLAGS = 0x1 | 0x4 | 0x100  # request, acknowledge, replace
+_TYPE_UNICAST = 1
+_ON_LINK, _CLONED = 0x4, 0x200
+_DST, _OIF, _GATEWAY, _PRIORITY, _PREFSRC, _METRICS, _TABLE = 1, 4, 5, 6, 7, 8, 15
+_KEPT_ATTRIBUTES = (_DST, _OIF, _GATEWAY, _PRIORITY, _PREFSRC, _TABLE)
+_METRIC_LOCK, _METRIC_MTU = 1, 2
+_VERSIONS: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 6}
+_LINK_LOCAL_PREFIX = b"\xfe\x80"
+
+
+def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_raise: bool) -> None:
+    """Set the MTU of a link's routes per IP version; 0 means the link's MTU. Errors: Internal."""
+    with enter_namespace(path, f"set the MTU of the routes over {link}") as connection:
+        if not link_exists(link):  # a privileged container may have renamed it
+            return
+        index = pack_u32(connection.index_of(link))
+        messages = [
+            message
+            for route in connection.dump(GET_ROUTE, bytes(_ROUTE.size))
+            if (message := _build_change(route, index, mtus, may_raise=may_raise)) is not None
+        ]
+        for message in messages:
+            connection.send(message)
+
+
+def _build_change(
+    route: bytes, index: bytes, mtus: Mapping[int, int], *, may_raise: bool
+) -> NetlinkMessage | None:
+    """Return a message to replace a route, or None if it needs no change or uses another link."""
+    family, *middle, kind, flags = _ROUTE.unpack_from(route)
+    attributes = dict(parse_attributes(route[_ROUTE.size :]))
+    version = _VERSIONS.get(family)
+    if version is None or kind != _TYPE_UNICAST or flags & _CLONED or attributes.get(_OIF) != index:
+        return None
+    if version == 6 and attributes.get(_DST, b"").startswith(_LINK_LOCAL_PREFIX):
+        return None  # all links have this route, and the kernel could replace the wrong one
+    metrics = dict(parse_attributes(attributes.get(_METRICS, b"")))
+    (present,) = struct.unpack("=I", metrics.pop(_METRIC_MTU, pack_u32(0)))
+    mtu = mtus[version]
+    if mtu == present or (present and not may_raise and not 0 < mtu < present):
+        return None
+    metrics.pop(_METRIC_LOCK, None)
+    if mtu:
+        metrics[_METRIC_MTU] = pack_u32(mtu)
+    if mtu and version == 6:  # IPv6 forwarding (in the ingress sandbox) ignores an unlocked MTU
+        metrics[_METRIC_LOCK] = pack_u32(1 << _METRIC_MTU)
+    kept = {key: attributes[key] for key in _KEPT_ATTRIBUTES if key in attributes}
+    if metrics:
+        kept[_METRICS] = _pack_all(metrics)
+    header = _ROUTE.pack(family, *middle, kind, flags & _ON_LINK)
+    return NetlinkMessage(NEW_ROUTE, _REPLACE_FLAGS, header + _pack_all(kept))
+
+
+def _pack_all(attributes: Mapping[int, bytes]) -> bytes:
+    return b"".join(pack_attribute(key, value) for key, value in attributes.items())

@@ -24,12 +24,6 @@ import structlog
 
 from engine.adapters.runtime import pidfd
 from engine.adapters.runtime.cgroup import MigrationWarmup, move_to_cgroup
-from engine.adapters.runtime.conmon_files import (
-    read_identity,
-    save_identity,
-    send_command,
-    was_oom_killed,
-)
 from engine.adapters.runtime.conmon_process import (
     CREATE_TIMEOUT_S,
     RUNTIME_LOG,
@@ -39,8 +33,12 @@ from engine.adapters.runtime.conmon_process import (
     check_create,
     check_exec,
     kill_monitor,
+    read_identity,
     read_line,
+    save_identity,
+    send_command,
     start_detached,
+    was_oom_killed,
 )
 from engine.adapters.runtime.conmon_stream import ConmonStream, connect
 from engine.adapters.runtime.late_output import PostExitOutput, open_output_pipes

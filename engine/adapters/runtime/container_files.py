@@ -15,7 +15,7 @@ import structlog
 
 from engine.adapters.mounts import detach
 from engine.adapters.own_thread import run_in_new_thread
-from engine.adapters.runtime.live_mounts import mount_links, remount_socket
+from engine.adapters.runtime.mount_namespace import mount_links, remount_socket
 from skep.api.errors import Internal, NotFound
 from skep.process.linux import mount
 from skep.process.tasks import finish_in_thread

@@ -19,7 +19,7 @@ from typing import Any
 import msgspec
 
 from engine.adapters.runtime import pidfd
-from engine.adapters.runtime.freezer import set_frozen
+from engine.adapters.runtime.cgroup import set_frozen
 from engine.adapters.runtime.runtime_command import (
     build_global_arguments,
     find_binary,

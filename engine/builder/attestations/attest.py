@@ -8,13 +8,13 @@ from contextlib import asynccontextmanager
 
 import msgspec
 
-from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
-from engine.builder.attestations.core.statement import (
+from engine.builder.attestations.core.manifest import (
     Attestation,
     encode_statement,
     parse_sboms,
     to_subject,
 )
+from engine.builder.attestations.core.provenance import build_provenance, get_predicate_type
 from engine.builder.env import BuildEnv
 from engine.builder.fileops.file_tree import FileTree, NewLayer
 from engine.builder.plan.export_options import parse_bool_attribute

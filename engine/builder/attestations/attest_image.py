@@ -8,9 +8,12 @@ from contextlib import ExitStack
 from msgspec.structs import replace
 
 from engine.builder.attestations.attest import create_attestations, is_explicitly_requested
-from engine.builder.attestations.core.manifest import create_attestation_manifest, to_oci_manifest
+from engine.builder.attestations.core.manifest import (
+    create_attestation_manifest,
+    to_oci_manifest,
+    to_subject,
+)
 from engine.builder.attestations.core.materials import format_image_purl
-from engine.builder.attestations.core.statement import to_subject
 from engine.builder.env import BuildEnv
 from engine.builder.requests import BuildResult, BuiltImage
 from engine.core.images.index_document import as_attestation, create_descriptor, encode_index

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from engine.builder.attestations.core.capture import ProvenanceCapture
-from engine.builder.plan.builtin_args import check_build_args
 from engine.builder.plan.export_options import check_cache_attributes
-from engine.builder.plan.options import CONTEXT
+from engine.builder.plan.options import CONTEXT, check_build_args
 from engine.builder.plan.steps import BuildPlan
 from engine.builder.progress.events import VertexWarning
 from engine.builder.progress.journal import ProgressJournal

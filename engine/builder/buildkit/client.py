@@ -9,12 +9,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
-from engine.builder.buildkit.receive_directory import receive_directory
+from engine.builder.buildkit.receive_files import read_files, receive_directory
 from engine.builder.buildkit.send_directory import send_directory
 from engine.builder.buildkit.session_auth import find_credentials
 from engine.builder.buildkit.session_content_store import SessionContentStore
 from engine.builder.buildkit.sessions import Session
-from engine.builder.buildkit.small_files import read_files
 from engine.builder.cache.directories import CacheDirectories
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.plan.options import CONTEXT

@@ -14,8 +14,7 @@ from engine.builder.buildkit.progress import to_status_responses, to_timestamp
 from engine.builder.buildkit.solver import BuildKitSolver, parse_exporters
 from engine.builder.buildkit.worker import describe_worker, get_builder_version
 from engine.builder.cache.core.usage import CacheUsage, PruneRule, matches_filters
-from engine.builder.cache.prune import prune
-from engine.builder.cache.usage import list_cache_usage
+from engine.builder.cache.prune import list_cache_usage, prune
 from engine.builder.env import BuildEnv
 from engine.builder.exporters.export import check_exports
 from engine.builder.plan.export_options import check_exporter

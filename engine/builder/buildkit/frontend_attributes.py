@@ -9,9 +9,14 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from engine.builder.attestations.core.options import AttestationOptions, parse_attestations
-from engine.builder.plan.builtin_args import HOSTNAME
 from engine.builder.plan.export_options import parse_bool_attribute
-from engine.builder.plan.options import CONTEXT, BuildOptions, StepLimits, detect_context_kind
+from engine.builder.plan.options import (
+    CONTEXT,
+    HOSTNAME,
+    BuildOptions,
+    StepLimits,
+    detect_context_kind,
+)
 from engine.builder.requests import BuildRequest, CacheEntry
 from engine.core.images.platform import parse_platform
 from skep.api.errors import Forbidden, InvalidArgument, Unsupported

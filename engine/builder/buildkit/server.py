@@ -19,7 +19,7 @@ from engine.builder.buildkit.client import SessionClient
 from engine.builder.buildkit.control_service import ControlService
 from engine.builder.buildkit.errors import to_trailers
 from engine.builder.buildkit.history import BuildHistory
-from engine.builder.buildkit.history_content import HistoryContentService
+from engine.builder.buildkit.history_records import HistoryContentService
 from engine.builder.buildkit.sessions import SessionManager
 from engine.builder.buildkit.solver import BuildKitSolver
 from engine.builder.client import BuildClient

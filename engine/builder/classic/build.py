@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from pathlib import Path
+from typing import Protocol
 
 from engine.builder.build import build, release_result
-from engine.builder.classic.clients import BuildSessions, UploadWithSession
 from engine.builder.classic.output import ClassicOutput
 from engine.builder.classic.progress import ProgressEncoder, ProgressWriter, create_encoder
-from engine.builder.client import BuildClient, RegistryCredentials
+from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.env import BuildEnv
@@ -23,6 +24,7 @@ from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import list_dockerfile_candidates, parse_in_thread
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, SkepError
+from skep.registry.port import Registry
 
 _FAILED_COMMAND = re.compile(r'process "(.*)" did not complete successfully', re.DOTALL)
 _EVENTS_PER_BATCH = 500  # yield to the event loop after each batch
@@ -166,3 +168,64 @@ def _to_classic_error(error: StepFailed) -> StepFailed:
         error.source,
         error.lines,
     )
+
+
+# Connect `POST /build` to BuildKit sessions, which provide its secrets and credentials.
+
+
+class BuildSessions(Protocol):
+    """Gives `POST /build` access to BuildKit sessions."""
+
+    async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
+        """Return the client of a user's session, waiting briefly for it. Errors: NotFound."""
+
+
+@dataclass(frozen=True, slots=True)
+class UploadWithSession:
+    """A `BuildClient` that reads the context from an uploaded tar archive.
+
+    Secrets, SSH agents, credentials and exports go through a BuildKit session.
+    """
+
+    files: BuildClient
+    session: BuildClient
+
+    async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
+        """Implement `BuildClient.read`."""
+        return await self.files.read(name, paths)
+
+    def open_directory(
+        self, request: LocalFilesRequest, progress: Callable[[int], None]
+    ) -> AbstractAsyncContextManager[Path]:
+        """Implement `BuildClient.open_directory`."""
+        return self.files.open_directory(request, progress)
+
+    async def credentials(self, host: str) -> RegistryCredentials | None:
+        """Implement `BuildClient.credentials`."""
+        return await self.session.credentials(host) or await self.files.credentials(host)
+
+    async def secret(self, secret_id: str) -> bytes | None:
+        """Implement `BuildClient.secret`."""
+        return await self.session.secret(secret_id)
+
+    async def has_ssh_agent(self, agent_id: str) -> bool:
+        """Implement `BuildClient.has_ssh_agent`."""
+        return await self.session.has_ssh_agent(agent_id)
+
+    async def forward_ssh_agent(
+        self, agent_id: str, reader: AsyncIterator[bytes]
+    ) -> AsyncIterator[bytes]:
+        """Implement `BuildClient.forward_ssh_agent`."""
+        return await self.session.forward_ssh_agent(agent_id, reader)
+
+    async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
+        """Implement `BuildClient.send_tar`."""
+        await self.session.send_tar(exporter, chunks)
+
+    async def send_directory(self, exporter: int, root: Path, subdirectory: str = "") -> None:
+        """Implement `BuildClient.send_directory`."""
+        await self.session.send_directory(exporter, root, subdirectory)
+
+    def content_store(self, name: str) -> Registry:
+        """Implement `BuildClient.content_store`."""
+        return self.session.content_store(name)

@@ -5,8 +5,13 @@ Source:  the Dockerfile reference.
 
 from __future__ import annotations
 
-from engine.builder.dockerfile.flags import FlagSpec, parse_flags
-from engine.builder.dockerfile.words import BACKSLASH, parse_json_array, split_flags
+from engine.builder.dockerfile.words import (
+    BACKSLASH,
+    FlagSpec,
+    parse_flags,
+    parse_json_array,
+    split_flags,
+)
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import HealthConfig
 from skep.process.times import MILLISECOND_NS, parse_duration_ns

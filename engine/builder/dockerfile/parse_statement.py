@@ -10,9 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from engine.builder.dockerfile.errors import suggest
-from engine.builder.dockerfile.flags import Flags, FlagSpec, parse_flags
 from engine.builder.dockerfile.healthcheck import parse_healthcheck
-from engine.builder.dockerfile.heredocs import parse_heredoc_marker
 from engine.builder.dockerfile.instructions import (
     Add,
     Arg,
@@ -30,8 +28,11 @@ from engine.builder.dockerfile.instructions import (
     Stage,
     Unset,
 )
-from engine.builder.dockerfile.lexer import Statement
+from engine.builder.dockerfile.lexer import Statement, parse_heredoc_marker
 from engine.builder.dockerfile.words import (
+    Flags,
+    FlagSpec,
+    parse_flags,
     parse_json_array,
     parse_key_values,
     split_at_whitespace,

@@ -25,8 +25,12 @@ from engine.builder.plan.export_options import (
     parse_epoch_s,
 )
 from engine.builder.progress.events import Vertex
-from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import StatusLines, compute_vertex_id, report_step
+from engine.builder.progress.journal import (
+    ProgressJournal,
+    StatusLines,
+    compute_vertex_id,
+    report_step,
+)
 from engine.builder.requests import STAGE_IDS, BuildResult, Export
 from engine.core.images.image_names import parse_new_tag
 from engine.images.push import ManifestHook, push

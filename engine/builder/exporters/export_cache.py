@@ -25,7 +25,7 @@ from engine.builder.exporters.layers import (
     prepare_image_layers,
 )
 from engine.builder.plan.export_options import parse_bool_attribute
-from engine.builder.progress.report import StatusLines
+from engine.builder.progress.journal import StatusLines
 from engine.builder.requests import BuildResult, CacheEntry
 from engine.builder.sources.blob_stores import (
     RemoteBlobStore,

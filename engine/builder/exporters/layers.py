@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from engine.builder.cache.prune import remove_duplicate_layers
 from engine.builder.cache.record import StepRecord
 from engine.builder.env import BuildEnv
-from engine.core.images.chain import chain_ids
+from engine.core.images.image_config import chain_ids
 from engine.core.images.push_plan import detect_compression
 from engine.images.record import LayerRecord
 from engine.images.register import LayerBlob, unpack_layer

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from engine.adapters.tree_delete import delete_tree_best_effort
+from engine.adapters.trash import delete_tree_best_effort
 from engine.adapters.worker_launcher import (
     ProcessRunner,
     find_package_path,

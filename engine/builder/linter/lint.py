@@ -1,4 +1,4 @@
-"""Run the build checks that need only the Dockerfile. `plan_checks.py` has the remaining checks."""
+"""Run the build checks that need only the Dockerfile. `checks.py` also has the planner's."""
 
 from __future__ import annotations
 
@@ -10,8 +10,12 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, LineRange, Stage
 from engine.builder.dockerfile.lexer import Statement, decode_source, read_statements
 from engine.builder.linter import rules
-from engine.builder.linter.instruction_checks import check_instruction, check_repeated_instructions
-from engine.builder.linter.stage_checks import check_bases, check_stage_names
+from engine.builder.linter.checks import (
+    check_bases,
+    check_instruction,
+    check_repeated_instructions,
+    check_stage_names,
+)
 from engine.builder.linter.warnings import Linter, parse_lint_config
 from skep.api.errors import InvalidArgument
 

@@ -9,12 +9,11 @@ from msgspec import UNSET, structs
 
 from engine.builder.dockerfile.image_config import get_variables, with_variables
 from engine.builder.dockerfile.instructions import Copy, Instruction, Run, SimpleInstruction
-from engine.builder.linter.plan_checks import check_base_platform
+from engine.builder.linter.checks import check_base_platform
 from engine.builder.plan.dependencies import resolve_from_flag
 from engine.builder.plan.paths import to_absolute
-from engine.builder.plan.resolve_name import SCRATCH
 from engine.builder.plan.scope import PlatformScope
-from engine.builder.plan.stages import ResolvedStage
+from engine.builder.plan.stages import SCRATCH, ResolvedStage
 from engine.builder.plan.state import StageState, compute_step_id
 from engine.builder.plan.steps import (
     BaseImage,

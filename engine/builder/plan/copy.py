@@ -9,7 +9,7 @@ from itertools import groupby
 from engine.builder.dockerfile.expand import expand
 from engine.builder.dockerfile.image_config import with_workdir
 from engine.builder.dockerfile.instructions import Add, Copy, Heredoc, SimpleInstruction
-from engine.builder.linter.plan_checks import check_workdir, warn_ignored_source
+from engine.builder.linter.checks import check_workdir, warn_ignored_source
 from engine.builder.plan.bases import resolve_from_source
 from engine.builder.plan.git_url import is_git_url, is_http_url
 from engine.builder.plan.options import CONTEXT

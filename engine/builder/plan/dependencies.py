@@ -10,9 +10,8 @@ from engine.builder.dockerfile.budget import ITEM_OVERHEAD_BYTES
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Copy, Instruction, LineRange, OnBuild, Run
 from engine.builder.dockerfile.parse import parse_trigger
-from engine.builder.plan.resolve_name import FromTarget, resolve_external_name
 from engine.builder.plan.scope import PlatformScope
-from engine.builder.plan.stages import ResolvedStage, find_stage
+from engine.builder.plan.stages import FromTarget, ResolvedStage, find_stage, resolve_external_name
 from engine.builder.plan.steps import ImageRequest
 from skep.api.errors import InvalidArgument
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import chain
 
-from engine.builder.dockerfile.heredocs import build_shell_script, find_script_heredoc
 from engine.builder.dockerfile.instructions import CommandSpec, Run
+from engine.builder.dockerfile.lexer import build_shell_script, find_script_heredoc
 from engine.builder.plan.bases import resolve_from_source
-from engine.builder.plan.builtin_args import CACHE_MOUNT_NS
 from engine.builder.plan.configure import to_argv
 from engine.builder.plan.mount_flags import MountFlag, parse_mounts
-from engine.builder.plan.options import CONTEXT, ContextKind
+from engine.builder.plan.options import CACHE_MOUNT_NS, CONTEXT, ContextKind
 from engine.builder.plan.state import StageState
 from engine.builder.plan.steps import InlineFiles, LocalFiles, Mount, RunCommand
 from skep.api.errors import InvalidArgument

@@ -1,16 +1,29 @@
-"""The progress events of one build, kept for live and late subscribers."""
+"""The journal of a build's progress events: steps report to it, and clients subscribe to it."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import suppress
+import hashlib
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager, suppress
 
-from engine.builder.progress.events import ProgressEvent, VertexLog
+from msgspec.structs import replace
+
+from engine.builder.progress.events import (
+    CANCELED,
+    ProgressEvent,
+    Vertex,
+    VertexLog,
+    VertexStatus,
+    VertexWarning,
+)
+from skep.api.errors import SkepError
 from skep.process.notifier import Notifier
 
 _MAX_STEP_LOG_BYTES = 2 << 20  # BuildKit's limit
 _MAX_BUILD_LOG_BYTES = 128 << 20
+
+_UPDATE_INTERVAL_NS = 100_000_000
 
 
 class ProgressJournal:
@@ -84,3 +97,75 @@ class ProgressJournal:
             VertexLog(step=event.step, stream=event.stream, data=notice, at_ns=event.at_ns)
         )
         self._changed.notify()
+
+
+def compute_vertex_id(name: str) -> str:
+    """Return a stable digest for an internal vertex, which is not a step of the plan."""
+    return f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
+
+
+@contextmanager
+def report_step(
+    journal: ProgressJournal, now_ns: Callable[[], int], vertex: Vertex
+) -> Iterator[None]:
+    """Report the start of a step, and its completion, failure or cancellation."""
+    vertex = replace(vertex, started_ns=now_ns())
+    journal.add(vertex)
+    try:
+        yield
+    except BaseException as error:
+        message = error.message if isinstance(error, SkepError) else CANCELED
+        journal.add(replace(vertex, completed_ns=now_ns(), error=message))
+        raise
+    journal.add(replace(vertex, completed_ns=now_ns()))
+
+
+class StatusLines:
+    """Sequential status lines of a step: starting a line completes the previous one."""
+
+    def __init__(self, journal: ProgressJournal, now_ns: Callable[[], int], vertex_id: str) -> None:
+        self._journal = journal
+        self._now_ns = now_ns
+        self._vertex_id = vertex_id
+        self._current: VertexStatus | None = None
+
+    def start(self, text: str) -> None:
+        """Start a new status line."""
+        self.finish()
+        now = self._now_ns()
+        self._current = VertexStatus(id=text, step=self._vertex_id, started_ns=now, at_ns=now)
+        self._journal.add(self._current)
+
+    def warn(self, text: str) -> None:
+        """Report a warning, which the client prints at the end of the build."""
+        self._journal.add(VertexWarning(step=self._vertex_id, short=text))
+
+    def finish(self) -> None:
+        """Complete the current status line."""
+        if self._current is not None:
+            now = self._now_ns()
+            self._journal.add(replace(self._current, completed_ns=now, at_ns=now))
+            self._current = None
+
+
+class TransferProgress:
+    """A status line that shows the number of bytes transferred."""
+
+    def __init__(
+        self, journal: ProgressJournal, now_ns: Callable[[], int], vertex_id: str, text: str
+    ) -> None:
+        self._journal = journal
+        self._now_ns = now_ns
+        self._status = VertexStatus(id=text, step=vertex_id, started_ns=now_ns())
+
+    def update(self, current: int) -> None:
+        """Report the current byte count, at most ten times a second."""
+        now, self._status = self._now_ns(), replace(self._status, current=current)
+        if now - self._status.at_ns >= _UPDATE_INTERVAL_NS:
+            self._status = replace(self._status, at_ns=now)
+            self._journal.add(self._status)
+
+    def finish(self) -> None:
+        """Report that the transfer is complete."""
+        now = self._now_ns()
+        self._journal.add(replace(self._status, at_ns=now, completed_ns=now))

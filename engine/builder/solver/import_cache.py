@@ -19,8 +19,7 @@ from engine.builder.cache.record import StepRecord
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
 from engine.builder.progress.events import Vertex
-from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import compute_vertex_id, report_step
+from engine.builder.progress.journal import ProgressJournal, compute_vertex_id, report_step
 from engine.builder.requests import CacheEntry
 from engine.builder.sources.base_images import PullProgress
 from engine.builder.sources.blob_stores import (
@@ -28,7 +27,7 @@ from engine.builder.sources.blob_stores import (
     open_client_store,
     open_registry_store,
 )
-from engine.core.images.chain import chain_id
+from engine.core.images.image_config import chain_id
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.record import ImageRecord
 from engine.images.release import release

@@ -14,10 +14,9 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.executor.runc import OutputHandler
 from engine.builder.plan.steps import BuildStep, StepFiles, UseImage
 from engine.builder.progress.events import Vertex, VertexLog
-from engine.builder.progress.report import report_step
+from engine.builder.progress.journal import report_step
 from engine.builder.solver.cache_lookup import create_query, find_cached
-from engine.builder.solver.commit import write_records
-from engine.builder.solver.execute import execute_step
+from engine.builder.solver.execute import execute_step, write_records
 from engine.builder.solver.job import BuildJob
 from skep.api.errors import SkepError
 from skep.process.tasks import run_to_completion, unwrap_group

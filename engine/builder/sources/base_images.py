@@ -11,8 +11,7 @@ from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.env import BuildEnv
 from engine.builder.plan.steps import BaseImage, ImageRequest
 from engine.builder.progress.events import Vertex, VertexStatus
-from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import compute_vertex_id, report_step
+from engine.builder.progress.journal import ProgressJournal, compute_vertex_id, report_step
 from engine.builder.requests import BuildRequest, BuiltImage
 from engine.builder.sources.oci_layout import OCI_LAYOUT_SCHEME, fetch_from_layout
 from engine.core.images.image_config import parse_image_config

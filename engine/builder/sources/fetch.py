@@ -16,8 +16,7 @@ from engine.builder.mounts import FilePermissions
 from engine.builder.plan.git_url import GitUrl, is_http_url, parse_git_url
 from engine.builder.plan.steps import GitFiles, InlineFiles, RemoteFile
 from engine.builder.progress.events import Vertex, VertexStatus
-from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import compute_vertex_id, report_step
+from engine.builder.progress.journal import ProgressJournal, compute_vertex_id, report_step
 from engine.builder.sources.provider import (
     DownloadProgress,
     GitCredentials,

@@ -21,7 +21,7 @@ from weakref import WeakValueDictionary
 from msgspec import Struct
 
 from engine.adapters.openat2 import open_beneath
-from engine.adapters.tree_delete import delete_tree_best_effort
+from engine.adapters.trash import delete_tree_best_effort
 from engine.adapters.worker_launcher import ProcessRunner, run_with_processes
 from engine.builder.plan.git_url import (
     GitUrl,

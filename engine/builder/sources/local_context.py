@@ -14,8 +14,12 @@ from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT
 from engine.builder.progress.events import Vertex
-from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import TransferProgress, compute_vertex_id, report_step
+from engine.builder.progress.journal import (
+    ProgressJournal,
+    TransferProgress,
+    compute_vertex_id,
+    report_step,
+)
 from skep.process.tasks import cancel
 
 

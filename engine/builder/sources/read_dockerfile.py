@@ -17,11 +17,14 @@ from engine.builder.dockerfile.dockerignore import (
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.plan.builtin_args import SYNTAX
-from engine.builder.plan.options import CONTEXT, ContextKind
+from engine.builder.plan.options import CONTEXT, SYNTAX, ContextKind
 from engine.builder.progress.events import Vertex
-from engine.builder.progress.journal import ProgressJournal
-from engine.builder.progress.report import TransferProgress, compute_vertex_id, report_step
+from engine.builder.progress.journal import (
+    ProgressJournal,
+    TransferProgress,
+    compute_vertex_id,
+    report_step,
+)
 from engine.builder.requests import BuildRequest
 from skep.api.errors import NotFound
 

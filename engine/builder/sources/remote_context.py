@@ -8,8 +8,7 @@ from pathlib import Path
 
 from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCredentials
 from engine.builder.fileops.file_tree import FileTree
-from engine.builder.plan.builtin_args import KEEP_GIT_DIR, is_enabled
-from engine.builder.plan.options import CONTEXT, ContextKind
+from engine.builder.plan.options import CONTEXT, KEEP_GIT_DIR, ContextKind, is_enabled
 from engine.builder.requests import BuildRequest
 from engine.builder.sources.fetch import SourceFetcher
 from engine.builder.sources.provider import SourceProvider

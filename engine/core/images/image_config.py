@@ -1,10 +1,12 @@
-"""The configuration blob of an image.
+"""The configuration blob of an image, and the chain ids of its layers.
 
 Source:  OCI image spec 1.1, config.md; Docker's format adds a few fields.
 """
 
 from __future__ import annotations
 
+import hashlib
+from collections.abc import Sequence
 from functools import cache
 
 import msgspec
@@ -83,3 +85,23 @@ def encode_config(config: ImageConfigFile) -> bytes:
 @cache
 def _get_json_normalizer() -> Normalizer:
     return build_normalizer(ImageConfigFile)
+
+
+def chain_id(parent: str | None, diff_id: str) -> str:
+    """Return the chain id of a layer over its parent chain (None at the base).
+
+    Source:  OCI image spec, config.md, "Layer ChainID".
+    """
+    if parent is None:
+        return diff_id
+    return f"sha256:{hashlib.sha256(f'{parent} {diff_id}'.encode()).hexdigest()}"
+
+
+def chain_ids(diff_ids: Sequence[str]) -> list[str]:
+    """Return the chain ids of a stack of layers, base first."""
+    chains: list[str] = []
+    parent: str | None = None
+    for diff_id in diff_ids:
+        parent = chain_id(parent, diff_id)
+        chains.append(parent)
+    return chains

@@ -1,9 +1,14 @@
-"""Validate the names of new tags."""
+"""Image names: validate new tags, and isolate each scope's names in a namespace."""
 
 from __future__ import annotations
 
+import hashlib
+import re
+from collections.abc import Collection
+from typing import Final
+
 from skep.api.errors import InvalidArgument
-from skep.api.references import Reference, parse_normalized
+from skep.api.references import InvalidReference, Reference, parse_normalized
 
 _DIGEST_ALGORITHM = "sha256"
 
@@ -26,3 +31,64 @@ def check_not_ambiguous(reference: Reference) -> Reference:
     if reference.familiar_name == _DIGEST_ALGORITHM:
         raise InvalidArgument("refusing to create an ambiguous tag using digest algorithm as name")
     return reference
+
+
+# Image namespaces, which isolate each scope's image names from other scopes.
+#
+# A name in a namespace is stored as an ordinary reference in a registry that cannot exist:
+#
+#     web:1 in the namespace shop  ->  scope.invalid/shop/docker.io/library/web:1
+#
+# So administrators and older releases can list, run and remove it like any other name.
+
+CLUSTER_NAMESPACE: Final = "all__scopes"
+"""The namespace of users with a cluster-wide grant."""
+
+_DOMAIN: Final = "scope.invalid/"
+_GROUP_PREFIX: Final = "scopes__"
+_HEX_PREFIX: Final = "hex__"
+# Matches a repository path component without a double underscore, which marks encoded names.
+_PLAIN: Final = re.compile(r"[a-z0-9]+(?:(?:[._]|-+)[a-z0-9]+)*")
+
+
+def get_namespace(scope_names: Collection[str]) -> str:
+    """Return the namespace of a single scope, or of users granted exactly this set of scopes."""
+    joined = "\0".join(sorted(scope_names))
+    if _PLAIN.fullmatch(joined):
+        return joined
+    prefix = "scope__" if len(scope_names) == 1 else _GROUP_PREFIX
+    return prefix + hashlib.sha256(joined.encode()).hexdigest()[:32]
+
+
+def is_single_scope(namespace: str) -> bool:
+    """Return whether a namespace belongs to a single scope."""
+    return namespace != CLUSTER_NAMESPACE and not namespace.startswith(_GROUP_PREFIX)
+
+
+def add_namespace(namespace: str, name: str) -> str:
+    """Return the stored form of a normalized reference. Errors: InvalidArgument (too long)."""
+    domain, _, rest = name.partition("/")
+    component = domain.replace(":", "_")  # a domain has no underscore
+    if not _PLAIN.fullmatch(component):
+        component = _HEX_PREFIX + domain.encode().hex()
+    stored = f"{_DOMAIN}{namespace}/{component}/{rest}"
+    try:
+        parse_normalized(stored)
+    except InvalidReference as error:
+        raise InvalidArgument(f"the image name {name} is too long for a scope") from error
+    return stored
+
+
+def split_namespace(stored: str) -> tuple[str, str]:
+    """Return the namespace of a stored reference, "" if it is shared, and the plain reference."""
+    if not stored.startswith(_DOMAIN) or stored.count("/") < 3:
+        return "", stored
+    _, namespace, component, rest = stored.split("/", 3)
+    try:  # an administrator can create arbitrary names, so decoding may fail
+        if component.startswith(_HEX_PREFIX):
+            domain = bytes.fromhex(component.removeprefix(_HEX_PREFIX)).decode()
+        else:
+            domain = component.replace("_", ":")
+        return namespace, str(parse_normalized(f"{domain}/{rest}"))
+    except (ValueError, InvalidReference):
+        return "", stored

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
-from engine.core.images.chain import chain_ids
+from engine.core.images.image_config import chain_ids
 from engine.core.images.platform import best_match, format_platform
 from skep.api.errors import InvalidArgument, NotFound
 from skep.registry.core.manifest import (

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from engine.core.logs.log_details import compile_pattern
 from engine.core.logs.log_drivers import REMOTE_DRIVERS
+from engine.core.logs.log_source import compile_pattern
 from engine.core.logs.log_tag import check_tag
 from skep.api.errors import InvalidArgument
 from skep.api.go_text import parse_bool, parse_size

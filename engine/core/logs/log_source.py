@@ -1,13 +1,19 @@
-"""The container metadata that log drivers attach to each line."""
+"""The container metadata that log drivers and `logs --details` attach to each line."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping, Sequence
 from hashlib import sha256
+from urllib.parse import quote_plus
 
 from msgspec import Struct
 
 from engine.core.logs.line_reader import LogLine
+from skep.api.errors import InvalidArgument
+from skep.api.name_patterns import compile_re2
+
+MAX_PATTERN_LENGTH = 4096
 
 
 class LogSource(Struct, frozen=True, kw_only=True):
@@ -32,3 +38,63 @@ class LogSource(Struct, frozen=True, kw_only=True):
 def line_id(source: LogSource, line: LogLine) -> str:
     """Return the ID shared by all parts of a split line; it is stable across retries."""
     return sha256(source.container_id.encode() + line.stream + line.timestamp).hexdigest()
+
+
+def format_log_details(
+    options: Mapping[str, str],
+    labels: Mapping[str, str],
+    variables: Sequence[str],
+    tag: str = "",
+) -> bytes:
+    """Return the prefix `key=value,key=value `, sorted and percent-encoded; " " if it is empty.
+
+    `options` are the log driver's: labels, labels-regex, env, env-regex. `variables` are the
+    container's NAME=value; `tag` is the expanded `tag` option.
+    Errors:  InvalidArgument for an invalid regular expression.
+    Source:  Docker's json-file driver, `--log-opt labels=…`, `env=…`.
+    """
+    attributes = extra_attributes(options, labels, variables)
+    if tag:
+        attributes["tag"] = tag
+    pairs = (f"{quote_plus(key)}={quote_plus(value)}" for key, value in sorted(attributes.items()))
+    return ",".join(pairs).encode() + b" "
+
+
+def extra_attributes(
+    options: Mapping[str, str], labels: Mapping[str, str], variables: Sequence[str]
+) -> dict[str, str]:
+    """Return the labels and variables that the options select. Errors: InvalidArgument."""
+    environment = dict(
+        variable.split("=", 1) for variable in reversed(variables) if "=" in variable
+    )
+    return {
+        **_select(labels, options.get("labels", ""), options.get("labels-regex", "")),
+        **_select(environment, options.get("env", ""), options.get("env-regex", "")),
+    }
+
+
+def _select(values: Mapping[str, str], names: str, expression: str) -> dict[str, str]:
+    selected_names = set(names.split(","))
+    search = compile_pattern(expression) if expression else None
+    return {
+        key: value
+        for key, value in values.items()
+        if key in selected_names or (search and search(key))
+    }
+
+
+def compile_pattern(expression: str) -> Callable[[str], object]:
+    """Compile a pattern in Go's syntax (RE2, linear time), and return its search function.
+
+    Earlier releases accepted Python's syntax, such as lookaheads, so that is the fallback.
+    Errors:  InvalidArgument.
+    """
+    if len(expression) > MAX_PATTERN_LENGTH:
+        raise InvalidArgument(f"error parsing regexp: the limit is {MAX_PATTERN_LENGTH} characters")
+    if compiled := compile_re2(expression):
+        search: Callable[[str], object] = compiled.search
+        return search
+    try:
+        return re.compile(expression).search
+    except (re.error, RecursionError, OverflowError) as error:
+        raise InvalidArgument(f"error parsing regexp: {error}: `{expression}`") from error

@@ -26,13 +26,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 
 from engine.core.networks.nft_batch import NftBatch, delete_table_script, replace_table_script
+from engine.core.overlay.balance import SlotChange, Slots, chain_name, write_slots
 from engine.core.overlay.port_subnets import (
     SubnetsByPort,
     format_subnet_rules,
     format_subnet_sets,
     list_subnet_elements,
 )
-from engine.core.overlay.slots import SlotChange, Slots, chain_name, write_slots
 from skep.api.addresses import get_ip_version
 
 Port = tuple[str, int]

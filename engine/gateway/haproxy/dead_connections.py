@@ -8,13 +8,19 @@ Without the abort, the kernel would keep retransmitting a request for 15 minutes
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
-from contextlib import suppress
+import errno
+import socket
+import struct
+from collections.abc import Callable, Collection, Iterable
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final, Never
 
 import structlog
 
+from engine.adapters.network.netlink_attributes import parse_attributes
+from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
+from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.backends import parse_server_address
 from engine.gateway.core.haproxy.silence import (
@@ -24,7 +30,6 @@ from engine.gateway.core.haproxy.silence import (
     should_abort,
 )
 from engine.gateway.haproxy.runtime_api import RuntimeApi
-from engine.gateway.haproxy.tcp_sockets import abort_connections, list_unanswered_connections
 from engine.gateway.haproxy.worker import HaProxyWorker
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
@@ -116,3 +121,64 @@ async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -
 def _compute_pause_s(interval_s: float, elapsed_s: float) -> float:
     """Return the delay before the next poll, backing off if the last poll was slow."""
     return min(max(interval_s, _PAUSE_TO_POLL_RATIO * elapsed_s), _SLOW_POLL_S)
+
+
+# List and abort the TCP connections of a network namespace, as `ss` does.
+#
+# The functions block, and leave the calling thread in the namespace.
+# Source:  linux/inet_diag.h, linux/tcp.h.
+
+_NETLINK_SOCK_DIAG: Final = 4
+_DUMP, _DESTROY = 20, 21
+_REQUEST_WITH_ACK: Final = 0x5
+_INET_DIAG_INFO: Final = 2
+_ESTABLISHED: Final = 1 << 1
+_REQUEST: Final = struct.Struct("=BBBxI48s")  # family, protocol, extensions, states, socket id
+_RESPONSE: Final = struct.Struct("=3xB48s20x")  # unanswered retransmissions or probes, socket id
+_SOCKET_ID: Final = struct.Struct("!HH16x16s12x")  # local port, remote port, remote address
+# Retransmits, probes; ms since the last data sent, data received and ACK received; RTT in µs.
+_TCP_INFO: Final = struct.Struct("=2xBB40xI4xII8xI")
+
+
+def list_unanswered_connections(namespace: Path) -> dict[bytes, TcpConnection]:
+    """Return connections with unacknowledged retransmits or probes, by handle. Errors: OSError."""
+    enter_network(namespace)
+    connections = {}
+    with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
+        for family in (socket.AF_INET, socket.AF_INET6):
+            for response in netlink.dump(_DUMP, _pack_request(family, b"")):
+                unanswered, socket_id = _RESPONSE.unpack_from(response)
+                if unanswered:
+                    info = dict(parse_attributes(response[_RESPONSE.size :]))[_INET_DIAG_INFO]
+                    handle = _pack_request(family, socket_id)
+                    connections[handle] = _parse_connection(family, socket_id, info)
+    return connections
+
+
+def abort_connections(namespace: Path, handles: Iterable[bytes]) -> None:
+    """Abort the given connections, ignoring any that are already closed. Errors: OSError."""
+    enter_network(namespace)
+    with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
+        for handle in handles:
+            message = NetlinkMessage(_DESTROY, _REQUEST_WITH_ACK, handle)
+            netlink.send(message, ignore={errno.ENOENT, errno.ESTALE})
+
+
+def _pack_request(family: int, socket_id: bytes) -> bytes:
+    extensions = 1 << (_INET_DIAG_INFO - 1)
+    return _REQUEST.pack(family, socket.IPPROTO_TCP, extensions, _ESTABLISHED, socket_id)
+
+
+def _parse_connection(family: int, socket_id: bytes, info: bytes) -> TcpConnection:
+    local_port, port, address = _SOCKET_ID.unpack(socket_id)
+    retransmits, probes, sent_ms, received_ms, acked_ms, round_trip_us = _TCP_INFO.unpack_from(info)
+    return TcpConnection(
+        local_port=local_port,
+        address=socket.inet_ntop(family, address[:4] if family == socket.AF_INET else address),
+        port=port,
+        retransmits=retransmits,
+        probes=probes,
+        silent_s=acked_ms / 1e3,
+        round_trip_s=round_trip_us / 1e6,
+        awaits_response=sent_ms <= received_ms,
+    )

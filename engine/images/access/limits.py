@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
-from engine.core.images.namespaces import get_namespace, is_single_scope
+from engine.core.images.image_names import get_namespace, is_single_scope
 from skep.api.access.repositories import lists_repository
 from skep.api.access.rights import MissingEntitlement, Rights
 from skep.api.access.scopes import ScopeIndex

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from engine.core.images.namespaces import add_namespace, split_namespace
+from engine.core.images.image_names import add_namespace, split_namespace
 from engine.images.access.limits import ImageAccess
 from engine.images.catalog import ImageCatalog
 from engine.images.record import ImageRecord, IndexRecord, LayerRecord

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from engine.core.images.namespaces import CLUSTER_NAMESPACE, get_namespace
+from engine.core.images.image_names import CLUSTER_NAMESPACE, get_namespace
 from engine.images.access.limits import ImageAccess
 from engine.images.access.store import ScopedImageStore
 from engine.images.env import ContainerImageRef, ImagesEnv

@@ -9,9 +9,8 @@ from typing import Any, Final
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.oci_spec import HOST, Namespaces, SpecInput, build_spec
 from engine.core.runtime.users import ProcessUser
-from engine.plugins.core.options import resolve_settings
-from engine.plugins.core.paths import PluginPaths
-from engine.plugins.core.record import PluginRecord
+from engine.plugins.core.config import resolve_settings
+from engine.plugins.core.record import PluginPaths, PluginRecord
 from skep.api.errors import InvalidArgument
 from skep.api.mount_targets import clean_target
 from skep.api.types.containers import ContainerConfig, DeviceMapping, HostConfig

@@ -18,7 +18,7 @@ from engine.core.logs.log_drivers import LineEncoder
 from engine.core.logs.log_source import LogSource
 from engine.plugins.logs.core.protocol import LoggerInfo, LoggerResponse, encode_entry
 from engine.plugins.logs.fifo import FifoConnection
-from engine.ports.log_delivery import LogConnection
+from engine.ports.logs import LogConnection
 from engine.ports.plugins import Plugin, PluginNotFound, PluginRefused, Plugins
 from skep.api.errors import SkepError, Unavailable
 from skep.api.http.bodies import build_json_decoder

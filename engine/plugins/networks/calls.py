@@ -7,8 +7,7 @@ from contextlib import contextmanager
 from functools import cache
 from typing import TypeVar
 
-from engine.plugins.networks.core.requests import PluginCall
-from engine.plugins.networks.core.responses import PluginResponse
+from engine.plugins.networks.core.protocol import PluginCall, PluginResponse
 from engine.ports.plugins import PluginRefused, Plugins, PluginUnavailable
 from skep.api.http.bodies import build_json_decoder
 from skep.process.printable import sanitize_line

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import structlog
 from msgspec.structs import replace
 
-from engine.core.networks.network_options import NoSuchNetworkDriver
+from engine.core.networks.network_options import NoSuchNetworkDriver, choose_interface_names
 from engine.networks.addresses import (
     claim_addresses,
     find_address_in_subnet,
@@ -24,20 +24,28 @@ from engine.networks.env import NetworksEnv
 from engine.networks.link import build_link_spec
 from engine.networks.reconfigure import pair_with_networks
 from engine.networks.record import EndpointRecord, NetworkRecord, PoolRecord, SandboxRecord
-from engine.plugins.networks.calls import send
-from engine.plugins.networks.core.requests import (
+from engine.plugins.networks.calls import check_response, send
+from engine.plugins.networks.core.protocol import (
     IPAM_DRIVER,
+    MAC_OPTION,
     NETWORK_DRIVER,
+    DriverCapabilities,
+    EndpointJoinResponse,
+    EndpointResponse,
     PluginCall,
+    PluginResponse,
+    apply_interface,
+    apply_join,
     build_create_network,
+    build_endpoint_call,
+    build_interface,
     build_network_call,
+    build_port_options,
 )
-from engine.plugins.networks.core.responses import DriverCapabilities, PluginResponse
-from engine.plugins.networks.endpoints import create_and_join, get_ports_owner, program_connectivity
 from engine.plugins.networks.ipam import NULL_DRIVER, IpamClient
 from engine.plugins.networks.undo_log import UndoLog
 from engine.ports.network import LinkSpec
-from engine.ports.plugins import PluginNotFound, Plugins
+from engine.ports.plugins import PluginMethodMissing, PluginNotFound, Plugins
 from engine.ports.records import Records
 from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.api.ids import short_id
@@ -232,3 +240,59 @@ class RemoteDriver(PluginDriver):
             if name and not self._env.drivers.is_built_in(name):
                 self._plugins.acquire(name, user)
                 self._acquired.setdefault(network_id, []).append((name, user))
+
+
+# Create endpoints in network driver plugins, and have the plugins publish their ports.
+
+
+async def create_and_join(
+    undo_log: UndoLog,
+    network: NetworkRecord,
+    owner: EndpointOwner,
+    endpoint: EndpointRecord,
+    netns_path: str,
+    taken_names: Collection[str],
+) -> EndpointRecord:
+    """Call `CreateEndpoint` and `Join`; return the updated endpoint. Errors: as `send`."""
+    settings = endpoint.settings
+    ports = build_port_options(owner.port_requests, owner.exposed)
+    options = {**(settings.DriverOpts or {}), **ports}
+    if settings.MacAddress:
+        options[MAC_OPTION] = bytes.fromhex(settings.MacAddress.replace(":", ""))
+    interface = build_interface(settings)
+    call = build_endpoint_call(
+        network, endpoint, "CreateEndpoint", Interface=interface, Options=options
+    )
+    undo = build_endpoint_call(network, endpoint, "DeleteEndpoint")
+    created = await undo_log.apply(settings.EndpointID, call, undo, EndpointResponse)
+    with check_response(call):
+        endpoint = replace(endpoint, settings=apply_interface(settings, created))
+
+    call = build_endpoint_call(network, endpoint, "Join", SandboxKey=netns_path, Options=ports)
+    undo = build_endpoint_call(network, endpoint, "Leave")
+    joined = await undo_log.apply(settings.EndpointID, call, undo, EndpointJoinResponse)
+    with check_response(call):
+        endpoint = apply_join(endpoint, joined)
+    prefix = joined.InterfaceName.DstPrefix or network.prefix
+    other_names = set(taken_names) - {endpoint.name}
+    (name,) = choose_interface_names([(prefix, settings.DriverOpts or {})], other_names)
+    return replace(endpoint, name=name)
+
+
+def get_ports_owner(endpoint: EndpointRecord) -> str:
+    """Return the undo log owner key for an endpoint's ports, which move with the default route."""
+    return f"{endpoint.settings.EndpointID}/ports"
+
+
+async def program_connectivity(
+    undo_log: UndoLog, network: NetworkRecord, endpoint: EndpointRecord, sandbox: SandboxRecord
+) -> None:
+    """Tell a plugin, once, that its endpoint has the default route. Errors: as `send`."""
+    owner = get_ports_owner(endpoint)
+    if undo_log.has_owner(owner):
+        return
+    ports = build_port_options(sandbox.port_requests, sandbox.exposed)
+    call = build_endpoint_call(network, endpoint, "ProgramExternalConnectivity", Options=ports)
+    undo = build_endpoint_call(network, endpoint, "RevokeExternalConnectivity")
+    with suppress(PluginMethodMissing):
+        await undo_log.apply(owner, call, undo, PluginResponse)

@@ -12,12 +12,14 @@ from engine.networks.addresses import with_mac
 from engine.networks.record import GATEWAY_AUX_NAMES, NetworkRecord, PoolRecord, SubnetRecord
 from engine.networks.subnets import check_pools, get_enabled_ip_versions
 from engine.plugins.networks.calls import check_response, send
-from engine.plugins.networks.core.requests import IPAM_DRIVER, MAC_OPTION, PluginCall
-from engine.plugins.networks.core.responses import (
+from engine.plugins.networks.core.protocol import (
     ALL_ADDRESSES,
+    IPAM_DRIVER,
+    MAC_OPTION,
     AddressResponse,
     AddressSpaces,
     DriverCapabilities,
+    PluginCall,
     PoolResponse,
     parse_address,
     parse_pool,

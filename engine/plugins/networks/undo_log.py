@@ -19,8 +19,7 @@ import structlog
 from msgspec import Struct
 
 from engine.plugins.networks.calls import R, send
-from engine.plugins.networks.core.requests import PluginCall
-from engine.plugins.networks.core.responses import PluginResponse
+from engine.plugins.networks.core.protocol import PluginCall, PluginResponse
 from engine.ports.plugins import (
     CALL_TIMEOUT_S,
     PluginMethodMissing,

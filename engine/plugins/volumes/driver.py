@@ -15,7 +15,13 @@ from engine.plugins.file_system import access_files, probe_directory
 from engine.plugins.volumes import mounts
 from engine.plugins.volumes.client import VolumePlugin, connect
 from engine.plugins.volumes.core.protocol import check_name
-from engine.plugins.volumes.records import VolumeLost, connect_to_owner, forget, hold_plugin, update
+from engine.plugins.volumes.discovery import (
+    VolumeLost,
+    connect_to_owner,
+    forget,
+    hold_plugin,
+    update,
+)
 from engine.ports.plugins import PluginNotFound, PluginRefused
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord

@@ -18,7 +18,7 @@ from typing import Final
 import structlog
 
 from engine.plugins.volumes.client import VolumePlugin
-from engine.plugins.volumes.records import VolumeLost, connect_to_owner, forget, update
+from engine.plugins.volumes.discovery import VolumeLost, connect_to_owner, forget, update
 from engine.ports.plugins import PluginRefused
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord

@@ -1,4 +1,4 @@
-"""Compute the SELinux labels of a container: `user:role:type:level`.
+"""Compute the SELinux labels of a container, and decide which of its mounts are relabelled.
 
 All containers share the same SELinux types. They are isolated from each other by giving each a
 level with a unique pair of categories (multi-category security, MCS).
@@ -7,10 +7,13 @@ level with a unique pair of categories (multi-category security, MCS).
 from __future__ import annotations
 
 import math
+import posixpath
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.oci_security import parse_security_options
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.types.containers import HostConfig
@@ -20,6 +23,20 @@ LEVEL_COUNT = math.comb(_CATEGORIES, 2)
 _FIELDS = ("user", "role", "type", "level")
 # A label becomes a mount option, so it must not contain quotes.
 _OPTION = re.compile(r"(?:user|role|type|filetype):[\w.-]+|level:s\d[sc\d:,.-]*", re.ASCII)
+
+SHARED, PRIVATE = "z", "Z"
+
+_SYSTEM_PATH = re.compile(
+    r"""
+      /(etc|media|mnt|opt|root|run|srv|tmp|var)?
+    | /(usr|home|var/home|run/user)(/[^/]+)?
+    | /var/(cache|lib|log|mnt|opt|roothome|run|spool|srv|tmp)
+    | /etc/(group|gshadow|passwd|pki|shadow|ssl|sudoers)
+    | /(boot|dev|proc|sys|(usr/)?(s?bin|lib|lib64|libexec))(/.*)?
+    | /(etc/(pam\.d|security|selinux|ssh|sudoers\.d|systemd)|run/(dbus|systemd))(/.*)?
+    """,
+    re.VERBOSE | re.DOTALL,
+)
 
 
 class ContainerLabels(NamedTuple):
@@ -107,3 +124,28 @@ def _parse_option(option: str) -> tuple[str, str]:
 def _with_fields(label: str, **fields: str) -> str:
     parts = zip(_FIELDS, label.split(":", 3), strict=True)
     return ":".join(fields.get(name) or value for name, value in parts)
+
+
+def is_system_path(path: str, daemon_roots: Iterable[str]) -> bool:
+    """Return whether the host or the daemon depends on the labels at a resolved path."""
+    return bool(_SYSTEM_PATH.fullmatch(path)) or any(
+        PurePosixPath(root).is_relative_to(path) or posixpath.dirname(path) == root
+        for root in daemon_roots
+    )
+
+
+def get_relabel_mode(mount: MountRecord, host_config: HostConfig) -> str:
+    """Return SHARED, PRIVATE, or "" for a mount that keeps its labels."""
+    options = mount.mode.split(",")
+    if mount.kind == "volume" and PRIVATE not in options:
+        return SHARED
+    # Don't relabel `--volumes-from` mounts: they inherit the other container's mode, and `:Z` would
+    # lock that container out of its files.
+    own_targets = {
+        posixpath.normpath(bind.split(":")[1]).lstrip("/")
+        for bind in host_config.Binds or []
+        if ":" in bind
+    }
+    if mount.destination.lstrip("/") not in own_targets:
+        return ""
+    return next((mode for mode in (SHARED, PRIVATE) if mode in options), "")

@@ -403,7 +403,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "VolumeListResponse": classify(Warnings=MESSAGE),
         "VolumesPruneResponse": classify("VolumesDeleted"),
     },
-    "engine.containers.prune": {
+    "engine.containers.remove": {
         "ContainerPruneResponse": classify("ContainersDeleted"),
     },
     "manager.swarm.status": {

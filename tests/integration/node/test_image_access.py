@@ -23,14 +23,12 @@ from engine.images.access.views import (
 )
 from engine.images.distribution import inspect_distribution, login, search
 from engine.images.env import ContainerImageRef, ImagesEnv
-from engine.images.import_ import ImportSpec, import_image
-from engine.images.import_url import import_url
+from engine.images.import_ import ImportSpec, import_image, import_url
 from engine.images.list import list_images
 from engine.images.load import load
-from engine.images.prune import prune
 from engine.images.pull import pull
 from engine.images.push import push
-from engine.images.remove import remove
+from engine.images.remove import prune, remove
 from engine.images.save import save
 from engine.images.store import ImageStore
 from engine.images.tag import tag

@@ -20,14 +20,12 @@ from engine.adapters.mounts import detach
 from engine.builder.dockerfile.changes import apply_changes
 from engine.images.commit import CommitSpec, commit_image, parse_commit_reference
 from engine.images.env import ContainerImageRef
-from engine.images.history import list_history
 from engine.images.import_ import ImportSpec, import_image
-from engine.images.inspect import inspect
+from engine.images.inspect import inspect, list_history
 from engine.images.list import list_images
 from engine.images.load import load
-from engine.images.prune import prune
 from engine.images.release import restore
-from engine.images.remove import remove
+from engine.images.remove import prune, remove
 from engine.images.save import save
 from engine.images.tag import tag
 from skep.api.errors import Conflict, Internal, InvalidArgument, NoSuchImage, SkepError

@@ -25,10 +25,9 @@ from engine.images.env import ContainerImageRef
 from engine.images.inspect import inspect
 from engine.images.list import list_images
 from engine.images.manifests import get_manifest
-from engine.images.prune import prune
 from engine.images.push import push
 from engine.images.release import restore
-from engine.images.remove import remove
+from engine.images.remove import prune, remove
 from engine.images.save import save
 from engine.images.tag import tag, tag_index
 from skep.api.errors import Conflict, NotFound

@@ -10,12 +10,11 @@ from engine.images.env import ContainerImageRef
 from engine.images.inspect import inspect
 from engine.images.list import list_images
 from engine.images.load import load
-from engine.images.prune import prune
 from engine.images.pull import pull
 from engine.images.push import push
 from engine.images.refresh import refresh_tag
 from engine.images.release import restore
-from engine.images.remove import remove
+from engine.images.remove import prune, remove
 from engine.images.save import save
 from engine.images.tag import tag
 from engine.routes.images import stream_pull

@@ -12,8 +12,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from engine.images.history import list_history
-from engine.images.inspect import inspect
+from engine.images.inspect import inspect, list_history
 from engine.images.list import list_images
 from engine.images.remove import remove
 from engine.images.save import save

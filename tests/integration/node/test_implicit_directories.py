@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from engine.adapters.images.overlayfs import OverlaySnapshotter
-from engine.core.images.chain import chain_ids
+from engine.core.images.image_config import chain_ids
 from engine.core.runtime.id_maps import IdMap, IdMaps
 from tests.integration.node.images import (
     ImageFile,

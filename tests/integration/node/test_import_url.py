@@ -6,8 +6,7 @@ import os
 
 import pytest
 
-from engine.images.import_ import ImportSpec
-from engine.images.import_url import import_url
+from engine.images.import_ import ImportSpec, import_url
 from skep.api.errors import SkepError
 from tests.integration.node.image_store import EMPTY_STORE
 from tests.integration.node.images import ImageFile, make_layer

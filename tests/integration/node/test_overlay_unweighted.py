@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from engine.overlay.flows import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from engine.overlay.ingress import set_published_services
-from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_connections
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.overlay import OverlayService
 from tests.integration.node.overlay_harness import (

@@ -18,7 +18,7 @@ from agent.adapters.task_tmpfs import TmpfsTaskFiles
 from agent.core.assignments import AssignmentsMessage
 from agent.core.task_files import TaskFile
 from agent.core.task_to_container import TemplateNodeInfo
-from agent.ports.task_records import TaskRecord
+from agent.ports.task_storage import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from engine.containers.archive import get_archive
 from engine.containers.env import ContainersEnv

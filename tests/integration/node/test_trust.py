@@ -9,7 +9,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from engine.core.images.namespaces import add_namespace
+from engine.core.images.image_names import add_namespace
 from engine.images.access.views import restrict_to_task
 from engine.images.inspect import inspect
 from engine.images.pull import pull

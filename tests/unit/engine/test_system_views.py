@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from engine.events.batches import read_batch
+from engine.events.stream import read_batch
 from engine.system_views import present_event
 from tests.fakes.access import build_rights
 from tests.fakes.node_api import POLICY

@@ -13,8 +13,7 @@ import pytest
 import pytest_asyncio
 
 from engine.builder.cache.core.usage import PruneRule, sum_reclaimed_bytes
-from engine.builder.cache.prune import prune
-from engine.builder.cache.usage import list_cache_usage
+from engine.builder.cache.prune import list_cache_usage, prune
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.exporters.export import export

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec import msgpack
 
-from agent.access.audit_shipper import AuditShipper
+from agent.access.audit import AuditShipper
 from engine.adapters.logs.log_delivery import RemoteLogDelivery
 from skep.api.audit.files import SeriesWriter, list_series
 from skep.api.types.containers import LogConfig

@@ -6,14 +6,13 @@ import asyncio
 from collections.abc import Sequence
 from ipaddress import ip_address
 
-from agent.access.replica import AccessReplica
-from agent.access.sync import AccessSync
+from agent.access.replica import AccessReplica, AccessSync
 from agent.core.addresses import HostInterfaces, Interface
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import SwarmStatus
 from agent.health.monitor import HealthMonitor
 from agent.ports.certificates import SourceAddress
-from agent.ports.manager_process import ManagerReady
+from agent.ports.manager import ManagerReady
 from agent.swarm.env import SwarmEnv, SwarmMembership
 from agent.swarm.node import NodeEnv, SwarmNode
 from skep.api.errors import Unsupported

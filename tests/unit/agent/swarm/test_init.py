@@ -9,7 +9,7 @@ import pytest
 
 from agent.core.addresses import NoSystemAddress
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
-from agent.ports.manager_process import ManagerFailed, ManagerReady
+from agent.ports.manager import ManagerFailed, ManagerReady
 from agent.swarm.init import InitTimedOut, init
 from skep.api.swarm_errors import AlreadyInSwarm
 from skep.api.types.swarm import SwarmInitRequest

@@ -8,13 +8,12 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from agent.access.replica import AccessReplica
-from agent.access.sync import AccessSync
+from agent.access.replica import AccessReplica, AccessSync
 from agent.core.addresses import NodeAddresses
 from agent.core.node_state import PendingJoin, SavedNodeState, initial_state
 from agent.core.swarm_status import ManagerPhase, get_local_node_state, is_control_available
 from agent.health.monitor import HealthMonitor
-from agent.ports.manager_process import ManagerFailed, ManagerReady
+from agent.ports.manager import ManagerFailed, ManagerReady
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.node import NodeEnv, SwarmNode
 from skep.api.errors import NotFound, Unavailable

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.core.peers import ManagerPeers
+from agent.core.manager_link import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
 from agent.swarm.detour import Detour
 from agent.swarm.session import ManagerSession, SessionEnv

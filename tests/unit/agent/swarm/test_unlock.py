@@ -7,7 +7,7 @@ import pytest
 from agent.core.addresses import NodeAddresses
 from agent.core.node_state import initial_state
 from agent.core.swarm_status import ManagerPhase
-from agent.ports.manager_process import ManagerReady
+from agent.ports.manager import ManagerReady
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.init import init
 from agent.swarm.leave import ManagerErrorResponse, leave

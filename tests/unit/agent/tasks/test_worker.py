@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from agent.core.assignments import AssignmentsMessage
 from agent.core.task_to_container import TemplateNodeInfo
 from agent.ports.executor import ExitStatus
-from agent.ports.task_records import TaskRecord
+from agent.ports.task_storage import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from skep.api.errors import Internal, NoSuchImage, SkepError
 from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask

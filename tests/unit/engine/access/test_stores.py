@@ -15,7 +15,7 @@ from engine.networks.create import create as create_network
 from engine.networks.inspect import list_networks
 from engine.networks.remove import remove as remove_network
 from engine.volumes.create import create as create_volume
-from engine.volumes.list import list_volumes
+from engine.volumes.inspect import list_volumes
 from engine.volumes.remove import remove as remove_volume
 from skep.api.access.rights import MissingEntitlement, MissingRight
 from skep.api.access.unrestricted import UNRESTRICTED

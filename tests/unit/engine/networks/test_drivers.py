@@ -9,10 +9,9 @@ import pytest
 from engine.core.networks.network_options import NetworkOptions, NoSuchNetworkDriver
 from engine.networks.addresses import claim_addresses, with_mac
 from engine.networks.close_sandbox import close_sandbox
-from engine.networks.connect import connect
+from engine.networks.connect import connect, disconnect
 from engine.networks.create import create
 from engine.networks.default_gateway import DefaultGateways
-from engine.networks.disconnect import disconnect
 from engine.networks.driver import NetworkDriver
 from engine.networks.env import NetworksEnv
 from engine.networks.host_and_none import HostNetworkChangeRefused, NoneNetworkConflict

@@ -5,8 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from engine.overlay.flows import age_flows, delete_unanswered_flows
-from engine.overlay.zero_weight import GRACE_PERIOD_TICKS, reset_zero_weight_connections
+from engine.overlay.flows import (
+    GRACE_PERIOD_TICKS,
+    age_flows,
+    delete_unanswered_flows,
+    reset_zero_weight_connections,
+)
 from engine.paths.core.routes import PathKey
 from engine.paths.withdraw import TargetWithdrawal
 from engine.ports.flows import FlowKind

@@ -85,7 +85,7 @@ containers.VolumeDriverConfig Name Options: engine/core/runtime/mount_parser
 containers.TmpfsOptions SizeBytes Mode Options: engine/core/runtime/mount_parser
 containers.ImageOptions Subpath: engine/core/runtime/mount_parser
 update.ContainerUpdateRequest RestartPolicy: engine/core/containers/update
-exec.ExecCreateRequest User Privileged Tty Env WorkingDir: engine/containers/exec_process
+exec.ExecCreateRequest User Privileged Tty Env WorkingDir: engine/containers/exec_create
 exec.ExecCreateRequest ConsoleSize AttachStdin AttachStdout: engine/containers/exec_start
 exec.ExecCreateRequest AttachStderr DetachKeys: engine/containers/exec_start
 exec.ExecCreateRequest Cmd: engine/containers/exec_instance
@@ -94,7 +94,7 @@ networks.PortBinding HostIp HostPort: engine/core/networks/bindings
 networks.NetworkingConfig EndpointsConfig: engine/containers/endpoints
 networks.EndpointSettings IPAMConfig: engine/networks/addresses
 networks.NetworkConnectRequest Container EndpointConfig: engine/containers/connect
-networks.NetworkDisconnectRequest Container Force: engine/containers/disconnect
+networks.NetworkDisconnectRequest Container Force: engine/containers/connect
 networks.NetworkCreateRequest Name Driver Scope Internal Attachable Ingress: engine/networks/create
 networks.NetworkCreateRequest ConfigOnly ConfigFrom IPAM Options Labels: engine/networks/create
 networks.NetworkCreateRequest EnableIPv4 EnableIPv6: engine/networks/subnets

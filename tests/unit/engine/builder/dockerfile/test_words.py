@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from engine.builder.dockerfile.errors import suggest
-from engine.builder.dockerfile.flags import FlagSpec, parse_flags
 from engine.builder.dockerfile.words import (
+    FlagSpec,
+    parse_flags,
     parse_json_array,
     split_at_whitespace,
     split_flags,

@@ -13,13 +13,13 @@ import pytest
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import LineRange
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.linter.lint import check_dockerfile, create_linter
-from engine.builder.linter.plan_checks import (
+from engine.builder.linter.checks import (
     check_base_platform,
     check_variables,
     check_workdir,
     warn_ignored_source,
 )
+from engine.builder.linter.lint import check_dockerfile, create_linter
 from engine.builder.linter.warnings import Linter, encode_lint_report, to_vertex_warning
 
 

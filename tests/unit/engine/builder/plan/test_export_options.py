@@ -6,13 +6,13 @@ import pytest
 
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.plan.builtin_args import check_build_args
 from engine.builder.plan.export_options import (
     check_cache_attributes,
     check_exporter,
     get_manifest_annotations,
     parse_bool_attribute,
 )
+from engine.builder.plan.options import check_build_args
 from skep.api.errors import InvalidArgument, Unsupported
 from tests.unit.engine.builder.plan.plans import (
     MACHINE,

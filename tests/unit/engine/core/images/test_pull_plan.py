@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.chain import chain_ids
+from engine.core.images.image_config import chain_ids
 from engine.core.images.pull_plan import (
     NoMatchingManifest,
     Schema1Unsupported,

@@ -4,8 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.networks.dns import FORWARD, DnsDirectory, DnsEntry, DnsView, answer_query
-from engine.core.networks.dns_cache import MAX_ENTRIES, AnswerCache
+from engine.core.networks.dns import (
+    FORWARD,
+    MAX_ENTRIES,
+    AnswerCache,
+    DnsDirectory,
+    DnsEntry,
+    DnsView,
+    answer_query,
+)
 from engine.core.networks.dns_message import A
 from tests.unit.engine.core.networks.test_dns_message import pack_query
 

@@ -7,9 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from engine.networks.close_sandbox import close_sandbox
-from engine.networks.connect import connect
+from engine.networks.connect import connect, disconnect
 from engine.networks.create import NetworkExists, create
-from engine.networks.disconnect import disconnect
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.remove import remove
 from engine.networks.restore import restore

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from engine.volumes.list import list_volumes
+from engine.volumes.inspect import list_volumes
 from engine.volumes.restore import restore, restore_plugin_mounts, shut_down
 from skep.api.filters import Filters
 from tests.fakes.plugins import FakePlugins

@@ -3,7 +3,7 @@
 import pytest
 
 from engine.volumes.create import create
-from engine.volumes.list import list_volumes
+from engine.volumes.inspect import list_volumes
 from skep.api.errors import Unavailable
 from skep.api.filters import Filters
 

@@ -3,10 +3,8 @@
 import pytest
 
 from engine.volumes.create import create
-from engine.volumes.inspect import has_volume, inspect
-from engine.volumes.list import usage
-from engine.volumes.prune import prune
-from engine.volumes.remove import remove
+from engine.volumes.inspect import has_volume, inspect, usage
+from engine.volumes.remove import prune, remove
 from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.filters import Filters
 

@@ -11,8 +11,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from engine.events.batches import stream_batches
 from engine.events.bus import EventBus
+from engine.events.stream import stream_batches
 from manager.monitoring.events import stream
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter, StreamQuery

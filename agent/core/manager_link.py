@@ -1,0 +1,187 @@
+"""Decide how a node reaches the managers: which one, by which route, and how soon again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+
+from msgspec import Struct
+
+from skep.process.backoff import Backoff
+
+# Weighted random selection of the manager that a node connects to next.
+#
+# Each manager has a weight from 1 to 64, which grows with successes and shrinks with failures. So
+# managers that responded recently are preferred, and failing ones are rarely tried.
+
+_MIN_WEIGHT, _MAX_WEIGHT = 1, 64
+_DEFAULT_WEIGHT = 8
+
+
+@dataclass(frozen=True, slots=True)
+class ManagerPeer:
+    """A manager; its node id is "" if only the address is known."""
+
+    node_id: str
+    address: str
+    weight: int = _DEFAULT_WEIGHT
+
+
+class ManagerPeers(Struct, frozen=True):
+    """All known managers by address."""
+
+    entries: tuple[ManagerPeer, ...] = ()
+
+    @property
+    def addresses(self) -> list[str]:
+        """The managers' addresses."""
+        return [peer.address for peer in self.entries]
+
+    def with_managers(self, managers: Iterable[tuple[str, str]]) -> ManagerPeers:
+        """Replace the peers with this list of (node id, address), keeping existing weights.
+
+        An empty list changes nothing: a node without any manager's address could never reconnect.
+        """
+        weights = {peer.address: peer.weight for peer in self.entries}
+        peers = {
+            address: ManagerPeer(node_id, address, weights.get(address, _DEFAULT_WEIGHT))
+            for node_id, address in managers
+        }
+        return ManagerPeers(tuple(peers.values())) if peers else self
+
+    def with_address(self, node_id: str, address: str) -> ManagerPeers:
+        """Return the peers with this manager added, unless its address is already known."""
+        if address in self.addresses:
+            return self
+        return ManagerPeers((*self.entries, ManagerPeer(node_id, address)))
+
+    def observe(self, address: str, *, succeeded: bool) -> ManagerPeers:
+        """Return the peers with one weight adjusted after a success or a failure."""
+        return ManagerPeers(
+            tuple(
+                replace(peer, weight=_adjust_weight(peer.weight, succeeded=succeeded))
+                if peer.address == address
+                else peer
+                for peer in self.entries
+            )
+        )
+
+    def choose(self, fraction: float, tried: Sequence[str] = ()) -> str | None:
+        """Pick an address at random by weight; return None if no manager is known.
+
+        `fraction` is a random number in [0, 1). Addresses in `tried` are only a last resort.
+        """
+        candidates = [peer for peer in self.entries if peer.address not in tried]
+        candidates = candidates or list(self.entries)
+        if not candidates:
+            return None
+        remaining = fraction * sum(peer.weight for peer in candidates)
+        for peer in candidates:
+            remaining -= peer.weight
+            if remaining < 0:
+                return peer.address
+        return candidates[-1].address
+
+
+def _adjust_weight(weight: int, *, succeeded: bool) -> int:
+    return min(weight * 2, _MAX_WEIGHT) if succeeded else max(weight // 4, _MIN_WEIGHT)
+
+
+# Choose how a node reaches the leader: directly, or through the follower that sent the redirect.
+#
+#     DIRECT ── the leader is silent ─────────────────────────► RELAYED
+#        └───── it fails in another way ──► SUSPECT ── retry ──────┘
+#
+# After a relayed attempt, the next attempt is DIRECT again. A leader that refuses the connection
+# has probably just exited, so the relay is not requested until the next attempt.
+
+
+class LinkState(Enum):
+    """The route of the latest attempt, which determines the next attempt's route."""
+
+    DIRECT = auto()
+    SUSPECT = auto()
+    RELAYED = auto()
+
+
+class LinkFailure(Enum):
+    """How a direct attempt failed."""
+
+    SILENT = auto()  # no packet came back
+    UNCLEAR = auto()  # the link or the leader may be at fault
+    ANSWERED = auto()  # the link works
+
+
+class LeaderLink(Struct, frozen=True):
+    """The state of the link to the leader at `address`."""
+
+    state: LinkState = LinkState.DIRECT
+    address: str = ""
+
+    @property
+    def is_relayed(self) -> bool:
+        """Whether the attempt goes through a follower."""
+        return self.state is LinkState.RELAYED
+
+    def start_attempt(self, address: str) -> LeaderLink:
+        """Return the state for a new attempt to reach this leader."""
+        is_retry = self.state is LinkState.SUSPECT and self.address == address
+        return LeaderLink(LinkState.RELAYED if is_retry else LinkState.DIRECT, address)
+
+    def record_failure(self, failure: LinkFailure) -> LeaderLink:
+        """Return the state after a direct attempt has failed."""
+        return LeaderLink(_STATE_AFTER[failure], self.address)
+
+    def record_session(self) -> LeaderLink:
+        """Return the state once any manager has accepted a session."""
+        return self if self.is_relayed else LeaderLink(LinkState.DIRECT, self.address)
+
+
+_STATE_AFTER = {
+    LinkFailure.SILENT: LinkState.RELAYED,
+    LinkFailure.UNCLEAR: LinkState.SUSPECT,
+    LinkFailure.ANSWERED: LinkState.DIRECT,
+}
+
+
+# How often an agent checks its session, and how soon it tries again after a failure.
+#
+# The leader replaces a node's tasks some seconds after its last contact, so a node reconnects
+# quickly. In a large cluster, the leader sets a reconnect window, which spreads the nodes' attempts
+# and extends the leader's time-out.
+
+_PING_INTERVAL_S = 1.5
+# With this factor, the leader receives about as many pings as it would send if it did the pinging.
+_WINDOWS_PER_PING = 2
+_FIRST_DELAY_S, _FAST_MAX_DELAY_S, _SLOW_MAX_DELAY_S = 0.1, 1.0, 8.0
+_FAST_RETRY_PERIOD_S = 120.0
+_FAST_RETRY_HEARTBEATS = 4
+
+
+class Failure(Enum):
+    """The stage at which an attempt to register failed."""
+
+    UNREACHABLE = auto()  # no manager accepted a connection, so the attempt cost them nothing
+    NOT_REGISTERED = auto()
+    REFUSED = auto()  # only an operator can help
+
+
+def get_ping_interval_s(reconnect_window_s: float) -> float:
+    """Return how long a session may be idle before the agent checks its connection."""
+    return max(_PING_INTERVAL_S, _WINDOWS_PER_PING * reconnect_window_s)
+
+
+def choose_backoff(
+    failure: Failure, outage_s: float, heartbeat_s: float, reconnect_window_s: float
+) -> Backoff:
+    """Return the back-off after a failure.
+
+    outage_s:  the time since the last session; infinite if there has been no session yet, because
+               the cluster's size is then unknown.
+    """
+    is_recent = outage_s < max(_FAST_RETRY_PERIOD_S, _FAST_RETRY_HEARTBEATS * heartbeat_s)
+    if failure is Failure.UNREACHABLE or (failure is Failure.NOT_REGISTERED and is_recent):
+        max_s = min(max(_FAST_MAX_DELAY_S, reconnect_window_s), _SLOW_MAX_DELAY_S)
+        return Backoff(_FIRST_DELAY_S, max_s)
+    return Backoff(_FIRST_DELAY_S, _SLOW_MAX_DELAY_S)

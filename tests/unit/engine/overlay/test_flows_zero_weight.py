@@ -1,0 +1,44 @@
+"""When connections to targets with weight 0 are reset."""
+
+from __future__ import annotations
+
+import pytest
+
+from engine.overlay.flows import GRACE_PERIOD_TICKS, reset_zero_weight_connections
+from engine.overlay.networks import set_services, set_targets
+from skep.api.types.overlay import OverlayService, TargetsChange
+from tests.unit.engine.overlay.test_flows import BOX, env
+
+__all__ = ["env"]
+
+
+async def set_weights(env, **targets):
+    service = OverlayService(id="web", names=("web",), addresses=("10.0.7.100",), targets=targets)
+    await set_services(env, "shop", {"web": service})
+
+
+async def resets_after(env, calls):
+    for _ in range(calls):
+        await reset_zero_weight_connections(env)
+    return env.flows.resets
+
+
+async def test_connections_are_reset_once_after_the_grace(env):
+    await set_weights(env, t1=1, t2=1)
+    await set_targets(env, "shop", [TargetsChange(service_id="web", targets={"t2": 0})])
+    assert await resets_after(env, GRACE_PERIOD_TICKS) == []
+
+    await set_weights(env, t1=2, t2=0)
+
+    assert await resets_after(env, 1) == [(BOX, "10.0.7.4")]
+    assert await resets_after(env, 3 * GRACE_PERIOD_TICKS) == [(BOX, "10.0.7.4")]
+
+
+@pytest.mark.parametrize("targets", [{"t1": 1, "t2": 1}, {"t1": 1}], ids=["returns", "stops"])
+async def test_connections_stay_if_the_target_gets_a_weight_or_leaves_in_the_grace(env, targets):
+    await set_weights(env, t1=1, t2=0)
+    await resets_after(env, 2)
+
+    await set_weights(env, **targets)
+
+    assert await resets_after(env, 2 * GRACE_PERIOD_TICKS) == []
