@@ -114,6 +114,17 @@ def resolve_future(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
+async def wait_readable(descriptor: int) -> None:
+    """Wait until a file descriptor is readable. Only one task at a time may wait for it."""
+    loop = asyncio.get_running_loop()
+    ready: asyncio.Future[None] = loop.create_future()
+    loop.add_reader(descriptor, resolve_future, ready)
+    try:
+        await ready
+    finally:
+        loop.remove_reader(descriptor)
+
+
 def unwrap_group(error: BaseException) -> BaseException:
     """Return a group's first error, at any depth; return other errors unchanged."""
     while isinstance(error, BaseExceptionGroup):

@@ -12,7 +12,7 @@ import structlog
 from engine.core.networks.dns import error_response
 from engine.core.networks.dns_message import REFUSED, SERVFAIL, get_rcode, is_answer_to, with_id
 from skep.process.streams import send
-from skep.process.tasks import resolve_future
+from skep.process.tasks import wait_readable
 
 log = structlog.get_logger(__name__)
 
@@ -59,24 +59,14 @@ class DnsForwarder:
 
 async def _query_udp(server: str, query: bytes) -> bytes:
     family = socket.AF_INET6 if ":" in server else socket.AF_INET
-    loop = asyncio.get_running_loop()
     with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as client:
         client.connect((server, _PORT))
         client.send(query)
         while True:
-            reply = await _receive(loop, client)
+            await wait_readable(client.fileno())
+            reply = client.recv(_MAX_MESSAGE_BYTES)
             if is_answer_to(reply, query):
                 return reply
-
-
-async def _receive(loop: asyncio.AbstractEventLoop, client: socket.socket) -> bytes:
-    ready: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(client, resolve_future, ready)
-    try:
-        await ready
-    finally:
-        loop.remove_reader(client)
-    return client.recv(_MAX_MESSAGE_BYTES)
 
 
 async def _query_tcp(server: str, query: bytes) -> bytes:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import select
 
 from skep.process import linux
-from skep.process.tasks import resolve_future
+from skep.process.tasks import wait_readable
 
 
 def start_time(pid: int) -> int | None:
@@ -65,13 +64,7 @@ async def wait_and_reap(pidfd: int) -> None:
 
 async def wait_for_exit(pidfd: int) -> None:
     """Wait for the process to exit, without reaping it."""
-    loop = asyncio.get_running_loop()
-    future: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(pidfd, resolve_future, future)
-    try:
-        await future
-    finally:
-        loop.remove_reader(pidfd)
+    await wait_readable(pidfd)
 
 
 def exit_code(pidfd: int) -> int:

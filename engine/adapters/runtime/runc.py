@@ -32,7 +32,7 @@ from engine.settings import LiveSettings, RuntimeBinary
 from skep.api.errors import Internal
 from skep.process import linux
 from skep.process.commands import run_command
-from skep.process.tasks import finish_in_thread, resolve_future
+from skep.process.tasks import finish_in_thread, wait_readable
 
 _TIMEOUT_S = 60.0
 _START_TIMEOUT_S = 10.0
@@ -170,17 +170,13 @@ async def _read_exec_fifo(fifo: Path) -> bool:
         descriptor = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError:
         return False
-    loop = asyncio.get_running_loop()
-    ready: asyncio.Future[None] = loop.create_future()
-    loop.add_reader(descriptor, resolve_future, ready)
     try:
         async with asyncio.timeout(_START_TIMEOUT_S):
-            await ready
+            await wait_readable(descriptor)
         has_started = bool(os.read(descriptor, 1))
     except (TimeoutError, OSError):
         return False
     finally:
-        loop.remove_reader(descriptor)
         os.close(descriptor)
     if has_started:
         # The runtime distinguishes "created" from "running" by the existence of the fifo.

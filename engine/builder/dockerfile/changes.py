@@ -24,6 +24,7 @@ from engine.builder.dockerfile.image_config import (
     with_volumes,
     with_workdir,
 )
+from engine.builder.dockerfile.parse_statement import check_trigger
 from engine.builder.dockerfile.words import parse_json_array, parse_key_values
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import ContainerConfig
@@ -113,11 +114,7 @@ def _apply_healthcheck(config: ContainerConfig, text: str) -> ContainerConfig:
 
 
 def _apply_onbuild(config: ContainerConfig, text: str) -> ContainerConfig:
-    name = text.split(None, 1)[0].upper()
-    if name == "ONBUILD":
-        raise InvalidArgument("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed")
-    if name in {"FROM", "MAINTAINER"}:
-        raise InvalidArgument(f"{name} isn't allowed as an ONBUILD trigger")
+    check_trigger(text)
     return with_trigger(config, text)
 
 
