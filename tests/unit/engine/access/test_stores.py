@@ -95,8 +95,8 @@ def test_routes_get_environments_only_from_their_dependencies():
     readers = [str(path.relative_to(ROOT)) for path in ROUTES if pattern.search(path.read_text())]
 
     assert readers == [
-        "agent/routes/node.py",  # reads the settings and the swarm's status, no store
         "agent/routes/networks.py",
+        "agent/routes/node.py",  # reads the settings and the swarm's status, no store
         "engine/routes/envs.py",
         "engine/routes/guards.py",
     ]
