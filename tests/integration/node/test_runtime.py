@@ -440,11 +440,10 @@ async def test_many_waiters_get_the_same_exit(harness: RuntimeHarness) -> None:
 _CREATOR = """
 import asyncio, os, signal, sys
 from pathlib import Path
-
 from skep.api.types.containers import ContainerConfig
+from tests.integration.node import test_runtime
 async def main() -> None:
-    box = RuntimeHarness.__new__(RuntimeHarness)
-    RuntimeHarness.__init__(box, Path(sys.argv[1]))
+    box = test_runtime.RuntimeHarness(Path(sys.argv[1]))
     config = ContainerConfig(OpenStdin=True)
     await box.create("kept", ["sh", "-c", "read line; echo got $line; exit 6"], config=config)
     await box.start("kept")
