@@ -17,7 +17,7 @@ from engine.access.holdings import (
     list_joined_ids,
     list_required_entitlements,
 )
-from engine.access.names import check_own_labels, is_foreign_label
+from engine.access.names import is_foreign_label, reject_foreign_labels
 from engine.containers.confinement import check_endpoint, confine, drop_short_alias
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
@@ -134,7 +134,7 @@ class UserAdmission:
         rights.require("create", "volume", stack)
         check_name(rights, "volume", mount.volume, stack)
         check_unlisted(rights.scopes, "volume", mount.volume)
-        check_own_labels(rights, mount.volume_labels or {}, stack)
+        reject_foreign_labels(rights, mount.volume_labels or {}, stack)
 
     def _is_foreign_relabel(self, record: ContainerRecord, mount: MountRecord) -> bool:
         """Return whether `:z` or `:Z` could lock the host or another stack out of its files."""

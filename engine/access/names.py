@@ -23,11 +23,11 @@ def choose_new_owner(rights: Rights, kind: Resource, name: str, labels: Mapping[
         where = f"in the stack {project}: name the Compose project after one of your stacks (-p)"
         raise MissingRight(rights.user, "create", kind, where)
     stack = choose_owner(rights, kind, name, find_labelled_stack(labels))
-    check_own_labels(rights, labels, stack)
+    reject_foreign_labels(rights, labels, stack)
     return stack
 
 
-def check_own_labels(rights: Rights, labels: Mapping[str, str], stack: str) -> None:
+def reject_foreign_labels(rights: Rights, labels: Mapping[str, str], stack: str) -> None:
     """Refuse labels that only Skep may set, or that name another stack. Errors: AdminRequired."""
     for key, value in labels.items():
         if is_foreign_label(key, value, stack):

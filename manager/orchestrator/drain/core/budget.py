@@ -56,7 +56,7 @@ def count_update_stops(draft: ServiceDraft) -> int | None:
     return max(budget, 1) - len(unavailable) - len(draft.omitted.starting)
 
 
-def count_prepared_stops(draft: ServiceDraft, replacements: Iterable[Task]) -> int:
+def count_pending_stops(draft: ServiceDraft, replacements: Iterable[Task]) -> int:
     """Return how many of these stop-first replacements are about to need the drain's budget."""
     has_budget = get_budget(draft.service.spec) is not None
     return sum(has_budget or _is_recovering(draft, task) for task in replacements)

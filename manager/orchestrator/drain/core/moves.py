@@ -20,7 +20,7 @@ from manager.orchestrator.core.overlap import explain_stop_first, find_written_s
 from manager.orchestrator.core.restart import reschedule
 from manager.orchestrator.drain.core.budget import (
     count_drain_stops,
-    count_prepared_stops,
+    count_pending_stops,
     is_available,
 )
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
@@ -69,7 +69,7 @@ def _advance_side(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
         else:
             reschedule(draft, old, TaskState.RUNNING)
     if due or waiting:
-        _spend_budget(draft, side, due, waiting, count_prepared_stops(draft, preparing))
+        _spend_budget(draft, side, due, waiting, count_pending_stops(draft, preparing))
 
 
 def _spend_budget(
