@@ -88,7 +88,7 @@ def create_manager_app(
 ) -> FastAPI:
     """Return the application. The caller sets the state that only some routes need."""
     app = create_app(ROUTERS, access, forwarders, busiest=services.router)
-    app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's manual does
+    app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's docs recommend
     app.state.cluster_env = env
     app.state.limit_env = limit_env
     app.state.retry_rollout = retry_rollout

@@ -37,7 +37,7 @@ _MAX_WARNINGS_PER_NODE: Final = 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditSearchEnv:
-    """The cluster's nodes, and the means to query this manager, other managers and daemons."""
+    """The cluster's nodes, and clients for this manager, other managers and daemons."""
 
     node_id: str
     nodes: Sequence[Node]
@@ -86,12 +86,12 @@ async def _search_node(env: AuditSearchEnv, node: Node, query: AuditQuery) -> li
     parameters = encode_query(query)
     pages, has_manager_responded = [], False
     if node.manager is not None:
-        response = _ask_manager(env, node.id, node.manager.address, parameters)
+        response = _query_manager(env, node.id, node.manager.address, parameters)
         page, has_manager_responded = await _read_page(node, "manager", response, query)
         pages.append(page)
     if has_engine(node.description):
         parameters += b"" if has_manager_responded else b"&manager=true"
-        page, _ = await _read_page(node, "daemon", _ask_daemon(env, node, parameters), query)
+        page, _ = await _read_page(node, "daemon", _query_daemon(env, node, parameters), query)
         pages.append(page)
     return pages
 
@@ -99,7 +99,7 @@ async def _search_node(env: AuditSearchEnv, node: Node, query: AuditQuery) -> li
 async def _read_page(
     node: Node, process: str, response: Awaitable[bytes], query: AuditQuery
 ) -> tuple[AuditPage, bool]:
-    """Return a process's page of records, or else a warning; and whether the process responded."""
+    """Return a process's page and whether it responded. On failure, the page holds a warning."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             page = msgspec.json.decode(await response, type=AuditPage)
@@ -116,7 +116,7 @@ async def _read_page(
 
 
 def _attribute_page(page: AuditPage, node_name: str, query: AuditQuery) -> AuditPage:
-    """Name the node in its records and warnings, so that it cannot impersonate another node."""
+    """Stamp a node's name on its records and warnings, so it cannot impersonate another node."""
     warnings = page.Warnings[:_MAX_WARNINGS_PER_NODE]
     return AuditPage(
         Records=[replace(record, Node=node_name) for record in filter(query.matches, page.Records)],
@@ -125,7 +125,7 @@ def _attribute_page(page: AuditPage, node_name: str, query: AuditQuery) -> Audit
     )
 
 
-async def _ask_manager(env: AuditSearchEnv, node_id: str, address: str, query: bytes) -> bytes:
+async def _query_manager(env: AuditSearchEnv, node_id: str, address: str, query: bytes) -> bytes:
     request = ApiRequest("GET", _PATH, query, (), b"")
     if node_id == env.node_id:
         response = await env.call_locally(request)
@@ -133,13 +133,13 @@ async def _ask_manager(env: AuditSearchEnv, node_id: str, address: str, query: b
         try:
             await env.managers.connect(address)
             response = await env.managers.forward(address, request)
-        except (NotDone, OutcomeUnknown) as error:  # their messages mention the leader
+        except (NotDone, OutcomeUnknown) as error:  # reworded: they refer to the leader
             raise Unavailable("it cannot be reached, or runs an older version") from error
     _check_status(response.status)
     return response.body
 
 
-async def _ask_daemon(env: AuditSearchEnv, node: Node, query: bytes) -> bytes:
+async def _query_daemon(env: AuditSearchEnv, node: Node, query: bytes) -> bytes:
     if node.status.State == NodeState.DOWN:
         raise Unavailable("it is down")
     head = RequestHead(method="GET", path=_PATH, query=query, principal=encode_principal(SYSTEM))

@@ -50,7 +50,7 @@ class _Subscriber:
 
 
 class AccessFeed:
-    """Sends each node all documents, then their changes, and collects the confirmations."""
+    """Sends each node a full snapshot, then incremental changes, and tracks confirmations."""
 
     def __init__(self, store: ReplicatedStore, sessions: AgentSessions) -> None:
         self._store = store
@@ -106,7 +106,7 @@ class AccessFeed:
 
         def is_current(node_id: str) -> bool:
             subscriber = self._subscribers.get(node_id)
-            if subscriber is None:  # a node closes its stream when it learns of the removal
+            if subscriber is None:  # a node closes its stream once the policy is removed
                 return not is_enabled
             return is_enabled and subscriber.confirmed >= sequence
 
@@ -169,7 +169,8 @@ class AccessFeed:
         view = self._store.view()
         policy, node = get_access_policy(view), view.nodes.get(node_id)
         if is_complete and POLICY_KEY not in documents:
-            documents[POLICY_KEY] = POLICY_WITHOUT_GRANTS  # only a session message ends enforcement
+            # Send a policy without grants: only a session message may turn enforcement off.
+            documents[POLICY_KEY] = POLICY_WITHOUT_GRANTS
         if may_scopes_differ and policy is not None and node is not None:
             excluded = encode_excluded_scopes(policy, node)
             if is_complete or excluded != subscriber.excluded_scopes:

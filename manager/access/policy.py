@@ -1,4 +1,4 @@
-"""Show, apply and remove the access policy, and change single grants."""
+"""Show, apply and remove the access policy, and add or remove individual grants."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ async def remove_policy(env: AccessEnv) -> AccessChange:
 
     warnings = await asyncio.to_thread(list_impact, await env.store.read_current(), NO_POLICY)
     await env.store.update(change)
-    warnings = [*_shorten(warnings), *await wait_for_nodes(env)]
+    warnings = [*_truncate_warnings(warnings), *await wait_for_nodes(env)]
     return AccessChange(Changes=["- access control"], Warnings=warnings)
 
 
@@ -121,9 +121,9 @@ async def _change_policy(
     env: AccessEnv, edit: Callable[[Transaction], AccessPolicy], warnings: list[str]
 ) -> AccessChange:
     def change(tx: Transaction) -> tuple[AccessPolicy | None, AccessPolicy]:
-        earlier, policy = get_access_policy(tx), edit(tx)
+        previous, policy = get_access_policy(tx), edit(tx)
         _store_policy(tx, policy)
-        return earlier, policy
+        return previous, policy
 
     changes = await asyncio.to_thread(list_changes, *await env.store.update(change))
     return AccessChange(Changes=changes, Warnings=[*warnings, *await wait_for_nodes(env)])
@@ -154,10 +154,10 @@ def _list_warnings(view: View, policy: AccessPolicy) -> list[str]:
     ]
     if orphans := join_names([user.Name for user in list_orphaned_users(view, policy)]):
         warnings.insert(0, f"the policy removes users whose provider or rule it lacks: {orphans}")
-    return _shorten(warnings)
+    return _truncate_warnings(warnings)
 
 
-def _shorten(warnings: list[str]) -> list[str]:
+def _truncate_warnings(warnings: list[str]) -> list[str]:
     if (others := len(warnings) - _MAX_WARNINGS) > 0:
         return [*warnings[:_MAX_WARNINGS], f"there are {others} more warnings"]
     return warnings

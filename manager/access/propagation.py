@@ -35,7 +35,7 @@ async def wait_for_nodes(env: AccessEnv) -> list[str]:
     nodes = [node for node in env.store.view().nodes.scan() if _has_enforcing_daemon(node)]
     behind = {node.id for node in nodes}
     if (feed := env.access_feed()) is not None:
-        # A new leader has not heard from the nodes yet, but they register within moments.
+        # Wait for every node that is not down: after a failover, nodes re-register quickly.
         live = [node.id for node in nodes if node.status.State is not NodeState.DOWN]
         behind = behind.difference(live).union(await feed.wait_confirmed(live, _TIMEOUT_S))
     if not behind:

@@ -1,4 +1,4 @@
-"""The Access gRPC service: nodes follow the access policy, users and credentials."""
+"""The Access gRPC service: nodes watch the access policy, users and credentials."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class AccessService:
             async for update in updates:
                 for message in split_access_update(update):
                     yield message
-                del update, message  # the stream may now be idle for days
+                del update, message  # free the memory, since the stream may be idle for days
 
     async def Confirm(
         self, request: wire.AccessConfirmRequest, context: ServerCall

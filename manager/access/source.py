@@ -34,7 +34,7 @@ class StoreAccessSource:
         self._policy_version = -1
 
     def get_policy(self) -> AccessPolicy | None:
-        """Return the policy, or None. Each request asks several times, so it is cached."""
+        """Return the policy, or None. It is cached, since each request reads it repeatedly."""
         if self.store is not None and self.store.version != self._policy_version:
             view = self.store.view()
             self._policy, self._policy_version = get_access_policy(view), view.version
@@ -56,7 +56,7 @@ class StoreAccessSource:
         return None if stored is None or owner is None else (stored.credential, owner.user)
 
     def find_user(self, name: str) -> User | None:
-        """Return the user with a name, or None."""
+        """Return the user with the given name, or None."""
         stored = None if self.store is None else self.store.view().users.find(name=name)
         return None if stored is None else stored.user
 

@@ -1,4 +1,4 @@
-"""The store and the environment of one request: audited, and limited to its sender's rights."""
+"""Per-request store wrappers, which audit changes and enforce the caller's rights."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
 )
 """Tables that other operations, such as the overview, see only if the user may list them."""
 
-_MAX_WRITES_IN_LOOP: Final = 8
+_MAX_INLINE_WRITES: Final = 8
 
 
 class CheckedStore:
@@ -73,7 +73,7 @@ class CheckedStore:
         return self._store.view()
 
     async def read_current(self) -> View:
-        """Return `view` once it has all acknowledged changes."""
+        """Return a view that includes all acknowledged changes."""
         await self._store.read_current()
         return self.view()
 
@@ -119,7 +119,7 @@ def restrict_env(env: E, rights: Rights, operation: Operation) -> E:
 
 
 class ScopedStore(CheckedStore):
-    """A `Store` that shows what an operation may read, and admits each change by `rights`."""
+    """A `Store` that filters reads and authorizes writes according to a user's `rights`."""
 
     def __init__(self, store: Store, rights: Rights, operation: Operation) -> None:
         super().__init__(store, self._admit)
@@ -195,7 +195,7 @@ def _concerns_stacks(operation: Operation) -> bool:
 
 
 class AuditedStore:
-    """A `Store` that adds each committed change to a request's record."""
+    """A `Store` that adds each committed change to a request's audit record."""
 
     def __init__(self, store: Store, annotations: AuditAnnotations) -> None:
         self._store = store
@@ -245,7 +245,7 @@ class AuditedStore:
             raise
 
     async def _record(self, writes: list[Difference]) -> None:
-        if len(writes) <= _MAX_WRITES_IN_LOOP:
+        if len(writes) <= _MAX_INLINE_WRITES:
             changes = _describe(self.view(), writes)
         else:
             changes = await asyncio.to_thread(_describe, self.view(), writes)
@@ -255,7 +255,7 @@ class AuditedStore:
 def _describe(view: View, writes: list[Difference]) -> list[ObjectChange]:
     try:
         return describe_writes(view, writes)
-    except Exception:  # the change is committed, so its result must stand
+    except Exception:  # the change is already committed, so do not fail the request
         log.exception("audit.change_not_described")
         return []
 

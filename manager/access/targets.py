@@ -1,4 +1,4 @@
-"""Find the owner of the object that a request to a manager names."""
+"""Find the owner of the object that a manager API request targets."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def _describe_task(view: View, task: Task) -> OwnedObject:
 
 
 def _find_version(view: View, table: Table[Any], request: AccessRequest) -> OwnedObject:
-    """Return a secret or config. Its operations act on all versions of its name."""
+    """Return a secret or config. The user needs the right on every version of its name."""
     rows, ref, operation = view.rows(table), request.target, request.operation
     versions = list_versions(rows, ref) if operation.accepts_removed else []
     version = versions[-1] if versions else resolve(table, rows, ref)
@@ -72,7 +72,7 @@ def _find_version(view: View, table: Table[Any], request: AccessRequest) -> Owne
 
 
 def _find_sharing_stack(request: AccessRequest, table: Table[Any], name: str) -> str:
-    """Return a stack of the user whose scope lists an object, which lets the user inspect it."""
+    """Return a stack through which the user may inspect a shared object; "" if there is none."""
     rights, operation = request.rights, request.operation
     if rights is UNRESTRICTED or operation.action != "inspect":
         return ""

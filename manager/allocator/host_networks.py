@@ -35,7 +35,7 @@ class HostNetworkRecords:
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
-        self._unstored: dict[str, HostNetworks | None] = {}
+        self._buffered: dict[str, HostNetworks | None] = {}
         self._node_blocks: tuple[str, ...] | None = None
 
     @property
@@ -56,12 +56,14 @@ class HostNetworkRecords:
             if isinstance(node := event.object, Node):
                 old = event.old if isinstance(event.old, Node) else None
                 is_removed = event.action is Action.REMOVE
-                if self._may_change(node if is_removed else old, None if is_removed else node):
+                if self._may_change_blocks(
+                    node if is_removed else old, None if is_removed else node
+                ):
                     before, self._node_blocks = self._node_blocks, None
                     return self.node_blocks != before
         return False
 
-    def _may_change(self, old: Node | None, new: Node | None) -> bool:
+    def _may_change_blocks(self, old: Node | None, new: Node | None) -> bool:
         before, after = (() if node is None else list_node_addresses(node) for node in (old, new))
         if before == after:
             return False
@@ -71,29 +73,29 @@ class HostNetworkRecords:
     def record(self, tx: Transaction, node_id: str, networks: HostNetworks | None) -> None:
         """Store a node's networks, or buffer them until the cluster's schema supports the field."""
         if tx.schema < _SCHEMA:
-            self._unstored[node_id] = networks
+            self._buffered[node_id] = networks
             return
-        self._unstored.pop(node_id, None)
+        self._buffered.pop(node_id, None)
         _store_networks(tx, node_id, networks)
 
     async def store_after_upgrade(self) -> None:
         """Store the networks of nodes that registered before the last manager was upgraded."""
-        while self._store.view().schema < _SCHEMA or self._unstored:
+        while self._store.view().schema < _SCHEMA or self._buffered:
             await self._clock.sleep(_POLL_INTERVAL_S)
-            while self._unstored and self._store.view().schema >= _SCHEMA:
-                node_ids = [*self._unstored][:_NODES_PER_WRITE]
+            while self._buffered and self._store.view().schema >= _SCHEMA:
+                node_ids = [*self._buffered][:_NODES_PER_WRITE]
                 try:
                     await self._store.update(partial(self._store_buffered, node_ids))
                 except Unavailable as error:
                     log.info("sessions.networks_not_stored", reason=error.message)
                     break
                 for node_id in node_ids:
-                    self._unstored.pop(node_id, None)
+                    self._buffered.pop(node_id, None)
 
     def _store_buffered(self, node_ids: Iterable[str], tx: Transaction) -> None:
         for node_id in node_ids:
-            if node_id in self._unstored:
-                _store_networks(tx, node_id, self._unstored[node_id])
+            if node_id in self._buffered:
+                _store_networks(tx, node_id, self._buffered[node_id])
 
 
 def _store_networks(tx: Transaction, node_id: str, networks: HostNetworks | None) -> None:

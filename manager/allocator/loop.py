@@ -68,7 +68,7 @@ class AllocateLoop:
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
-        """Request a rebuild of the state, which the next reconciliation does before any event."""
+        """Schedule a rebuild of the state for the start of the next reconciliation."""
         self._resync_view = view
 
     def on_event(self, event: StoreEvent) -> None:

@@ -117,10 +117,10 @@ def _admit_sync_problem(review: Review, old: SyncProblem | None, new: SyncProble
         review.rights.require("update", "secret", get_owner(problem), problem.secret_name)
 
 
-def _admit_part_of_service(
+def _admit_service_child(
     review: Review, old: Revision | Rollout | Task | None, new: Revision | Rollout | Task | None
 ) -> None:
-    """Accept a revision, rollout or task only as a consequence of an authorized change."""
+    """Accept a revision, rollout or task only as a side effect of an authorized change."""
     part = new or old
     assert part is not None
     if isinstance(part, Task) and part.one_off is not None:
@@ -139,7 +139,7 @@ _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "service": admit_service,
     "claim": _admit_claim,
     "stack_revision": _admit_stack_revision,
-    "revision": _admit_part_of_service,
-    "rollout": _admit_part_of_service,
-    "task": _admit_part_of_service,
+    "revision": _admit_service_child,
+    "rollout": _admit_service_child,
+    "task": _admit_service_child,
 }

@@ -88,7 +88,7 @@ class _ChangeDescriber:
         )
 
     def list_entitlements(self, old: ServiceSpec | None, service: Service) -> frozenset[str]:
-        """Return the entitlements that admission demands for a service's new spec."""
+        """Return the entitlements that admission requires for a service's new spec."""
         spec, stack = service.spec, get_owner(service)
         if old is not None and only_scales_or_restarts(old, spec):
             return frozenset()

@@ -13,7 +13,7 @@ from skep.api.types.access import AccessPolicy, Grant
 
 def list_changes(old: AccessPolicy | None, new: AccessPolicy) -> list[str]:
     """Return a line for each difference."""
-    lines = list(_compare(_name_entries(old or AccessPolicy()), _name_entries(new)))
+    lines = list(_compare(_index_entries(old or AccessPolicy()), _index_entries(new)))
     return lines if old is not None else ["+ access control", *lines]
 
 
@@ -24,7 +24,7 @@ def describe_grant(grant: Grant) -> str:
     return f"grant of {grant.Role} in {scope} to {subject}"
 
 
-def _name_entries(policy: AccessPolicy) -> dict[str, object]:
+def _index_entries(policy: AccessPolicy) -> dict[str, object]:
     entitlements: dict[str, set[str]] = {}
     for grant in policy.Grants:
         entitlements.setdefault(describe_grant(grant), set()).update(grant.Entitlements)

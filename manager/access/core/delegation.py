@@ -35,7 +35,7 @@ def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted
     if rights is not UNRESTRICTED:
         _require_right(rights, "create", grant.Scope)
     validate_grants(policy, [grant])
-    replaced, others = _split(policy, grant)
+    replaced, others = _partition_grants(policy, grant)
     if rights is not UNRESTRICTED:
         _require_permissions(policy, rights, [grant, *replaced])
     return replace(policy, Grants=[*others, grant])
@@ -47,7 +47,7 @@ def without_grant(
     """Return the policy without a grant. Errors: NotFound, PermissionDenied."""
     if rights is not UNRESTRICTED:
         _require_right(rights, "delete", grant.Scope)
-    removed, others = _split(policy, grant)
+    removed, others = _partition_grants(policy, grant)
     if not removed:
         raise NotFound(f"there is no {describe_grant(grant)}: see `skep grant ls`")
     if rights is not UNRESTRICTED:
@@ -82,7 +82,7 @@ def _require_permissions(policy: AccessPolicy, rights: Rights, grants: list[Gran
         raise MissingEntitlement(rights.user, min(entitlements), "this grant")
 
 
-def _split(policy: AccessPolicy, grant: Grant) -> tuple[list[Grant], list[Grant]]:
+def _partition_grants(policy: AccessPolicy, grant: Grant) -> tuple[list[Grant], list[Grant]]:
     """Partition a policy's grants by whether they match `grant` in role, subject and scope."""
     same: list[Grant] = []
     others: list[Grant] = []
@@ -109,16 +109,16 @@ class Lockout(Conflict):
 def run_without_lockout(
     tx: Transaction, change: Change[R], identity: UserIdentity, *, has_logged_in: bool
 ) -> R:
-    """Run a change, and check the resulting state. Errors: Lockout, and those of the change.
+    """Run a change, and reject it if it locks out the caller. Errors: Lockout; those of `change`.
 
     has_logged_in:  the caller is a stored user, not a node's own account or certificate.
     """
-    earlier_policy = get_access_policy(tx)
+    old_policy = get_access_policy(tx)
     result = change(tx)
     policy, groups = get_access_policy(tx), identity.groups
     if has_logged_in:
         groups = tuple(_require_login(tx, identity.user).Groups)
-    if policy is None or (policy is earlier_policy and groups == identity.groups):
+    if policy is None or (policy is old_policy and groups == identity.groups):
         return result
     if not GrantIndex(policy).get_rights(identity.user, groups).is_admin:
         raise Lockout(identity.user, "no longer be an administrator", _KEEP_GRANT)

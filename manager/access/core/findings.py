@@ -1,4 +1,4 @@
-"""Warnings, findings and events about the access policy, and about sockets without rights."""
+"""Warnings, findings and events about the access policy, and API sockets without rights."""
 
 from __future__ import annotations
 
@@ -59,21 +59,21 @@ def to_access_event(event: StoreEvent) -> ObjectEvent | None:
 
 
 def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:
-    """Reject new labels for a socket that would have no rights. Errors: InvalidSpec."""
-    labels = _select(spec.Labels)
-    if not labels or (stored is not None and _select(stored.spec.Labels) == labels):
+    """Reject changed socket labels that would grant no rights. Errors: InvalidSpec."""
+    labels = _select_socket_labels(spec.Labels)
+    if not labels or (stored is not None and _select_socket_labels(stored.spec.Labels) == labels):
         return
     policy = get_access_policy(tx)
     stack = (stored.owner if stored else "") or spec.Labels.get(NAMESPACE_LABEL, "")
     # Under a policy, a new service without the label may still get its creator's stack.
     is_stack_known = bool(stack) or stored is not None or policy is None
-    _check(spec.Labels, policy, stack if is_stack_known else None)
+    _check_socket_labels(spec.Labels, policy, stack if is_stack_known else None)
 
 
 def check_socket(view: View, service: Service) -> Iterator[Finding]:
     """Report a service whose socket has no rights."""
     try:
-        _check(service.spec.Labels, get_access_policy(view), get_owner(service))
+        _check_socket_labels(service.spec.Labels, get_access_policy(view), get_owner(service))
     except InvalidSpec as error:
         yield FindingSubject("service", service.spec.Name).report(
             FindingLevel.ERROR,
@@ -83,7 +83,9 @@ def check_socket(view: View, service: Service) -> Iterator[Finding]:
         )
 
 
-def _check(labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | None) -> None:
+def _check_socket_labels(
+    labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | None
+) -> None:
     socket = limited_socket.parse_socket(labels)
     if socket is None:
         return
@@ -103,5 +105,5 @@ def _check(labels: Mapping[str, str], policy: AccessPolicy | None, stack: str | 
         )
 
 
-def _select(labels: Mapping[str, str]) -> dict[str, str]:
+def _select_socket_labels(labels: Mapping[str, str]) -> dict[str, str]:
     return {key: value for key, value in labels.items() if key.startswith(SOCKETS.prefix)}

@@ -35,11 +35,11 @@ def validate_policy(policy: AccessPolicy) -> None:
     _check_names("role", (role.Name for role in (*BUILT_IN_ROLES, *policy.Roles)))
     _check_names("provider", (provider.Name for provider in policy.Providers))
     for scope in policy.Scopes:
-        with _naming(f"scope {scope.Name}"):
+        with _prefix_errors(f"scope {scope.Name}"):
             _check_scope(scope)
     check_host_paths(policy.Scopes)
     for role in policy.Roles:
-        with _naming(f"role {role.Name}"):
+        with _prefix_errors(f"role {role.Name}"):
             _check_role(role)
     for provider in policy.Providers:
         validate_provider(provider)
@@ -61,7 +61,7 @@ def validate_grants(policy: AccessPolicy, grants: Iterable[Grant]) -> None:
         if bool(grant.User) == bool(grant.Group):
             raise InvalidArgument(f"a grant of {grant.Role[:64]!r} needs either a user or a group")
         subject = grant.User or grant.Group
-        with _naming(f"grant to {subject[:64]!r}"):
+        with _prefix_errors(f"grant to {subject[:64]!r}"):
             _check_subject(subject, prefixes)
             if ":" not in subject:
                 validate_name("user" if grant.User else "group", subject)
@@ -76,7 +76,7 @@ def validate_grants(policy: AccessPolicy, grants: Iterable[Grant]) -> None:
 
 
 @contextmanager
-def _naming(entry: str) -> Iterator[None]:
+def _prefix_errors(entry: str) -> Iterator[None]:
     try:
         yield
     except InvalidArgument as error:
@@ -86,7 +86,7 @@ def _naming(entry: str) -> Iterator[None]:
 
 
 def _check_names(noun: str, names: Iterable[str]) -> None:
-    """Reject invalid or duplicate names. As for a stack's objects, case is ignored."""
+    """Reject invalid or duplicate names. Case is ignored, as it is for a stack's objects."""
     seen: set[str] = set()
     for name in names:
         if not _NAME.fullmatch(name):

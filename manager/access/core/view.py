@@ -104,8 +104,10 @@ class ScopedView(View):
 
     def get_memo(self, table: Table[T], group: str) -> Memo:
         """Return the cache that all views share, unless this view hides the group's objects."""
-        is_whole = table.kind in _COMMON_KINDS or (table is TASKS and group in self.services)
-        return super().get_memo(table, group) if is_whole else {}
+        is_fully_visible = table.kind in _COMMON_KINDS or (
+            table is TASKS and group in self.services
+        )
+        return super().get_memo(table, group) if is_fully_visible else {}
 
     def _filter(self, table: Table[T]) -> Rows[T]:
         source: Any = self._state.tables[table.kind]

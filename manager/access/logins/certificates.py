@@ -1,6 +1,6 @@
 """Log a user in: sign a CSR, and store the certificate's digest as a credential.
 
-Users' certificates have their own CA, which port 2377 does not trust.
+User certificates are signed by a separate CA, which the cluster port (2377) does not trust.
 A certificate holds only a name. Its rights come from the stored credential with its digest.
 """
 

@@ -47,7 +47,7 @@ INTERVAL_S: Final = 300.0
 
 
 def list_users(env: AccessEnv) -> list[UserStatus]:
-    """Return all users, by name."""
+    """Return all users, sorted by name."""
     view, now_s = env.store.view(), env.store.now_ns() // SECOND_NS
     statuses = (
         UserStatus(

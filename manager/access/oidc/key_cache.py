@@ -136,7 +136,7 @@ class _KeySetDocument(Struct):
 
 
 def _import_keys(content: bytes) -> jwk.KeySet:
-    """Return a document's public keys for signatures. RFC 7517 says to skip unusable keys."""
+    """Return a JWKS document's public signing keys. RFC 7517 says to skip unusable keys."""
     from joserfc import errors, jwk  # noqa: PLC0415 - in a thread, at the first login
 
     try:

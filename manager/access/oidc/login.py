@@ -133,7 +133,7 @@ async def _admit(
     annotate: Callable[..., None],
     issue: Callable[[Callable[[Transaction], Login]], Awaitable[T]],
 ) -> T:
-    """Store the user of a verified token, in the transaction in which `issue` adds a credential."""
+    """Store the user of a verified token, and issue a credential in the same transaction."""
     claimed = derive_user(provider, token.claims)
     annotate(user=claimed.name, groups=claimed.groups)
     lifetime_s = get_lifetime_s(provider)

@@ -87,7 +87,7 @@ class AddressAllocator:
             else _allocate_next(network, pools, version)
             for version in _ip_versions(pools)
         ]
-        # Not `reserve`, which goes through all of an owner's networks: a gateway has thousands.
+        # Avoid `reserve`, which scans all of an owner's networks: a gateway can have thousands.
         self._owned.setdefault(owner, {})[network_id] = tuple(addresses)
         for pool, number in self._find_pools(network_id, addresses):
             pool.reserve(number, owner)

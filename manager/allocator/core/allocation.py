@@ -40,7 +40,7 @@ _DETECTION_NS: Final = MINUTE_NS
 
 
 def holds_addresses(task: Task) -> bool:
-    """Return whether a task has not ended, or is orphaned, so that it may still be running."""
+    """Return whether a task may still be running: it has not ended, or it is orphaned."""
     return not TaskState.RUNNING < task.status.State < TaskState.ORPHANED
 
 
@@ -73,7 +73,7 @@ class Allocation:
         self.ingress_id = ""
         self._node_local_ids: set[str] = set()
         self._outdated_since_ns: dict[str, int] = {}  # by node
-        self._outdated_times_ns: list[int] | None = None  # the same, sorted on demand
+        self._outdated_times_ns: list[int] | None = None  # the same times, sorted lazily
         self._quarantined: dict[str, Task] = {}
         self._has_node_returned = False
 
@@ -143,10 +143,10 @@ class Allocation:
             self._outdated_times_ns, self._has_node_returned = None, True
 
     def _is_known_to_outdated_node(self, task: Task) -> bool:
-        """Return whether a node has become outdated during the task's life."""
+        """Return whether a node became outdated during the task's lifetime."""
         attachment = task.spec.NetworkAttachmentSpec
         if not self._outdated_since_ns or (attachment is not None and attachment.Addresses):
-            return False  # a static address passes to whichever container the user gives it
+            return False  # the user reassigns static addresses, so they are never quarantined
         if self._outdated_times_ns is None:
             self._outdated_times_ns = sorted(self._outdated_since_ns.values())
         index = bisect_left(self._outdated_times_ns, task.meta.created_ns)

@@ -20,7 +20,7 @@ from skep.api.types.nodes import NodeState, has_engine
 
 DEFAULT_POOL: Final = "10.0.0.0/8"
 # Fallback pools for a host whose routes cover the whole default pool. The engine's bridges use
-# neither; the second is reserved for benchmarks (RFC 2544), and not routed.
+# neither pool; the second is reserved for benchmarks (RFC 2544), and not routed.
 _SPARE_POOLS: Final = ("172.16.0.0/16", "198.18.0.0/15")
 # The prefix lengths of the network that is assumed around an address.
 _BLOCK_LENGTHS: Final = {4: 24, 6: 64}
@@ -97,7 +97,7 @@ def find_hidden_networks(
 ) -> Iterator[HiddenNetwork]:
     """Yield one overlap for each overlay network that overlaps a network of a node.
 
-    A route to a whole pool does not count: it says nothing about where the machines are.
+    A route that covers a whole pool is ignored, since it does not show which addresses are in use.
     """
     overlays = [(network, _list_overlay_subnets(network)) for network in networks]
     all_subnets = summarize_subnets(
@@ -141,19 +141,21 @@ def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks
     Clouds give a machine a /32 address, and a very wide network may be too large to avoid. In both
     cases its neighbours are most likely in the /16 around it.
     """
-    singles = [subnet.removesuffix("/32") for subnet in networks.subnets if subnet.endswith("/32")]
+    host_addresses = [
+        subnet.removesuffix("/32") for subnet in networks.subnets if subnet.endswith("/32")
+    ]
     wide = [
         subnet
         for subnet in (*networks.subnets, *networks.routes)
         if get_prefix_length(subnet) < _WIDE_BLOCK_LENGTH
     ]
-    surroundings = set()
-    for address in (*addresses, *singles):
+    neighbour_networks = set()
+    for address in (*addresses, *host_addresses):
         if block := find_block(address):
-            surroundings.add(block)
-            if ":" not in address and (address in singles or overlaps(block, wide)):
-                surroundings.add(str(ip_network((address, _WIDE_BLOCK_LENGTH), strict=False)))
-    return frozenset(surroundings)
+            neighbour_networks.add(block)
+            if ":" not in address and (address in host_addresses or overlaps(block, wide)):
+                neighbour_networks.add(str(ip_network((address, _WIDE_BLOCK_LENGTH), strict=False)))
+    return frozenset(neighbour_networks)
 
 
 def _list_overlay_subnets(network: Network) -> list[str]:

@@ -30,9 +30,9 @@ OVERLAY = "overlay"
 DEFAULT_VXLAN_PORT = 4789
 """The default VXLAN UDP port. Any other `--data-path-port` is passed as a driver option."""
 INGRESS_SUBNET = "10.0.0.0/24"
-# The ingress network continues in an overflow subnet when its first subnet is full. The block is
-# reserved (RFC 1112) and not routed, so a million addresses take nothing from the address pools,
-# and hide no host from the containers.
+# The ingress network allocates from an overflow subnet once its first subnet is full. The block is
+# reserved (RFC 1112) and not routed, so its million addresses neither use up the address pools nor
+# shadow any real host.
 _OVERFLOW_POOL = "252.0.0.0/7"
 _OVERFLOW_PREFIX_LENGTH = 12
 # A unique local address (ULA) prefix, as in RFC 4193. Its global id is derived from the cluster id,

@@ -182,7 +182,7 @@ def list_ingress_warnings(spec: ServiceSpec, networks: Iterable[Network]) -> lis
 def map_port_subnets(service: Service) -> dict[tuple[str, int], tuple[str, ...]]:
     """Return the subnets of each allocated ingress port that is not published on all addresses.
 
-    The allocator releases a port a moment after it has left the spec. Until then it is closed.
+    The allocator releases a port shortly after its removal from the spec. Until then, it is closed.
     """
     if not any(
         spec and PUBLISH_ADDRESS.is_set(spec.Labels)

@@ -5,6 +5,6 @@
     request_rates.py ─────┼ for each metric ─► tolerance, windows, ─────► stores the count,
     a Prometheus query ───┘                    limits and fallback        and keeps it in updates
 
-Every metric is a total load and a target for each task, so the extra tasks of an update do not
+Every metric has a total load and a per-task target, so the extra tasks of an update do not
 change the result.
 """

@@ -81,7 +81,7 @@ class Autoscaler:
         self._counts.add(replicas, now_s, GROWTH_PERIOD_S)
         self._chosen = replicas
         metrics = [_to_status(reading, replicas, policy) for reading in readings]
-        errors = self._find_lasting_errors(readings, now_s)
+        errors = self._describe_persistent_errors(readings, now_s)
         if policy.is_paused:
             message = f"paused by the label {AUTOSCALE_PAUSED}"
             return Evaluation(replicas=replicas, metrics=metrics, message=message, problem=errors)
@@ -91,7 +91,7 @@ class Autoscaler:
         if is_in_rollout and not needed:
             needed, reason = 1, "a rollout needs a task"
         wanted = policy.clamp(needed)
-        # One failed query must not restart the window, or an unreliable server would block it.
+        # One failed query must not restart the window, or a flaky server would block scaling down.
         if errors or wanted > replicas or not self._failing_since_s:
             self._recommended.add(wanted, now_s, keep_s)
         allowed, message = self._stabilise(policy, replicas, wanted, now_s)
@@ -109,7 +109,7 @@ class Autoscaler:
             problem="; ".join(filter(None, problems)),
         )
 
-    def _find_lasting_errors(self, readings: Sequence[Reading], now_s: float) -> str:
+    def _describe_persistent_errors(self, readings: Sequence[Reading], now_s: float) -> str:
         """Describe the metrics that have been unreadable for `FALLBACK_AFTER_S`; "" for none."""
         failing = [reading for reading in readings if reading.error]
         self._failing_since_s = {
@@ -146,9 +146,9 @@ class Autoscaler:
             for count, seen_s in recent.items()
             if (count <= allowed if is_up else count >= allowed)
         ]
-        left_s = ceil(max(blocking, default=now_s) + window_s - now_s)
+        remaining_s = ceil(max(blocking, default=now_s) + window_s - now_s)
         window = "up-window" if is_up else "down-window"
-        return allowed, f"the load needs {wanted} replicas; the {window} ends in {left_s} s"
+        return allowed, f"the load needs {wanted} replicas; the {window} ends in {remaining_s} s"
 
 
 def to_scaling_event(event: StoreEvent) -> ObjectEvent | None:

@@ -25,7 +25,7 @@ MAX_DECISIONS: Final = 10
 
 
 def without_count(spec: ServiceSpec) -> ServiceSpec:
-    """Return a spec in a form that compares equal before and after the autoscaler changed it."""
+    """Return a spec with its autoscaled replica count zeroed, so that comparisons ignore it."""
     return spec if get_policy(spec) is None else with_count(spec, 0)
 
 
@@ -40,7 +40,7 @@ def can_store_decisions(view: View) -> bool:
 
 
 def with_decision(service: Service, decision: ScalingDecision) -> Service:
-    """Return the service with a new count. Its revision and its update are not affected."""
+    """Return the service with a new count. Its revision and update status are unchanged."""
     return replace(
         service,
         spec=with_count(service.spec, decision.To),

@@ -16,9 +16,8 @@ _ROUNDING_ERROR: Final = 1e-9
 class Reading(Struct, frozen=True, kw_only=True):
     """A service's total load, and the target for one task.
 
-    The measured `total` can be incomplete. A service therefore grows only for `low`, and shrinks
-    only for `high`: the lowest and the highest load that it may really have. With their defaults,
-    the count does not change.
+    The measured `total` can be incomplete, so `low` and `high` bound the true load. Scaling up is
+    based on `low`, and scaling down on `high`. With their defaults, the count does not change.
     """
 
     metric: Metric
@@ -41,7 +40,7 @@ def recommend(reading: Reading, replicas: int, tolerance: float) -> int:
 
 
 def read_query_value(value: float | None, target: float) -> Reading:
-    """Return the reading for the result of a Prometheus query; None stands for no data."""
+    """Return the reading for the result of a Prometheus query; None means no data."""
     if value is None or not math.isfinite(value):
         error = (
             "the result is infinite" if value else "no data: if that means 0, add `or vector(0)`"

@@ -113,7 +113,7 @@ def _has_own_network(spec: ServiceSpec) -> bool:
 
 
 def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator[Requirement]:
-    """Treat a placeholder as its most dangerous value: it may differ for each task and node."""
+    """Yield a templated mount's worst-case requirements, since it expands per task and node."""
     if OPENING in mount.Target:
         target = fill_plain_placeholders(mount.Target, name)
         if target is None:
@@ -127,12 +127,12 @@ def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator
 
 def _list_swap_requirements(resources: ResourceRequirements) -> list[Requirement]:
     memory_bytes = (resources.Limits or Limit()).MemoryBytes
-    is_beyond_default = not 0 <= (resources.SwapBytes or 0) <= memory_bytes
-    return require_if(is_beyond_default, "Resources.SwapBytes", Entitlement.NO_LIMITS)
+    exceeds_default = not 0 <= (resources.SwapBytes or 0) <= memory_bytes
+    return require_if(exceeds_default, "Resources.SwapBytes", Entitlement.NO_LIMITS)
 
 
 def _list_part_requirements(value: Struct | list[Struct], field: str) -> list[Requirement]:
-    """Apply the rules of a nested part. As in the manual, fields are named from TaskTemplate."""
+    """Apply a nested struct's rules. As in the manual, field paths omit `TaskTemplate`."""
     prefix = "" if field == "TaskTemplate" else f"{field}."
     parts = value if isinstance(value, list) else [value]
     return [r for part in parts for r in apply_rules(part, RULES[type(part)], prefix)]

@@ -26,7 +26,7 @@ def restore_values(sent: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
 
 
 def _restore(sent: Any, stored: Any) -> Any:
-    if isinstance(sent, list):  # clients sort mounts
+    if isinstance(sent, list):  # match by target, because clients reorder mounts
         by_target = {getattr(item, "Target", None): item for item in stored or ()}
         return [_restore(item, by_target.get(getattr(item, "Target", None))) for item in sent]
     if not isinstance(sent, Struct):

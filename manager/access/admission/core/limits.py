@@ -83,7 +83,7 @@ def _list_ports(spec: ServiceSpec) -> set[tuple[int, str]]:
 def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requirement]:
     """Return the requirements of a Vault path. Without a scope, it needs an entitlement.
 
-    The path's syntax excludes `..` and escapes, also after a node has expanded its placeholders.
+    A valid path contains no `..` or escapes, even after a node has expanded its placeholders.
     """
     if scope is None:
         return [Requirement(f"the Vault path {path}", Entitlement.DAEMON_REQUESTS)]
@@ -98,19 +98,19 @@ def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requir
 
 
 def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec | None) -> None:
-    """Check the host names that a service takes, and its certificate. Errors: PermissionDenied."""
+    """Check a service's new host names and its certificate. Errors: PermissionDenied."""
     rights, scope = review.rights, review.rights.get_scope(stack)
     if scope is None:
         return
-    held = set() if old is None else _list_routes(old)
-    for name, path in sorted(_list_routes(spec) - held):
+    existing_routes = set() if old is None else _list_routes(old)
+    for name, path in sorted(_list_routes(spec) - existing_routes):
         entry = _find_entry(rights.scopes, scope, name, path)
         subject = f"the host {name}{path} of service {spec.Name}"
         if entry is None:
             raise PermissionDenied(f"the hosts of the scope {scope.Name} do not allow {subject}")
         # A wildcard does not cover a host that another scope uses: a longer path could hijack it.
-        sharers = review.tx.services.by(host=name) if entry.name != name else ()
-        owners = (get_owner(other) for other in sharers if other.spec.Name != spec.Name)
+        services_on_host = review.tx.services.by(host=name) if entry.name != name else ()
+        owners = (get_owner(other) for other in services_on_host if other.spec.Name != spec.Name)
         if any(rights.get_scope(owner) is not scope for owner in owners):
             raise PermissionDenied(
                 f"{subject} is in use outside the scope {scope.Name}, whose hosts do not name it"

@@ -25,7 +25,7 @@ _ID: Final = re.compile(r"\{\{ *\.(?:(?:Service|Task|Node)\.ID|Task\.Slot) *\}\}
 
 
 def get_fixed_prefix(text: str, service_name: str) -> tuple[str, bool]:
-    """Return the prefix common to all expansions of a template, and whether it is complete."""
+    """Return the prefix common to all expansions of a template, and whether it is the full text."""
     text = _TASK_NAME.sub(lambda _: f"{service_name}.{OPENING}", text)
     prefix, opening, _ = _SERVICE_NAME.sub(lambda _: service_name, text).partition(OPENING)
     return (prefix.rstrip(), False) if opening else (prefix, True)  # `{{-` trims white space
@@ -41,13 +41,13 @@ def check_dns_names(
     rights: Rights, stack: str, spec: ServiceSpec, old: ServiceSpec | None, network: Network
 ) -> None:
     """Check a service's new names on a network outside its scope. Errors: PermissionDenied."""
-    held = set() if old is None else _list_dns_names(old, stack, network.id)
-    for name in sorted(_list_dns_names(spec, stack, network.id) - held):
+    existing_names = set() if old is None else _list_dns_names(old, stack, network.id)
+    for name in sorted(_list_dns_names(spec, stack, network.id) - existing_names):
         _check_dns_name(rights, stack, name, spec.Name, network.spec.Name)
 
 
 def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
-    """Return the names that a service chooses on a shared network, except its hidden alias."""
+    """Return a service's DNS names on a shared network, omitting its short-name alias."""
     configs = [c for c in (*spec.TaskTemplate.Networks, *spec.Networks) if c.Target == network_id]
     aliases = {alias for config in configs for alias in config.Aliases}
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
@@ -63,7 +63,7 @@ def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network
         filled is None
         or "." in filled
         or rights.get_scope(reserving_stack) is not rights.get_scope(stack)
-        or _may_become_foreign(rights, stack, name, service)
+        or _may_expand_outside_scope(rights, stack, name, service)
     ):
         raise PermissionDenied(
             f"the name {name[:100]} of service {service} could hide another scope's service or a "
@@ -77,23 +77,23 @@ def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> 
     Errors:  PermissionDenied.
     """
     rights.require("use", "volume", stack, source)
-    scope, (prefix, is_whole) = rights.get_scope(stack), get_fixed_prefix(source, service)
-    if scope is None or (is_whole and prefix in scope.Volumes):
+    scope, (prefix, is_literal) = rights.get_scope(stack), get_fixed_prefix(source, service)
+    if scope is None or (is_literal and prefix in scope.Volumes):
         return
-    if is_whole:
+    if is_literal:
         check_name(rights, "volume", prefix, stack)
         check_unlisted(rights.scopes, "volume", prefix)
-    elif _may_become_foreign(rights, stack, source, service):
+    elif _may_expand_outside_scope(rights, stack, source, service):
         raise PermissionDenied(
             f"the volume name {source[:100]} of service {service} could become a name of another "
             f"scope: begin it with {stack}_, or with the service's name and a separator"
         )
 
 
-def _may_become_foreign(rights: Rights, stack: str, name: str, service: str) -> bool:
-    """Return whether a name's placeholders could yield a name that is reserved for others."""
-    prefix, is_whole = get_fixed_prefix(name, service)
-    if is_whole:
+def _may_expand_outside_scope(rights: Rights, stack: str, name: str, service: str) -> bool:
+    """Return whether a name's placeholders could expand to a name of another scope."""
+    prefix, is_literal = get_fixed_prefix(name, service)
+    if is_literal:
         return False
     scope = rights.get_scope(stack)
     reserving_scope = rights.get_scope(rights.scopes.find_reserving_stack(f"{prefix}0"))

@@ -51,8 +51,8 @@ def _check_not_id(review: Review, kind: Resource, name: str) -> None:
 
 def _check_prefix_unused(review: Review, kind: Resource, name: str) -> None:
     rights = review.rights
-    # A label such as `skep.http.certificate=tls` finds STACK_tls first, also in a stack that is in
-    # no scope, and therefore reserves no names.
+    # A label such as `skep.http.certificate=tls` resolves to STACK_tls first. Stacks outside all
+    # scopes reserve no names, so protect their prefixes here.
     reserved_length = len(rights.scopes.find_reserving_stack(name))
     prefixes = (name[:end] for end in range(reserved_length + 1, len(name)) if name[end] == "_")
     for other in prefixes:
@@ -75,6 +75,6 @@ def check_owner_kept(kind: Resource, old: Owned, new: Owned) -> None:
 
 
 def store_owner(review: Review, table: Table[T], owned: T, stack: str) -> None:
-    """Store an object's owner, which its labels can no longer change."""
+    """Store an object's owner, so that later label changes do not affect ownership."""
     if owned.owner != stack:
         review.tx.rows(table).update(replace(owned, owner=stack))

@@ -52,7 +52,7 @@ class QuotaUsage(NamedTuple):
 
 
 class QuotaLimits(NamedTuple):
-    """A parsed quota, in the order of `QuotaUsage`; None is no limit."""
+    """A parsed quota, with fields in the same order as `QuotaUsage`. None means unlimited."""
 
     tasks: int | None
     nano_cpus: int | None
@@ -107,9 +107,11 @@ def check_quotas(review: Review) -> None:
     for name, pairs in changes.items():
         scope = scopes.by_name[name]
         before, after = (_add(side) for side in zip(*pairs, strict=True))
-        raised = [new > old for old, new in zip(before, after, strict=True)]
+        has_increased = [new > old for old, new in zip(before, after, strict=True)]
         limits = parse_quota(scope)
-        limits = QuotaLimits(*(n if up else None for n, up in zip(limits, raised, strict=False)))
+        limits = QuotaLimits(
+            *(n if up else None for n, up in zip(limits, has_increased, strict=False))
+        )
         if any(limit is not None for limit in limits):
             for excess in iter_quota_violations(compute_scope_usage(tx, scope), limits):
                 raise PermissionDenied(f"with this change, the scope {name} would use {excess}")
@@ -165,7 +167,7 @@ def _measure(
         )
         if is_active(task) and task.spec.Resources != resources
     ]
-    # The second spec is the one to which a failed update would return.
+    # This includes the spec that a failed update would roll back to.
     specs = specs_in_use(state, service)
     usages = [_measure_spec(state, scope, service, spec, older) for spec in specs]
     return QuotaUsage(*map(max, zip(*usages, strict=True)))

@@ -27,14 +27,15 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 def check_references(
     tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec, old: ServiceSpec | None
 ) -> None:
-    """Check that a service of a stack may use all that it refers to. Errors: PermissionDenied.
+    """Check that a service of a stack may use every object it references. Errors: PermissionDenied.
 
-    Unchanged references count too: whoever changes a service's command can read its secrets.
+    Unchanged references are checked too: changing a service's command can expose its secrets.
     """
     for content in iter_contents(tx, spec):
         _check_content(tx, rights, stack, content)
     if label := spec.Labels.get(NAMESPACE_LABEL):
-        for name in _list_label_secret_names(spec.Labels):  # STACK_NAME wins once it exists
+        # Check the stack-prefixed name too, since such a secret takes precedence once it exists.
+        for name in _list_label_secret_names(spec.Labels):
             check_name(rights, "secret", f"{label}_{name}", stack)
     _check_networks(tx, rights, stack, spec, old)
     for mount in _get_container(spec).Mounts:
@@ -44,12 +45,14 @@ def check_references(
 
 
 def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
-    """Refuse another scope's secrets and configs before a validation can describe their data.
+    """Refuse another scope's secrets and configs before a validation error can leak their data.
 
     Errors:  PermissionDenied.
     """
     stored = view.services.find(name=spec.Name)
-    held_ids = {content.id for content in iter_contents(view, stored.spec)} if stored else set()
+    already_used_ids = (
+        {content.id for content in iter_contents(view, stored.spec)} if stored else set()
+    )
     for content in iter_contents(view, spec):
         kind, name = _get_kind(content), get_original_name(content)
         listing_stacks = (
@@ -57,7 +60,7 @@ def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
             for stack in rights.list_granted_stacks("use", kind)
             if name in get_listed_names(rights.scopes.by_stack[stack], kind)
         )
-        if content.id not in held_ids and not any(listing_stacks):
+        if content.id not in already_used_ids and not any(listing_stacks):
             rights.require("use", kind, get_owner(content), name)
 
 
@@ -142,7 +145,7 @@ def _check_services(tx: Transaction, rights: Rights, stack: str, spec: ServiceSp
         if service is not None:
             owner = get_owner(service)
         elif NAMESPACE_LABEL in spec.Labels:
-            continue  # STACK_NAME may be created later
+            continue  # the stack may create this service later
         else:
             owner = rights.scopes.find_reserving_stack(name) or stack
         if scope is not None and rights.get_scope(owner) is not scope:

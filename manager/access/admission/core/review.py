@@ -20,7 +20,7 @@ T = TypeVar("T", bound=StoredObject)
 class Review:
     """The state that the rules share.
 
-    changes:      the old and the new object, by kind and id. None stands for no object.
+    changes:      the old and the new object, by kind and id. None if it does not exist.
     service_ids:  the services whose revisions, rollouts and tasks may change too.
     is_undo:      the change undoes a stack's deploy, which the scope's limits never prevent.
     """
@@ -63,7 +63,7 @@ class Review:
     def require_entitlements(
         self, stack: str, subject: str, requirements: Iterable[Requirement]
     ) -> None:
-        """Check an object's requirements; a refusal names `subject`. Errors: PermissionDenied."""
+        """Check an object's requirements; errors mention `subject`. Errors: PermissionDenied."""
         self.rights.require_entitlements(
             stack, (replace(r, field=f"{r.field} of {subject}") for r in requirements)
         )

@@ -49,7 +49,7 @@ from skep.vault.core.sources import parse_source
 SecretOrConfig = Secret | Config
 
 _SWARM_LABELS: Final = (ACME_CA.name, VAULT_CA.name, NOTIFY_SECRET.name)
-"""The swarm's labels that name a secret or config. If both have the name, the secret is used."""
+"""The swarm's labels that name a secret or config. A secret wins over a same-named config."""
 _CONFINED_DRIVERS: Final = ("generate", "vault")
 """The drivers that respect scopes. Any other driver may return a value of another scope."""
 
@@ -125,7 +125,7 @@ def _choose_version_owner(
 def _admit_spec(
     review: Review, table: Table[Any], kind: Resource, stack: str, new: SecretOrConfig
 ) -> None:
-    """Check the entitlements of a spec, and the user's rights on the services that get its data."""
+    """Check the entitlements of a spec, and the user's rights on the services that use it."""
     rights, name = review.rights, get_original_name(new)
     labels = {key: value for key, value in new.spec.Labels.items() if key != VERSION_OF_LABEL}
     swarm_labels = get_swarm_labels(review.tx)

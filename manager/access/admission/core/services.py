@@ -51,7 +51,7 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
     stack, name = get_owner(old), old.spec.Name
     if new is None or new.is_removed:
         rights.require("delete", "service", stack, name)
-    elif not _is_control(old, new) and not _is_abort(review, old, new):
+    elif not _is_scale_or_restart(old, new) and not _is_abort(review, old, new):
         rights.require("update", "service", stack, name)
         check_owner_kept("service", old, new)
         _admit_spec(review, stack, old, new)
@@ -90,10 +90,12 @@ def _is_abort(review: Review, old: Service, new: Service) -> bool:
     if rollout is None or rollout.state is not RolloutState.ABORTED:
         return False
     stable = _find_stable_side(review, old)
-    return stable is not None and _is_control(stable, new) and new.spec.Mode == old.spec.Mode
+    return (
+        stable is not None and _is_scale_or_restart(stable, new) and new.spec.Mode == old.spec.Mode
+    )
 
 
-def _is_control(old: Service, new: Service) -> bool:
+def _is_scale_or_restart(old: Service, new: Service) -> bool:
     return only_scales_or_restarts(old.spec, new.spec) and old.registry_auth == new.registry_auth
 
 
@@ -102,10 +104,10 @@ def only_scales_or_restarts(old: ServiceSpec, new: ServiceSpec) -> bool:
 
     Clients such as docker-py read the spec with defaults filled in, and send those defaults back.
     """
-    return _without_controls(new) in map(_without_controls, (old, with_defaults(old)))
+    return _strip_scale_and_restart(new) in map(_strip_scale_and_restart, (old, with_defaults(old)))
 
 
-def _without_controls(spec: ServiceSpec) -> ServiceSpec:
+def _strip_scale_and_restart(spec: ServiceSpec) -> ServiceSpec:
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
     container = replace(  # `docker service update` always sorts these
         container,
@@ -132,7 +134,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
 
 
 def choose_confinement(review: Review, stack: str) -> Confinement:
-    """Return the confinement of the services that a user writes; NONE if a scope limits them."""
+    """Return the confinement for a user's services; NONE if a policy scope applies instead."""
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
     return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE
@@ -186,7 +188,7 @@ def _check_claims(review: Review, stack: str, new: Service) -> None:
 
 
 def _check_audience(review: Review, stack: str, service: Service) -> None:
-    """Refuse a token for Vault, with which a task would get around the scope's `VaultPaths`."""
+    """Reject the Vault token audience, which would let a task bypass the scope's `VaultPaths`."""
     audience = IDENTITY_AUDIENCE.read(service.spec.Labels)
     scope = review.rights.get_scope(stack)
     if audience != identity_token.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):

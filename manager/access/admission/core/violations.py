@@ -1,4 +1,4 @@
-"""Find the running services that a policy leaves outside their scope's limits.
+"""Find the running services that violate their scope's limits under a policy.
 
 A new policy does not stop running services, so administrators are warned about violations.
 """
@@ -45,10 +45,10 @@ def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
             subject = FindingSubject("stack", scope.stacks[0])
             yield subject.report(FindingLevel.WARNING, "over-quota", message, "skep access show")
         for service in filter(is_global, list_services(view, scope)):
-            if not _has_node(view, scope, service):
+            if not _has_eligible_node(view, scope, service):
                 subject, message = (
                     FindingSubject("service", service.spec.Name),
-                    _describe_lack_of_nodes(scope),
+                    _describe_no_eligible_node(scope),
                 )
                 yield subject.report(FindingLevel.WARNING, "no-node", message, "skep access show")
 
@@ -66,11 +66,11 @@ def _list_quota_violations(state: View | Transaction, scope: AccessScope) -> lis
     return [f"the scope {scope.Name} uses {excess}" for excess in excesses]
 
 
-def _has_node(state: View | Transaction, scope: AccessScope, service: Service) -> bool:
+def _has_eligible_node(state: View | Transaction, scope: AccessScope, service: Service) -> bool:
     return any(may_run_on(scope, n) and meets_constraints(service, n) for n in state.nodes.scan())
 
 
-def _describe_lack_of_nodes(scope: AccessScope) -> str:
+def _describe_no_eligible_node(scope: AccessScope) -> str:
     return (
         f"has no node for new tasks: the keys 'nodes' and 'managers' of the scope {scope.Name} "
         "allow none that meets its constraints"
@@ -80,8 +80,8 @@ def _describe_lack_of_nodes(scope: AccessScope) -> str:
 def _iter_violations(
     state: View | Transaction, scopes: ScopeIndex, scope: AccessScope, service: Service
 ) -> Iterator[str]:
-    if not _has_node(state, scope, service):
-        yield _describe_lack_of_nodes(scope)
+    if not _has_eligible_node(state, scope, service):
+        yield _describe_no_eligible_node(scope)
     for requirement in list_new_port_requirements(service.spec, None, scope):
         yield f"has {requirement.field}"
     for host in iter_foreign_hosts(scopes, scope, service.spec):

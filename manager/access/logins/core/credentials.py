@@ -26,7 +26,7 @@ _TOKEN_KINDS: Final = (CredentialKind.TOKEN, CredentialKind.ONE_TIME_TOKEN)
 
 
 class Lifetimes(Struct, frozen=True):
-    """The default and the longest lifetime of a kind of credential."""
+    """The default and maximum lifetime of a kind of credential."""
 
     default_s: int
     max_s: int
@@ -61,7 +61,7 @@ def get_now_s(tx: Transaction) -> int:
 
 
 def validate_lifetime(kind: CredentialKind, ttl_s: int) -> None:
-    """Check a requested lifetime, in which 0 stands for the default. Errors: InvalidArgument."""
+    """Check a requested lifetime; 0 selects the default. Errors: InvalidArgument."""
     limits = LIFETIMES[kind]
     if not 0 <= ttl_s <= limits.max_s:
         raise InvalidArgument(

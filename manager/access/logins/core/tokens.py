@@ -64,7 +64,7 @@ def add_token(
 def list_valid_credentials(
     view: View, caller: Caller, user_name: str, now_s: int
 ) -> list[CredentialStatus]:
-    """Return the credentials of a user, or all that the caller may see, by user and age."""
+    """Return the credentials of a user, or all that the caller may see, sorted by user and age."""
     if not caller.is_admin and user_name not in ("", caller.name):
         raise AdminRequired(caller.name, "a list of another user's credentials")
     credentials: Iterable[Credential]

@@ -35,7 +35,7 @@ def find_user(state: View | Transaction, name: str) -> User | None:
 
 
 def require_user(state: View | Transaction, name: str) -> User:
-    """Return the user with a name. Errors: NotFound."""
+    """Return the user with the given name. Errors: NotFound."""
     user = find_user(state, name)
     if user is None:
         raise NotFound(f"user {name[:200]} not found: `skep user ls` lists the users")
@@ -116,7 +116,7 @@ def validate_name(kind: str, name: str) -> None:
 
 
 def to_user_event(event: StoreEvent) -> ObjectEvent | None:
-    """Return the event for a new, changed or removed user; None for a provider's bookkeeping."""
+    """Return the event for a new, changed or removed user; None if only metadata changed."""
     stored: StoredUser = event.object
     if event.action is Action.UPDATE and event.old is not None and event.old.user == stored.user:
         return None

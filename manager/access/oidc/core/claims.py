@@ -31,7 +31,7 @@ _AT_HASH_ALGORITHMS: Final = ("sha256", "sha384", "sha512")
 
 
 class ProviderUser(Struct, frozen=True, kw_only=True):
-    """The user that a token stands for. `name` and `groups` begin with the provider's name.
+    """The user that a token identifies. `name` and `groups` are prefixed with the provider name.
 
     subject:  the provider's id for a person; the rule's user for a CI job.
     """
@@ -43,7 +43,7 @@ class ProviderUser(Struct, frozen=True, kw_only=True):
 
 
 class GroupOverage(Unauthenticated):
-    """The provider left the groups out of a token, as Entra ID does above 200."""
+    """The provider left the groups out of a token, as Entra ID does above 200 groups."""
 
     def __init__(self, user: str) -> None:
         super().__init__(

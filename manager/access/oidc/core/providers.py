@@ -130,7 +130,7 @@ def describe_provider(provider: Provider) -> LoginProvider:
 
 
 def check_providers(failures: Mapping[str, str]) -> Iterator[Finding]:
-    """Report each provider, by name, whose keys the leader failed to fetch at the last attempt."""
+    """Report each provider whose last key fetch failed. `failures` is keyed by provider name."""
     for name, failure in failures.items():
         if failure:
             message = f"the last login could not fetch the keys of the provider {name}: {failure}"

@@ -31,16 +31,16 @@ def admit_user(
     tx: Transaction, policy: AccessPolicy, claimed: ProviderUser, token: IdToken
 ) -> User:
     """Create or update a token's user. Errors: InvalidIdToken, UserRefused."""
-    _use_token(tx, token)
+    _consume_token(tx, token)
     user = _find_by_subject(tx, claimed)
     if user is not None and user.Name != claimed.name:
         _check_rename(policy, user.Name, claimed.name)
     _require_grant(policy, claimed)
-    namesake = find_user(tx, claimed.name)
-    if namesake is not None and (user is None or namesake.ID != user.ID):
+    same_name_user = find_user(tx, claimed.name)
+    if same_name_user is not None and (user is None or same_name_user.ID != user.ID):
         raise UserRefused(
             f"the name {claimed.name} belongs to another account of the provider; if that account "
-            f"is gone, an administrator can run `skep user rm {shlex.quote(namesake.Name)}`"
+            f"is gone, an administrator can run `skep user rm {shlex.quote(same_name_user.Name)}`"
         )
     user = user or User(ID=new_object_id(), Name="", Issuer=claimed.issuer, Subject=claimed.subject)
     user = replace(user, Name=claimed.name, Groups=claimed.groups)
@@ -56,7 +56,7 @@ def record_refused_login(tx: Transaction, claimed: ProviderUser, token: IdToken)
     user = _find_by_subject(tx, claimed)
     if user is None or user.Groups == claimed.groups:
         return False
-    _use_token(tx, token)
+    _consume_token(tx, token)
     save_user(tx, replace(user, Groups=claimed.groups))
     return True
 
@@ -95,7 +95,7 @@ def _require_grant(policy: AccessPolicy, claimed: ProviderUser) -> None:
 
 
 def _find_by_subject(tx: Transaction, claimed: ProviderUser) -> User | None:
-    """Return a subject's user. Two providers with one issuer have a user each."""
+    """Return a subject's user. Providers that share an issuer have separate users."""
     prefix = f"{claimed.name.partition(':')[0]}:"
     users = (stored.user for stored in tx.users.by(subject=claimed.subject))
     return next(
@@ -103,7 +103,7 @@ def _find_by_subject(tx: Transaction, claimed: ProviderUser) -> User | None:
     )
 
 
-def _use_token(tx: Transaction, token: IdToken) -> None:
+def _consume_token(tx: Transaction, token: IdToken) -> None:
     now_s = get_now_s(tx)
     if token.expires_s <= now_s:  # expired mid-login; its replay record may already be pruned
         raise InvalidIdToken("it has expired")
