@@ -43,7 +43,7 @@ def short_id(full_id: str) -> str:
 _BASE36_DIGITS = b"0123456789abcdefghijklmnopqrstuvwxyz"
 _OBJECT_ID_LENGTH = 25
 _DIGIT_BY_BYTE = (_BASE36_DIGITS * 8)[:256]
-_BIASED_BYTES = bytes(range(7 * 36, 256))  # they would make four digits more likely
+_BIASED_BYTES = bytes(range(7 * 36, 256))  # discarded to avoid modulo bias
 
 
 def new_object_id() -> str:

@@ -154,7 +154,7 @@ class KeyScanner:
         return is_exact
 
     def _has_exact_members(self, members: dict[str, Any]) -> bool:
-        if len(members) > _MAX_FIELDS:  # a map: cheaper to normalize than to case-fold
+        if len(members) > _MAX_FIELDS:  # a large map: normalizing costs less than checking its keys
             return False
         return self._names.issuperset(members) or self._folded_names.isdisjoint(
             map(fold_key, members.keys() - self._names)

@@ -1,11 +1,11 @@
-"""The paths at which containers get their mounts."""
+"""Normalize and check mount targets in containers."""
 
 from __future__ import annotations
 
 import posixpath
 from typing import Final
 
-# The runtime writes to files in these directories, and masks others, while it still is root.
+# The runtime writes and masks files in these directories before it drops root privileges.
 _RUNTIME_DIRECTORIES: Final = frozenset({"/dev", "/dev/pts", "/proc", "/sys"})
 
 

@@ -40,7 +40,7 @@ class PageRequest:
 
     @property
     def is_whole_list(self) -> bool:
-        """Whether the client does not use pages."""
+        """Whether the client requests an unpaginated list."""
         return not self.limit and not self.after
 
 
@@ -49,7 +49,7 @@ WHOLE_LIST: Final = PageRequest()
 
 @dataclass(frozen=True, slots=True)
 class Page(Generic[T]):
-    """Items, which may be computed as they are read, and the next page's cursor; "" at the end."""
+    """A page's items, which may be lazy, and the next page's cursor ("" on the last page)."""
 
     items: Iterable[T]
     cursor: str = ""
@@ -60,7 +60,7 @@ class Page(Generic[T]):
 
 
 def parse_page_request(kind: str, limit: int, cursor: str) -> PageRequest:
-    """Return the request for a page of the list of a kind. Errors: InvalidArgument."""
+    """Parse the limit and cursor of a request to list `kind` objects. Errors: InvalidArgument."""
     if limit < 0:
         raise InvalidArgument(f"invalid value for limit: {limit} is negative")
     if not cursor:
@@ -81,7 +81,7 @@ async def select_page(
     request: PageRequest,
     get_id: Callable[[T], str],
 ) -> Page[T]:
-    """Return the first matching candidates, which must follow `request.after` in order of id."""
+    """Return one page of matches. `candidates` must be sorted by id and follow `request.after`."""
     time_slice = TimeSlice()
     items: list[T] = []
     for candidate in candidates:
@@ -94,5 +94,5 @@ async def select_page(
 
 
 def _encode_cursor(kind: str, last_id: str) -> str:
-    # The closing bracket shows that the cursor is complete.
+    # The closing parenthesis makes a truncated cursor detectable.
     return base64.urlsafe_b64encode(f"{kind}({last_id})".encode()).decode().rstrip("=")

@@ -1,4 +1,4 @@
-"""The spelling of the API's fields in a policy file."""
+"""Convert API field names to the kebab-case keys of a policy file."""
 
 from __future__ import annotations
 

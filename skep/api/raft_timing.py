@@ -20,7 +20,7 @@ _ELECTION_TICKS_PER_HEARTBEAT: Final = 5
 
 
 def limit_ticks(election_tick: int, heartbeat_tick: int) -> tuple[int, int]:
-    """Return the `ElectionTick` and `HeartbeatTick` that apply; 0 stands for the default."""
+    """Return the effective `ElectionTick` and `HeartbeatTick`; an argument of 0 means default."""
     election = min(max(election_tick, ELECTION_TICKS[0]), ELECTION_TICKS[-1])
     max_heartbeat = min(election // _ELECTION_TICKS_PER_HEARTBEAT, _MAX_HEARTBEAT_TICK)
     return election, min(max(heartbeat_tick, 1), max_heartbeat)

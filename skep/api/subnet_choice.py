@@ -1,4 +1,4 @@
-"""Choose subnets that overlap no real network, since an overlap would hide it from containers."""
+"""Choose subnets that avoid existing networks, which containers could otherwise not reach."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def contains(outer: str, inner: str) -> bool:
 
 
 def summarize_subnets(subnets: Iterable[str], limit: int) -> tuple[str, ...]:
-    """Return at most `limit` sorted subnets that cover these; the narrowest are widened first."""
+    """Return at most `limit` sorted subnets that cover `subnets`, widening the narrowest first."""
     networks = [ip_network(subnet, strict=False) for subnet in set(subnets)]
     ipv4 = list(collapse_addresses(net for net in networks if isinstance(net, IPv4Network)))
     ipv6 = list(collapse_addresses(net for net in networks if isinstance(net, IPv6Network)))

@@ -36,7 +36,7 @@ BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
 ACCESS_KEY: Final = "access"
 """The key in a scope's state for its `AccessRequest`, once the access check has allowed it.
 
-Its value is None if the check found that the request needs neither a decision nor a record.
+Its value is None if the request needs neither authorization nor an audit record.
 """
 
 Header = tuple[bytes, bytes]
@@ -69,7 +69,7 @@ def get_access_request(scope: Scope) -> AccessRequest | None:
 
 
 def get_rights(scope: Scope) -> Rights | Unrestricted:
-    """Return the rights that limit a request. Errors: NotChecked, as in a forwarder."""
+    """Return the caller's rights. Errors: NotChecked if no access check ran, as in a forwarder."""
     if ACCESS_KEY not in scope["state"]:
         raise NotChecked
     request = get_access_request(scope)
@@ -132,6 +132,6 @@ def _parse_principal_headers(headers: list[Header]) -> Principal:
     for name, value in headers:
         if name == _PRINCIPAL_HEADER:
             return decode_principal(value.decode("latin-1"), find_author(headers))
-        if name == _AUTHOR_HEADER:  # the daemon is older, so any later header is the client's
+        if name == _AUTHOR_HEADER:  # an older daemon: any later header came from the client
             return Principal(PrincipalKind.UNVERIFIED, value.decode("latin-1"))
     return SYSTEM

@@ -49,7 +49,8 @@ class HijackProtocol(FramingProtocol):
             enlarge_send_buffer(transport)
         if self._fixed_principal is None and is_unix_peer(transport):
             self._group_lookup = start_group_lookup(transport)
-            if self._group_lookup is None:  # a request may wait until the socket has closed
+            # Identify the peer now, since the socket may close before a queued request runs.
+            if self._group_lookup is None:
                 self.principal = identify_peer(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:

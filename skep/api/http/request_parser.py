@@ -1,4 +1,4 @@
-"""Validate a connection's requests and find their ends, with the parser that uvicorn uses."""
+"""Validate a connection's requests and find their boundaries, using uvicorn's parser."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 
-# Linux doubles this size, so that a tunnel's packet of 1 MiB needs about one write, not five.
+# Linux doubles this size, so a 1 MiB tunnel packet takes about one write instead of five.
 _SEND_BUFFER_BYTES = 512 << 10
 
 

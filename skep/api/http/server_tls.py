@@ -50,7 +50,7 @@ class _Contents:
 
 
 class ServerContext(ssl.SSLContext):
-    """A context that says whether its clients without a certificate must log in.
+    """An SSL context that records whether clients without a certificate must log in.
 
     A connection keeps its context, so such a client stays restricted after the policy is removed.
     """
@@ -96,7 +96,7 @@ class ServerTls:
             await cancel(self._watcher)
 
     def request_reload(self, files: TlsFiles | None = None) -> None:
-        """Check the files now. New paths are ignored if `verify` differs, which needs a restart."""
+        """Trigger a reload. Ignore `files` if it changes `verify`, which requires a restart."""
         if files is not None and files.verify == self._files.verify:
             self._files = files
         self._is_reload_requested.set()

@@ -8,7 +8,7 @@ from contextlib import suppress
 from skep.api.http.hijack import Duplex
 from skep.process.tasks import wait_first
 
-_READ_BYTES = 4 << 20  # never splits the frames that a read returns
+_READ_BYTES = 4 << 20  # large enough that a read never splits a frame
 
 
 async def splice(client: Duplex, upstream: Duplex) -> None:

@@ -22,7 +22,7 @@ _READ_BYTES = 256 << 10
 class TlsProtocol(asyncio.Protocol):
     """The TLS layer on a TCP transport; `app` gets a TlsTransport after the handshake.
 
-    unknown_clients: counts the connection from its start, if given.
+    unknown_clients: if given, the connection counts against its limit, even during the handshake.
     """
 
     def __init__(

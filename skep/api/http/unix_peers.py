@@ -31,7 +31,7 @@ def is_unix_peer(transport: Any) -> bool:
 def identify_unix_peer(transport: Any) -> Principal:
     """Return the peer, without groups."""
     uid = _read_credentials(transport)[1]
-    return _build_principal(uid, _get_user_name_once(uid))
+    return _build_principal(uid, _get_cached_user_name(uid))
 
 
 def start_group_lookup(transport: Any) -> asyncio.Future[Principal] | None:
@@ -91,8 +91,8 @@ def _look_up(uid: int, gid: int, gids: list[int] | None) -> Principal:
 
 
 @cache
-def _get_user_name_once(uid: int) -> str:
-    """Return the name of root or of this process's user; a new name shows after a restart."""
+def _get_cached_user_name(uid: int) -> str:
+    """Return the name of root or of this process's user; the name is cached until a restart."""
     return _get_name(pwd.getpwuid, uid)
 
 

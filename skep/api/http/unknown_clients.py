@@ -15,8 +15,8 @@ ON_AUTHENTICATED_KEY: Final = "on_authenticated"
 class UnknownClients:
     """The connections that count against the limit, keyed by protocol object.
 
-    Past the limit, the address with the most connections loses its oldest. If new connections were
-    refused instead, one client could lock out all users.
+    Past the limit, the oldest connection from the address with the most connections is aborted.
+    If new connections were refused instead, one client could lock out all users.
     """
 
     def __init__(self) -> None:

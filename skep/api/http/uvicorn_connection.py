@@ -33,7 +33,7 @@ class Uvicorn:
         self.header_lines = b"".join(b"%b: %b\r\n" % header for header in headers)
         self._state = ServerState()
         self._config = Config(
-            app=_serve_by_connection,
+            app=_dispatch_to_connection,
             interface="asgi3",
             http="httptools",
             ws="none",
@@ -56,7 +56,7 @@ class Uvicorn:
         return create(config=self._config, server_state=self._state, app_state={_SERVE_KEY: serve})
 
 
-def _serve_by_connection(scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+def _dispatch_to_connection(scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
     serve: ASGIApp = scope["state"].pop(_SERVE_KEY)
     return serve(scope, receive, send)
 
@@ -115,7 +115,7 @@ class UvicornTransport(asyncio.Transport):
         return self._transport is None or self._transport.is_closing()
 
     def pause_reading(self) -> None:
-        """Record that the application is behind with the request's body."""
+        """Apply backpressure, since the application has not yet consumed the request body."""
         self.is_paused = True
         self._on_flow_change()
 

@@ -7,6 +7,6 @@ check.py      validation: mistyped labels, invalid values, and labels without ef
 tasks.py      the labels whose change replaces a service's tasks
 
 The other modules combine the labels of a feature that several layers or processes read.
-The `skep` command imports the table, so it must stay light.
-After a change of the table, run packaging/label_reference.py and packaging/man_page.py.
+The `skep` command imports the table, so the table must stay fast to import.
+After changing the table, run packaging/label_reference.py and packaging/man_page.py.
 """

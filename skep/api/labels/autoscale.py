@@ -30,7 +30,7 @@ from skep.process.times import SECOND_NS
 
 
 class AutoscalePolicy(Struct, frozen=True, kw_only=True):
-    """The parsed labels. All targets apply to one task."""
+    """The parsed labels. All targets are per task."""
 
     min_replicas: int = AUTOSCALE_MIN.default_value
     max_replicas: int

@@ -40,7 +40,7 @@ _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 # Managers index all labels of an object without yielding to the event loop, so limit their number.
 COUNT_LIMIT: Final = 5000
 _UNINDEXED_SCOPES: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
-# All releases accept any value on the other objects, so an invalid one only causes a warning.
+# Invalid values are rejected in these scopes. Elsewhere they only warn, as all releases allow them.
 _STRICT_SCOPES: Final = (LabelScope.SERVICE, LabelScope.SECRET, LabelScope.SWARM)
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_COMPARED_LENGTH: Final = 48
@@ -66,9 +66,9 @@ class _Labelled(NamedTuple):
 
 
 def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
-    """Return a spec with the spellings to store. `stored` begins with the current spec.
+    """Normalize a spec's label values for storage. `stored` begins with the current spec.
 
-    A task label keeps its spelling while it keeps its meaning, since a change replaces the tasks.
+    A task label keeps its stored value if the new one is equivalent, to avoid replacing the tasks.
     """
     labels = spec.Labels | convert_spellings(spec, stored)
     for key, old in stored[0].Labels.items() if stored and isinstance(spec, ServiceSpec) else ():
@@ -79,9 +79,9 @@ def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
 
 
 def convert_spellings(spec: Spec, stored: Sequence[Spec]) -> dict[str, str]:
-    """Return the labels with a newer spelling, each in a spelling that every release reads.
+    """Return the labels that use a newer value syntax, converted so that all releases parse them.
 
-    A value that is `stored` already is left out, so that it keeps its meaning.
+    Values that already appear in `stored` are omitted, so that their meaning does not change.
     """
     return {
         key: normalized
@@ -112,7 +112,7 @@ def check_labels(
 def check_service(
     spec: ServiceSpec, stored: Sequence[ServiceSpec], level: CompatibilityLevel = NEWEST_LEVEL
 ) -> list[str]:
-    """Like `check_labels`, but also check what the labels need from the rest of a service."""
+    """Like `check_labels`, but also check the labels' requirements on the service spec."""
     scope, old = LabelScope.SERVICE, [_Labelled(old.Labels, old) for old in stored]
     warnings = check_names(spec.Labels, scope, [labels for labels, _ in old], level=level)
     return warnings + _check_values(_Labelled(spec.Labels, spec), scope, old)
@@ -132,23 +132,25 @@ def check_names(
     """
     if scope not in _UNINDEXED_SCOPES and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
         raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {COUNT_LIMIT}")
-    suspects = [
+    ineffective_keys = [
         key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], scope)
     ]
-    if not suspects:
+    if not ineffective_keys:
         return []
-    unchanged = {key for old in stored for key in suspects if old.get(key) == labels[key]}
-    suspects.sort(key=unchanged.__contains__)
+    unchanged = {key for old in stored for key in ineffective_keys if old.get(key) == labels[key]}
+    ineffective_keys.sort(key=unchanged.__contains__)
     warnings = []
-    for key in suspects[:_MAX_WARNINGS]:
+    for key in ineffective_keys[:_MAX_WARNINGS]:
         hint, is_mistake = _diagnose(key, labels[key], scope)
         message = _describe_no_effect(key, hint)
         if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_withheld_at(level):
             raise MistypedLabel(message)
         if hint:
             warnings.append(message)
-    if warnings and len(suspects) > _MAX_WARNINGS:
-        warnings.append(f"{len(suspects) - _MAX_WARNINGS} more labels of this kind have no effect")
+    if warnings and len(ineffective_keys) > _MAX_WARNINGS:
+        warnings.append(
+            f"{len(ineffective_keys) - _MAX_WARNINGS} more labels of this kind have no effect"
+        )
     return warnings
 
 

@@ -88,7 +88,7 @@ def parse_host_access(labels: Mapping[str, str]) -> HostAccess | None:
 def list_privileges(labels: Mapping[str, str]) -> tuple[Privilege, ...]:
     """Return the privileges that a task's node must allow, in order.
 
-    Invalid labels, which an older release may have stored, need none: nodes reject such tasks.
+    Returns () for invalid labels, which an older release may have stored: nodes reject such tasks.
     """
     try:
         access = parse_host_access(labels)

@@ -25,7 +25,8 @@ class HttpSettings(Struct, frozen=True, kw_only=True):
     """The parsed labels.
 
     drain_ns:          how long a stopping task may take to finish its requests.
-    repeats_requests:  None if the cluster's compatibility level decides.
+    repeats_requests:  whether to retry idempotent requests; None for the default, which depends on
+                       the cluster's compatibility level.
     """
 
     port: int
@@ -43,7 +44,7 @@ def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
     return _parse_stored(tuple(item for item in labels.items() if item[0].startswith(HTTP.prefix)))
 
 
-@lru_cache(maxsize=1024)  # the indexes and checks of one write ask for the same labels many times
+@lru_cache(maxsize=1024)  # indexing and validation parse the same labels many times per write
 def _parse_stored(labels: tuple[tuple[str, str], ...]) -> HttpSettings | None:
     try:
         return parse_http_labels(dict(labels))

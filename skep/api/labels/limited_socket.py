@@ -14,7 +14,7 @@ from skep.api.types.services import ServiceSpec
 
 CONTAINER_ROLE: Final = "com.docker.swarm.socket.role"
 CONTAINER_SCOPE: Final = "com.docker.swarm.socket.scope"
-"""The labels by which a task's container records the grant of its socket."""
+"""The container labels that record the role and scope granted to a task's socket."""
 
 NO_OWN_SCOPE: Final = "the service is in no stack: name a scope, or * for the whole cluster"
 

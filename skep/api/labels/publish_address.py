@@ -19,7 +19,7 @@ _RELEASES_WITHOUT_SUPPORT: Final = ("0.1.", "0.2.")
 def check_publish_address(labels: Mapping[str, str], ports: Sequence[PortConfig]) -> None:
     """Reject an invalid label, or one for a port that is not published. Errors: InvalidSpec."""
     for entry in PUBLISH_ADDRESS.parse(labels):
-        if entry.port and not any(_matches(entry, port, _get_number(port)) for port in ports):
+        if entry.port and not any(_matches(entry, port, _get_port_number(port)) for port in ports):
             name = f"{entry.port}/{entry.protocol}".rstrip("/")
             raise PUBLISH_ADDRESS.error(
                 f"the service does not publish the port {name}: "
@@ -39,14 +39,14 @@ def get_subnets(
         return None
     if not (entries := PUBLISH_ADDRESS.read(labels)):
         return ()
-    selected = [entry for entry in entries if _matches(entry, port, _get_number(port))]
+    selected = [entry for entry in entries if _matches(entry, port, _get_port_number(port))]
     selected = selected or [entry for entry in entries if not entry.port]
     if not selected and all(
         any(_matches(entry, other, other.PublishedPort, other.TargetPort) for other in ports)
         for entry in entries
     ):
         return None
-    return _without_contained({entry.subnet for entry in selected or entries})
+    return _drop_nested_subnets({entry.subnet for entry in selected or entries})
 
 
 def list_host_mode_subnets(
@@ -59,7 +59,7 @@ def list_host_mode_subnets(
 
 
 def is_supported_by(node: NodeDescription) -> bool:
-    """Return whether a node's release can publish a port on some addresses only."""
+    """Return whether a node's release can restrict a published port to specific addresses."""
     return not node.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_SUPPORT)
 
 
@@ -67,11 +67,11 @@ def _matches(entry: PortAddress, port: PortConfig, *numbers: int) -> bool:
     return entry.port in numbers and entry.protocol in ("", port.Protocol or "tcp")
 
 
-def _get_number(port: PortConfig) -> int:
+def _get_port_number(port: PortConfig) -> int:
     return port.PublishedPort or port.TargetPort
 
 
-def _without_contained(subnets: set[Subnet]) -> tuple[Subnet, ...]:
+def _drop_nested_subnets(subnets: set[Subnet]) -> tuple[Subnet, ...]:
     """Sort subnets and drop any that another contains, since nftables rejects overlaps."""
     kept: list[Subnet] = []
     for subnet in sorted(subnets, key=lambda net: (net.version, int(net[0]), net.prefixlen)):

@@ -1,4 +1,4 @@
-"""All rows of the table of labels, by name."""
+"""The registry of all label definitions, by name."""
 
 from __future__ import annotations
 
@@ -34,18 +34,20 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
     for row in vars(module).values()
     if isinstance(row, Label)
 }
-"""The rows, in the order of their definitions."""
+"""The rows of the label table, in definition order."""
 
 GROUPS: Final = frozenset(name.split(".")[1] for name in LABELS)
-"""The words that can follow `skep.`."""
+"""The label groups: the name components that can follow `skep.`."""
 
 _MAX_GUESSES: Final = 3
-_WITH_CHOSEN_NAME: Final = [row for row in LABELS.values() if row.prefix != row.name]
+_LABELS_WITH_SUFFIX: Final = [row for row in LABELS.values() if row.prefix != row.name]
 
 
 def find_label(key: str) -> Label[Any] | None:
     """Return a label's row, matching by prefix for labels with a user-defined suffix."""
-    return LABELS.get(key) or next((r for r in _WITH_CHOSEN_NAME if key.startswith(r.prefix)), None)
+    return LABELS.get(key) or next(
+        (r for r in _LABELS_WITH_SUFFIX if key.startswith(r.prefix)), None
+    )
 
 
 def list_labels(topic: Topic) -> list[Label[Any]]:
@@ -54,10 +56,10 @@ def list_labels(topic: Topic) -> list[Label[Any]]:
 
 
 def guess_labels(key: str, value: str, scopes: Collection[LabelScope]) -> list[str]:
-    """Return what an unknown label may stand for, each as `NAME` or `NAME=VALUE`.
+    """Return "did you mean" suggestions for an unknown label, each as `NAME` or `NAME=VALUE`.
 
-    Its last word may be a strategy, the last word of labels, or `cron`.
-    The name of a group stands for the group's first row, which turns the feature on.
+    The key's last component is matched against rollout strategies, the last components of known
+    labels, and `cron`. For a bare group name, suggest its first label, which enables the feature.
     """
     word = key.lower().rpartition(".")[2].replace("_", "-")
     rows = [row for row in LABELS.values() if {*row.scopes} & {*scopes} and not row.is_internal]

@@ -61,15 +61,15 @@ class Topic(Struct, frozen=True):
 
 
 class Need(Struct, frozen=True):
-    """A condition without which a label has no effect.
+    """A prerequisite for a label to take effect.
 
-    A need without a test is only listed: the feature's own code checks it, because it depends on a
-    secret's driver, on the label's value, or on something else that only the managers know.
+    A prerequisite without a predicate is only documented. The feature's own code checks it, since
+    it depends on a secret's driver, the label's value, or other state that only managers know.
 
     text:               completes the sentence "it needs …".
     is_met:             tests the labels of the same object.
     is_met_by_service:  tests the rest of a service's spec.
-    is_required:        without it, the label is refused; otherwise it causes a warning.
+    is_required:        if true, an unmet prerequisite is an error; otherwise it is a warning.
     may_lapse:          it is required only when the label is set, and not in later updates.
     """
 
@@ -81,11 +81,11 @@ class Need(Struct, frozen=True):
 
 
 class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
-    """A row of the table of labels.
+    """A label definition: one row of the label table.
 
     name:            a trailing `NAME` stands for a user-defined suffix.
     since:           the first release that reads the label. All managers must run it.
-    default:         the value without the label, as a user would write it.
+    default:         the value if the label is absent, as a user would write it.
     default_note:    describes a default that depends on something else.
     replaces_tasks:  it counts as part of the task template (tasks.py).
     may_be_empty:    an empty value counts as no label.
@@ -190,11 +190,11 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         return self if key == self.name else replace(self, name=key)
 
     def normalize(self, text: str) -> str:
-        """Return a value in a spelling that every release reads. Other values stay as they are."""
-        if self.type.respell is None or self._is_readable(text):
+        """Convert a value to a form that all releases parse; return it as is if there is none."""
+        if self.type.respell is None or self._is_parsable(text):
             return text
         respelled = self.type.respell(unquote(text).lower())
-        return respelled if respelled and self._is_readable(respelled) else text
+        return respelled if respelled and self._is_parsable(respelled) else text
 
     def has_same_meaning(self, first: str, second: str) -> bool:
         """Return whether two stored values are equal, or are valid spellings of one value."""
@@ -203,7 +203,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
 
     def accepts(self, text: str) -> bool:
         """Return whether a user may write this value, in any spelling."""
-        return not self.is_set({self.name: text}) or self._is_readable(self.normalize(text))
+        return not self.is_set({self.name: text}) or self._is_parsable(self.normalize(text))
 
     def error(self, reason: str) -> InvalidSpec:
         """Return an error that names the label."""
@@ -212,7 +212,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     def _parse_value(self, labels: Labels) -> T:
         return self.parse_text(labels[self.name])
 
-    def _is_readable(self, text: str) -> bool:
+    def _is_parsable(self, text: str) -> bool:
         try:
             self.parse_text(text)
         except InvalidSpec:

@@ -20,7 +20,7 @@ TASK_LABELS: Final[Mapping[str, int]] = {
     for label in LABELS.values()
     if label.replaces_tasks
 }
-"""The prefixes of task labels, each with the first wire version whose nodes read them."""
+"""Maps each task label prefix to the minimum wire version that a node needs to support it."""
 _PREFIXES: Final = tuple(TASK_LABELS)
 
 WIRE_VERSION_LABEL: Final = "internal.skep.wire-version"

@@ -1,8 +1,8 @@
 """The types of label values: switches, durations, numbers, choices, and text with a syntax.
 
-`parse` reads only the spellings that a label has had since its first release, so that a stored
-value means the same to all releases. `respell` converts the other accepted spellings to one of
-these before a new value is stored (decision 0079).
+`parse` accepts only a label's original syntax, so that all releases interpret a stored value the
+same way. `respell` normalizes the other accepted forms to that syntax before a new value is
+stored (decision 0079).
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ class ValueType(Struct, Generic[T_co], frozen=True):
 
     kind:     a noun for the reference: switch, duration, integer, choice, list, text, ...
     hint:     the valid values; completes the sentence "write …".
-    parse:    raises a ValueError for an invalid text. Its message, if any, replaces the hint.
+    parse:    raises ValueError for invalid input. Its message, if any, replaces the hint.
     zero:     the value of an absent label without a default.
-    words:    the keywords that completion offers.
-    respell:  converts another accepted spelling, in lower case, to a text for `parse`.
+    words:    the keywords that shell completion offers.
+    respell:  normalizes a lowercase alternative form to one that `parse` accepts.
     """
 
     kind: str
@@ -48,7 +48,7 @@ class ValueType(Struct, Generic[T_co], frozen=True):
 
 
 def match(pattern: str, text: str, flags: int = 0) -> re.Match[str]:
-    """Match a whole text. Errors: ValueError, without a message."""
+    """Match an entire string. Errors: ValueError, without a message."""
     result = re.fullmatch(pattern, text, flags)
     if result is None:
         raise ValueError
@@ -56,7 +56,7 @@ def match(pattern: str, text: str, flags: int = 0) -> re.Match[str]:
 
 
 def text(hint: str, pattern: str = "(?s).*", kind: str = "text") -> ValueType[str]:
-    """Return the type of a text that matches a regular expression."""
+    """Return the type of a string that matches a regular expression."""
     return ValueType(kind, hint, lambda value: match(pattern, value)[0], "")
 
 

@@ -49,7 +49,7 @@ def parse_duration(text: str) -> int | None:
         if part is None or part_ns is None:
             return None
         position, total_ns = part.end(), total_ns + part_ns
-    # A longer duration would behave the same, and would overflow the stored integer.
+    # Clamp the duration: a longer one would behave the same, but could overflow when stored.
     return min(total_ns, _MAX_DURATION_NS)
 
 

@@ -12,7 +12,7 @@ from skep.api.types.services import ServiceSpec
 
 
 def map_volume_labels(spec: ServiceSpec) -> dict[str, str]:
-    """Return the label's values in a service's mounts as written, by the mounts' targets."""
+    """Map each mount target of a service to the raw value of its `skep.volume` label, if set."""
     container = spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container else []
     return {m.Target: _labels(m)[VOLUME_USE.name] for m in mounts if VOLUME_USE.is_set(_labels(m))}

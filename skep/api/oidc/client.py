@@ -1,4 +1,4 @@
-"""An OAuth client's blocking requests to a provider. They use the environment's proxies.
+"""A blocking OAuth client, which honours the proxy environment variables.
 
 The authorization code flow uses PKCE (RFC 7636).
 """
@@ -62,7 +62,7 @@ class ProviderTokens(Struct, frozen=True):
 class ProviderClient:
     """Sends requests to one provider. Errors of all methods: ProviderUnavailable, ProviderRefused.
 
-    It follows no redirect, so that a code or token reaches no other host.
+    Redirects are not followed, so codes and tokens cannot leak to another host.
     """
 
     def __init__(self, provider: LoginProvider, timeout_s: float = LOGIN_TIMEOUT_S) -> None:

@@ -1,4 +1,4 @@
-"""The rules of OpenID Connect that clients and managers share: addresses, discovery, the nonce."""
+"""OpenID Connect URL validation, discovery and nonces, shared by clients and managers."""
 
 from __future__ import annotations
 
@@ -75,5 +75,5 @@ def derive_nonce(signing_request: str) -> str:
 
 
 def derive_session_nonce(secret: str) -> str:
-    """Return a session's nonce. With the prefix, a signing request cannot serve as the secret."""
+    """Return a session's nonce. The prefix stops a signing request from passing as the secret."""
     return derive_nonce(f"session:{secret}")

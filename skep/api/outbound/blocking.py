@@ -30,7 +30,7 @@ def send(
     timeout_s: float,
     max_bytes: int,
 ) -> OutboundResponse:
-    """Send a POST with a form, or else a GET. Follows no redirect. Errors: NoResponse."""
+    """POST `form`, or GET if it is None, without following redirects. Errors: NoResponse."""
     try:
         proxy, scheme = _select_proxy(url), urlsplit(url).scheme
         opener = urllib.request.OpenerDirector()
@@ -46,7 +46,7 @@ def send(
         raise NoResponse(error.message) from None
     except OSError as error:
         raise NoResponse(describe_tunnel_refusal(getattr(error, "reason", None) or error)) from None
-    except (HTTPException, ValueError) as error:  # the text may quote a header
+    except (HTTPException, ValueError) as error:  # omit the message: it may quote a header
         raise NoResponse(f"invalid request or response ({type(error).__name__})") from None
     if len(body) > max_bytes:
         raise NoResponse(f"the response is larger than {max_bytes} bytes")

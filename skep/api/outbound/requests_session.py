@@ -22,7 +22,7 @@ def create_session(tls: ssl.SSLContext) -> requests.Session:
     import requests  # noqa: PLC0415 - a large library
 
     class OutboundAdapter(requests.adapters.HTTPAdapter):
-        """Replaces the library's choice of a proxy, and its TLS context."""
+        """Overrides the library's proxy selection and TLS context."""
 
         def send(self, request: requests.PreparedRequest, *args: Any, **kwargs: Any) -> Any:
             try:
@@ -57,5 +57,5 @@ def describe_root_cause(error: BaseException) -> str:
         error = cause
     message = getattr(error, "verify_message", None) or getattr(error, "strerror", None)
     reason = describe_tunnel_refusal(message or error)
-    is_unnamed = is_proxy_error and not reason.startswith("the proxy")
-    return f"cannot connect to the proxy: {reason}" if is_unnamed else reason
+    needs_proxy_prefix = is_proxy_error and not reason.startswith("the proxy")
+    return f"cannot connect to the proxy: {reason}" if needs_proxy_prefix else reason

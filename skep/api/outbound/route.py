@@ -1,4 +1,4 @@
-"""Choose between the proxy and a direct connection, by the environment and the network."""
+"""Choose between the proxy and a direct connection, based on proxy settings and reachability."""
 
 from __future__ import annotations
 
@@ -74,7 +74,8 @@ class DirectServers:
     def includes(self, server: _Server) -> bool:
         """Return whether to connect directly. May block for `PROBE_TIMEOUT_S`."""
         if server not in self._reachable and self._next_probe_s.get(server, 0) <= time.monotonic():
-            # Probe in a thread, since DNS lookups have no timeout. Later calls use a late result.
+            # Probe in a thread, since DNS lookups have no timeout. If the probe outlasts the
+            # wait, later calls still use its result.
             probe = threading.Thread(target=self._probe, args=(server,), name="probe", daemon=True)
             probe.start()
             probe.join(PROBE_TIMEOUT_S)

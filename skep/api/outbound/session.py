@@ -45,8 +45,8 @@ class _FinalFailure(Exception):
 class OutboundSession:
     """A pool of connections.
 
-    It follows no redirect, keeps no cookie, and ignores `.netrc`.
-    is_transfer:     bodies are large, and are passed on as the server encoded them.
+    It does not follow redirects, store cookies or read `.netrc`.
+    is_transfer:     the session transfers large bodies, which are not decompressed.
     repeats_reads:   a GET is retried if a keep-alive connection turns out to be closed.
     max_connections: 0 for no limit.
     socket_path:     a unix socket that gets all requests.
@@ -92,7 +92,7 @@ class OutboundSession:
     ) -> aiohttp.ClientResponse:
         """Send one request and return its response, whatever its status; the caller closes it.
 
-        A mapping as `body` is sent as a form. `timeout_s` limits the whole call, with its body.
+        A mapping as `body` is sent as a form. `timeout_s` includes reading the response body.
         `tls` may be None only for plain HTTP. Errors: see `list_network_errors`.
         """
         assert tls is not None or url.scheme != "https"
@@ -170,7 +170,7 @@ def list_network_errors() -> tuple[type[Exception], ...]:
 
 
 def describe_failure(error: Exception) -> str:
-    """Describe a network error without its own text, and say if the proxy failed."""
+    """Describe a network error without quoting its message, and say if the proxy failed."""
     if isinstance(error, UnusableProxy):
         return str(error)
     if isinstance(error, TimeoutError):

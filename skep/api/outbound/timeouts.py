@@ -6,7 +6,7 @@ from typing import Final
 
 CONNECT_TIMEOUT_S: Final = 15
 READ_TIMEOUT_S: Final = 60
-"""The longest pause in a transfer, such as a layer or a download. A transfer has no total limit."""
+"""Idle timeout of a transfer, such as a layer or a download. Transfers have no total timeout."""
 
 CALL_TIMEOUT_S: Final = 10
 """Total timeout of a background call that can be retried: Vault, Prometheus, webhooks."""

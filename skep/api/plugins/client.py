@@ -177,7 +177,7 @@ class PluginClient:
 
 
 def _describe(error: Exception, timeout_s: float) -> str:
-    """Describe an error without its own text, which may quote the address or the response."""
+    """Describe an error without its message, which may quote the address or the response."""
     if isinstance(error, TimeoutError):
         return f"no response within {timeout_s:g} s"
     if isinstance(error, ssl.SSLError):
@@ -203,7 +203,7 @@ async def _fetch_capabilities(endpoint: _Endpoint) -> frozenset[str]:
     try:
         async with _post(endpoint, method, b"") as response:
             body = await _read_body(response, method)
-    except (CallRefused, NoSuchMethod) as error:  # not an answer to the caller's method
+    except (CallRefused, NoSuchMethod) as error:  # the handshake failed, not the caller's method
         raise PluginError(error.message) from None
     return frozenset(map(str.lower, _decode(method, body, _decode_manifest).Implements))
 

@@ -75,7 +75,7 @@ class PluginAddress(Struct, frozen=True, kw_only=True):
 
 
 class ManagedAddress(PluginAddress, frozen=True, kw_only=True):
-    """The address of an enabled managed plugin. Its configuration replaces the handshake."""
+    """An enabled managed plugin's address. Capabilities come from its config, not a handshake."""
 
     capabilities: tuple[str, ...] = ()
 

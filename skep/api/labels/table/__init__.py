@@ -1,1 +1,1 @@
-"""The rows of all `skep.*` labels. No other module spells the name of a label."""
+"""The definitions of all `skep.*` labels. No other module hard-codes a label name."""

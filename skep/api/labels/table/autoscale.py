@@ -1,4 +1,4 @@
-"""The labels of autoscaling. All targets apply to one task."""
+"""Autoscaling labels. All targets are per task."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class ResourceTarget(Struct, frozen=True):
 
 
 def _split_quantity(value: str) -> tuple[float, str]:
-    """Split a text into its number, and its unit in lower case."""
+    """Split a quantity into its number and its lowercase unit."""
     quantity = match(r"([0-9]{1,15}(?:\.[0-9]{0,9})?|\.[0-9]{1,9})\s*+(.*)", value, re.DOTALL)
     return float(quantity[1]), quantity[2].lower().replace(" ", "")
 

@@ -32,7 +32,7 @@ _ROTATION: Final = duration(minimum="5s", example="15m or 2d")
 
 
 class PortAddress(NamedTuple):
-    """A subnet for a port. Port 0 stands for all other ports, and protocol "" for all protocols."""
+    """A subnet to publish a port on. Port 0 matches unlisted ports; protocol "" matches any."""
 
     subnet: Subnet
     port: int

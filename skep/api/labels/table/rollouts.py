@@ -39,7 +39,7 @@ ROLLOUTS: Final = Topic("rollouts", "rollouts.md", "skep.rollout.")
 NOTIFICATIONS: Final = Topic("notifications", "rollouts.md#notifications")
 
 FULL_SHARE: Final = 100
-# Special numbers of canary tasks: in proportion to the canary weight, and one for each replica.
+# Sentinel canary counts: proportional to the canary weight, and a full set of replicas.
 MATCH_SHARE, FULL_SET = 0, -1
 ERRORS, LATENCY, STATUSES = "errors", "latency", "statuses"
 STICKY_COOKIE: Final = RequestField(name="skep-rollout", is_cookie=True)
@@ -68,7 +68,7 @@ class LatencyLimit(Struct, frozen=True):
 
 
 def _parse_steps(value: str) -> tuple[tuple[int, int | None], ...]:
-    """Return the share of each step, with its duration in nanoseconds, or None for a gate."""
+    """Return the share of each step, with its duration in nanoseconds, or None to pause."""
     steps = tuple(_parse_step(part.strip()) for part in value.lower().rstrip(",").split(","))
     shares = [share for share, _ in steps]
     if any(earlier >= later for earlier, later in pairwise(shares)):
@@ -178,7 +178,7 @@ NEEDS_STRATEGY: Final = needs_label(ROLLOUT_STRATEGY, "canary or blue-green")
 
 
 def _unless_rolling(need: Need) -> Need:
-    """Waive a need under an explicit `rolling`, which switches the other labels off."""
+    """Waive a prerequisite if the strategy is set to `rolling`, which disables the other labels."""
     return replace(
         need,
         is_met=lambda labels: (

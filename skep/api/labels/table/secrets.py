@@ -81,7 +81,7 @@ def _parse_expiry(value: str) -> Expiry:
 
 
 def _parse_renewal(value: str) -> int | str:
-    """Return an interval in nanoseconds, or a text that looks like a cron expression."""
+    """Return an interval in nanoseconds, or the value itself if it looks like a cron expression."""
     interval_ns = parse_duration(value) if len(value) <= _MAX_LENGTH else None
     if interval_ns is None and (value.startswith("@") or "*" in value or len(value.split()) >= 5):
         return value

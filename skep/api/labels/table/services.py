@@ -240,7 +240,7 @@ STATEFUL: Final[Label[bool]] = Label(
 )
 VOLUME_USE: Final = Label(
     name="skep.volume",
-    # The managers store the labels of a mount as they are, so there is no other spelling.
+    # Managers store mount labels without normalizing them, so only the exact values are accepted.
     type=replace(choice(VolumeUse, ignores_case=False), respell=None),
     topic=DATA,
     since="0.4.0",
@@ -250,7 +250,7 @@ VOLUME_USE: Final = Label(
     needs=(
         Need(
             "a place in a service's mount: volume-label in --mount, or a volume of a stack file",
-            lambda _: False,  # only `docker volume create` tests it
+            lambda _: False,  # always unmet: only `docker volume create` evaluates this
             is_required=False,
         ),
     ),

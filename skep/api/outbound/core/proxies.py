@@ -53,7 +53,7 @@ class Proxies:
 def read_proxies(environment: Mapping[str, str], *, reads_all_proxy: bool = False) -> Proxies:
     """Read HTTP_PROXY, HTTPS_PROXY and NO_PROXY, or their lower-case forms.
 
-    reads_all_proxy: ALL_PROXY stands in for a missing variable, as in curl but not in Go.
+    reads_all_proxy: fall back to ALL_PROXY for an unset variable, as curl does but Go does not.
     """
 
     def get_variable(name: str) -> str:

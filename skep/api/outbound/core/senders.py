@@ -1,6 +1,7 @@
 """Detect whether a response comes from the server, or from a proxy, load balancer or firewall.
 
-Only the server's own response is authoritative. Callers treat a foreign response as an outage.
+Only the origin server's response is authoritative. Callers treat any other ("foreign") response
+as an outage.
 
 Source:  RFC 9209 (Proxy-Status); RFC 6585, section 6 (status 511).
 """
@@ -28,7 +29,7 @@ _SNIFFED_BYTES: Final = 1024
 class OutboundResponse:
     """A response with its body, or the start of the body.
 
-    headers:    a mapping that ignores the case of names.
+    headers:    a case-insensitive mapping.
     is_relayed: the request went to a proxy without TLS, so the proxy could write the response.
     """
 

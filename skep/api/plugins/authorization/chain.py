@@ -1,4 +1,4 @@
-"""Serve a request, and then send its response, only if all authorization plugins allow each."""
+"""Authorize each request, and then its response, with all authorization plugins."""
 
 from __future__ import annotations
 

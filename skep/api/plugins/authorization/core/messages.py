@@ -50,7 +50,8 @@ _WITHHELD_HEADERS: Final = frozenset(
         b"x-registry-config",
     }
 )
-_OWN_HEADER_PREFIX: Final = b"skep-"  # a backup's key, and principals that a client has forged
+# These headers are withheld too: they may carry a backup key or a forged principal.
+_OWN_HEADER_PREFIX: Final = b"skep-"
 _VERSION_PREFIX: Final = re.compile(rb"/+v[0-9]")
 _SAFE_PATH_CHARACTERS: Final = "/:@!$&'*+(),;=~"
 
@@ -137,7 +138,7 @@ def describe_user(principal: Principal, login_name: str) -> tuple[str, str]:
 
 
 def build_uri(raw_path: bytes | None, version: Version, path: str, query: bytes) -> str:
-    """Return the normalized URI that the request is routed by, so no other form evades a rule.
+    """Return the normalized URI used for routing, so that URL encoding cannot bypass a rule.
 
     raw_path: as the client wrote it; None if another process has passed the request on.
     """
