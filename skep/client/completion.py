@@ -1,8 +1,8 @@
 """Complete a command line: `skep __complete WORDS... CURRENT_WORD`.
 
-The output has the form that Cobra defines, so docker's own completion works for `docker rollout`:
-a line `WORD<tab>DESCRIPTION` for each candidate, then `:0` to offer files, or `:4` not to;
-`:6` also asks for no space after the word.
+The output follows Cobra's completion protocol, so docker's completion works for `docker rollout`.
+Each candidate is a line `WORD<tab>DESCRIPTION`. The final line is a directive: `:0` enables file
+completion, `:4` disables it, and `:6` also suppresses the trailing space.
 """
 
 from __future__ import annotations
@@ -61,8 +61,8 @@ def print_candidates(words: Sequence[str]) -> None:
         for word, text in (candidates or {}).items()
         if word.startswith(typed)
     ]
-    is_open = any(line.partition("\t")[0].endswith(("=", ".")) for line in lines)
-    print_lines([*lines, ":0" if candidates is None else ":6" if is_open else ":4"])
+    is_partial = any(line.partition("\t")[0].endswith(("=", ".")) for line in lines)
+    print_lines([*lines, ":0" if candidates is None else ":6" if is_partial else ":4"])
 
 
 def _list_candidates(before: Sequence[str], current: str) -> Candidates:
@@ -99,7 +99,7 @@ def _complete_argument(parser: CommandParser, words: Sequence[str], current: str
     value_flags = {*VALUE_FLAGS, *(name for name, action in flags.items() if action.nargs != 0)}
     if words and words[-1] in value_flags:
         if words[-1] not in flags:
-            return None  # the hidden connection flags name files
+            return None  # the hidden connection flags take file paths
         return _complete_value(flags[words[-1]], words[:-1], current)
     if current.startswith("-"):
         return {name: describe_argument(flags[name]) for name in flags if name.startswith("--")}
@@ -145,7 +145,7 @@ def _list_values(metavar: str, words: Sequence[str]) -> Candidates:
 
 def _fetch_names(args: argparse.Namespace, route: str, keys: Sequence[str]) -> list[str]:
     api = connect(args)
-    if api.endpoint.scheme == "ssh":  # a login is slow, and may ask for a password
+    if api.endpoint.scheme == "ssh":  # an SSH login is slow and may prompt for a password
         return []
     values: list[Any] = api.get(route, list[dict[str, Any]], timeout_s=_TIMEOUT_S)
     for key in keys:

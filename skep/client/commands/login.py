@@ -112,16 +112,16 @@ def _log_in(args: argparse.Namespace) -> int:
 
 
 def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
-    """Return whether the current certificate works, so that no new login is needed."""
-    has_proof = args.token_stdin or args.flow or args.id_token_file or args.provider
-    is_login = has_proof or args.address or args.host or args.ttl or args.tlscacert
+    """Return whether the command only adds --worker contexts to a login that is still valid."""
+    has_auth_flags = args.token_stdin or args.flow or args.id_token_file or args.provider
+    is_login = has_auth_flags or args.address or args.host or args.ttl or args.tlscacert
     return bool(args.worker) and not is_login and previous.Expires > time.time()
 
 
 def _choose_workers(
     args: argparse.Namespace, login: LoginContext, *, is_renewal: bool
 ) -> dict[str, str]:
-    """Return the address of each worker's context, by its name. Errors: Conflict."""
+    """Map each worker context's name to its address. Errors: Conflict."""
     existing = login.list_workers()
     workers = dict(existing) if is_renewal else {}
     for endpoint in map(_parse_address, args.worker):
@@ -156,7 +156,7 @@ def _derive_name(endpoint: Endpoint) -> str:
 
 
 def _check_connection(api: ApiClient) -> None:
-    """Fail before the user is asked for anything, with the likely cause of a TLS error."""
+    """Check the connection before prompting the user, and explain likely TLS errors."""
     try:
         api.call("GET", "/_ping")
     except UnverifiedServer as error:
@@ -196,8 +196,8 @@ def _find_providers(
     is_requested = bool(args.provider or args.flow or args.id_token_file)
     if args.provider and args.token_stdin:
         raise UsageError("--token-stdin reads a token of the cluster, which needs no --provider")
-    had_token = bool(previous.Host) and not previous.Provider
-    if not is_requested and (args.token_stdin or had_token or read_token_variable()):
+    previously_used_token = bool(previous.Host) and not previous.Provider
+    if not is_requested and (args.token_stdin or previously_used_token or read_token_variable()):
         return None
     from skep.client.oidc.id_token import is_ci_job  # noqa: PLC0415 - slow to import
 
@@ -275,7 +275,7 @@ def _parse_address(address: str) -> Endpoint:
 
 
 def _choose_ca_file(args: argparse.Namespace, renewed: LoginContext | None) -> Path | None:
-    """Return the file of the CAs that verify the manager; None for the system's CAs."""
+    """Return the CA bundle that verifies the manager, or None to use the system CAs."""
     if args.tlscacert:
         return Path(args.tlscacert)
     directory = renewed.tls_dir if renewed else os.environ.get("DOCKER_CERT_PATH")
@@ -333,7 +333,7 @@ def _revoke(endpoint: Endpoint) -> None:
             ApiClient(endpoint).post("/cluster/access/logout", AccessChangeResponse).Warnings
         )
     except ErrorResponse as error:
-        if error.http_status != 401:  # it is revoked already
+        if error.http_status != 401:  # 401 means that the certificate is already revoked
             raise
 
 

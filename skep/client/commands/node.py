@@ -80,7 +80,7 @@ def _drain(args: argparse.Namespace) -> int:
             for name, node in nodes.items()
         }
         progress.update(*(line for item in statuses.items() for line in _format_status(*item)))
-        return _get_result([*statuses.values()])
+        return _get_exit_code([*statuses.values()])
 
     return wait(args, poll, on_timeout="the drain continues")
 
@@ -88,7 +88,7 @@ def _drain(args: argparse.Namespace) -> int:
 def _fetch_plan(
     api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest
 ) -> DrainPlan | None:
-    """Return the plan of draining the nodes together; None if the manager is too old for plans."""
+    """Return the combined drain plan for the nodes, or None if the manager is too old."""
     ids = [node.ID for node in nodes.values()]
     query = {"with": ids[1:], "deadline": request.Deadline}
     try:
@@ -153,7 +153,7 @@ def _format_status(name: str, status: DrainStatus) -> Iterator[str]:
         )
 
 
-def _get_result(statuses: list[DrainStatus]) -> ExitCode | None:
+def _get_exit_code(statuses: list[DrainStatus]) -> ExitCode | None:
     states = {status.State for status in statuses}
     if states & {DrainState.MOVING, DrainState.STOPPING}:
         return None

@@ -83,7 +83,7 @@ def _run(args: argparse.Namespace) -> int:
 
 
 def _find_container(api: ApiClient, target: str) -> _Container:
-    """Return the container of a task, or else of one of a service's running tasks."""
+    """Resolve `target` to a container. A service resolves to one of its running tasks."""
     if target.startswith(_SERVICE_PREFIXES):
         return _inspect(api, _choose_task(api, target.partition("/")[2]).ID)
     try:
@@ -99,7 +99,7 @@ def _find_container(api: ApiClient, target: str) -> _Container:
 
 
 def _choose_task(api: ApiClient, service: str) -> Task:
-    """Return the oldest running task of a service, which during a rollout has the old version."""
+    """Return a service's oldest running task, which runs the old version during a rollout."""
     filters = {"service": [service], "desired-state": ["running"]}
     tasks = api.get("/tasks", list[Task], query={"filters": filters})
     running = [task for task in tasks if task.Status.State is TaskState.RUNNING]

@@ -23,7 +23,7 @@ def format_summary(status: RolloutStatus) -> str:
 
 
 def format_state(status: RolloutStatus) -> str:
-    """Return a rollout's state, and the numbers of its tasks."""
+    """Return a rollout's state and its old and new task counts."""
     return f"{status.Message}; running: {status.StableTasks} old, {status.NewTasks} new"
 
 

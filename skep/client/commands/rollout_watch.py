@@ -39,7 +39,7 @@ def add_wait_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def is_waiting(args: argparse.Namespace) -> bool:
-    """Return whether the flags ask for a watch."""
+    """Return whether --watch or --timeout was given."""
     return bool(args.watch or args.timeout is not None)
 
 

@@ -90,7 +90,8 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
             args, api.post(api_path(f"{kind}s", args.name, "plan"), RotationPlan, body=body)
         )
         return ExitCode.OK
-    if args.file is None:  # fails clearly on release 0.2, which would complain of empty content
+    # Probe for support first: release 0.2 would only return a confusing "empty content" error.
+    if args.file is None:
         api.call("GET", api_path(f"{kind}s", args.name, "versions"))
     result = api.post(api_path(f"{kind}s", args.name, "rotate"), RotateResponse, body=body)
     if args.expires and not result.Version:
@@ -211,7 +212,7 @@ def add_wait_flags(parser: argparse.ArgumentParser) -> None:
 def watch_rotation(
     api: ApiClient, args: argparse.Namespace, kind: str, rotation: RotateResponse
 ) -> ExitCode:
-    """Show the progress on the standard error, since scripts read the standard output."""
+    """Wait for a rotation. Progress goes to stderr, since scripts parse stdout."""
     if args.detach:
         return ExitCode.OK
     on_timeout = f"the update continues: see `skep {kind} usage {args.name}`"
@@ -223,7 +224,7 @@ def watch_rotation(
 def _poll(
     api: ApiClient, kind: str, name: str, version_id: str, watched: set[str], progress: Progress
 ) -> ExitCode | None:
-    """Poll the watched services, and add those that an earlier command has left unfinished."""
+    """Poll the rotation, also watching services whose update from an earlier command is pending."""
     try:
         status = api.get(api_path(f"{kind}s", version_id, "rotation"), RotationStatus)
     except ErrorResponse as error:

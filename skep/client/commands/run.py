@@ -58,7 +58,7 @@ def _run(args: argparse.Namespace) -> int:
         Cmd=command,
         Slot=slot,
         Entrypoint=[] if args.entrypoint is None else [args.entrypoint],
-        Env=[*map(_with_value, args.env)],
+        Env=[*map(_resolve_env_entry, args.env)],
         User=args.user or "",
         WorkingDir=args.workdir or "",
         Tty=has_terminal,
@@ -68,7 +68,7 @@ def _run(args: argparse.Namespace) -> int:
     return run_one_off(connect(args), service, request)
 
 
-def _with_value(entry: str) -> str:
+def _resolve_env_entry(entry: str) -> str:
     if "=" in entry:
         return entry
     if entry not in os.environ:

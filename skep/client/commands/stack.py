@@ -67,7 +67,7 @@ def _show_history(args: argparse.Namespace) -> int:
             (*headings, "COMMIT", "IMAGES", "MESSAGE"),
             lambda revision: (*_format_revision(revision), *format_note_cells(revision, revisions)),
         )
-    else:  # the columns that scripts of release 0.3.0 read
+    else:  # keep the columns of release 0.3.0, which scripts parse
         print_listing(args, revisions, headings, _format_revision)
     return ExitCode.OK
 

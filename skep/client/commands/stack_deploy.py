@@ -114,7 +114,7 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
 def _build_request(
     api: ApiClient, args: argparse.Namespace
 ) -> tuple[StackDeployRequest, LoadedStack]:
-    """Return the request for the files, and the loaded stack with its hazards."""
+    """Load the compose files, and return the deploy request and the loaded stack."""
     from skep.client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
     from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - the same
 
@@ -194,7 +194,7 @@ def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _deploy(args: argparse.Namespace) -> int:
-    if args.plan == "":  # an unset variable must not skip the check
+    if args.plan == "":  # an unset shell variable must not disable the plan check
         raise UsageError("--plan needs the id that `skep stack plan -q` prints")
     api = connect(args)
     request, loaded = _build_request(api, args)
@@ -295,7 +295,7 @@ def _start(
 
 
 def _list_newer_flags(args: argparse.Namespace) -> list[str]:
-    """Return the given flags that a manager of release 0.3.0 would ignore."""
+    """Return the command-line flags in use that a 0.3.0 manager would ignore."""
     return [f"--{name.replace('_', '-')}" for name in _NEWER_FLAGS if getattr(args, name, None)]
 
 

@@ -52,7 +52,7 @@ def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> 
     try:
         settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
     except ErrorResponse as error:
-        # A manager that is newer than its leader answers with 409.
+        # A manager that is newer than its leader responds with 409.
         if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
             raise
         if wanted is StackDefaults.V0_4:  # an older manager would ignore the request's field

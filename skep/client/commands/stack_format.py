@@ -1,4 +1,4 @@
-"""Format the plans, the progress and the results of stacks as text."""
+"""Format stack plans, deploy progress and deploy results as text."""
 
 from __future__ import annotations
 
@@ -151,7 +151,7 @@ def _format_value(path: str, text: str | None) -> str:
 
 
 def _format_failures(revision: StackHistoryEntry, tasks: Sequence[FailedTask]) -> Iterator[str]:
-    """Yield the lines below a revision's reason. No error is repeated."""
+    """Yield details of a revision's failed tasks and errors, omitting duplicate error messages."""
     names = {task.Name for task in tasks}
     shown = [revision.Reason]
 

@@ -63,7 +63,7 @@ def send_when_idle(
     """
     may_wait = getattr(args, "queue", False) or getattr(args, "replace", False)
     while True:
-        # Read first, so that no change between the refusal and the wait is missed.
+        # Fetch the status before sending, so that a change right after a rejection is not missed.
         before = _fetch_status(api, stack) if may_wait else None
         try:
             return send()

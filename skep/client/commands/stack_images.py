@@ -21,7 +21,7 @@ from skep.client.connection.api_client import ApiClient, api_path
 from skep.client.output.terminal import print_warning
 
 _PARALLEL_LOOKUPS = 8
-# Docker's API has no status for a refused login: match these parts of its messages.
+# Docker's API has no distinct status code for registry auth failures, so match the message.
 _DENIAL = re.compile(r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]")
 
 
@@ -55,7 +55,7 @@ def pin_images(
     auth_by_service: dict[str, str],
     advise: Callable[[str], str] = lambda _image: "",
 ) -> tuple[StackSpec, list[str]]:
-    """Return the stack with digests and platforms, and the services whose images need a login.
+    """Pin digests and platforms; return the stack and the services denied registry access.
 
     policy: `always`, `changed` or `never`. The manager keeps the stored digest of a tag that is
     sent without one.
@@ -71,22 +71,22 @@ def pin_images(
     }
     with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
         results = pool.map(partial(_look_up, api), auth_by_image, auth_by_image.values())
-        remotes = dict(zip(auth_by_image, results, strict=True))
-    for image, remote in remotes.items():
+        lookups = dict(zip(auth_by_image, results, strict=True))
+    for image, remote in lookups.items():
         if isinstance(remote, str):
             print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")
             if advice := advise(image):
                 print_warning(advice)
     services = [
         _pin(service, found)
-        if isinstance(found := remotes.get(wanted.get(service.Name, "")), _RemoteImage)
+        if isinstance(found := lookups.get(wanted.get(service.Name, "")), _RemoteImage)
         else service
         for service in stack.Services
     ]
     denied = [
         name
         for name, image in wanted.items()
-        if isinstance(reason := remotes.get(image), str) and _DENIAL.search(reason)
+        if isinstance(reason := lookups.get(image), str) and _DENIAL.search(reason)
     ]
     return replace(stack, Services=services), denied
 

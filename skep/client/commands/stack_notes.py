@@ -74,7 +74,7 @@ def format_notes(revision: StackHistoryEntry) -> Iterator[str]:
 def format_note_cells(
     revision: StackHistoryEntry, history: Sequence[StackHistoryEntry]
 ) -> tuple[str, str, str]:
-    """Return a revision's short commit, its distinguishing images, and its subject."""
+    """Return the short commit, the images that vary across revisions, and the message's subject."""
     match = _HASH.fullmatch(revision.Commit)
     commit = match.expand(r"\1\2") if match else revision.Commit
     subject = revision.Message.partition("\n")[0].rstrip()[:_MAX_SUBJECT_LENGTH]

@@ -1,4 +1,4 @@
-"""Flags that control whether a deploy or a rollback restores secrets, and prints values."""
+"""Flags that control whether a deploy or rollback restores secrets and shows env-file values."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ def watch_deploy(
 
 
 class _DeployWatch:
-    """Polls one revision, fixed at the first poll. `result` holds the lines to print at the end."""
+    """Polls one revision, pinned on the first poll. `result` holds the final output lines."""
 
     def __init__(
         self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
@@ -92,7 +92,7 @@ class _DeployWatch:
             is_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
             self.result = [*summary, *hints, *([_AUTH_HINT] if is_denied else [])]
         elif revision.State is DeployState.ROLLING_BACK:
-            self.result = summary  # for a wait that ends before the rollback does
+            self.result = summary  # printed if the wait ends before the rollback finishes
             lines.insert(0, f"{format_state(self._stack, revision)}.")
         elif revision.State is DeployState.PAUSED:
             lines += hints

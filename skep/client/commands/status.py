@@ -34,7 +34,7 @@ _COLORS: Mapping[Level, Color] = {
 _MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
 _SLOW_ANSWER_S = 1.0
-_HANGING_MANAGER_S = 3.0  # extra time, after the daemon has found its manager unresponsive
+_HANGING_MANAGER_S = 3.0  # grace period once the daemon reports its manager unresponsive
 _NO_OVERVIEW = Overview(
     IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
 )
@@ -62,31 +62,31 @@ def _show_status(args: argparse.Namespace) -> int:
 def _fetch_overview(api: ApiClient) -> Overview:
     """Return the managers' overview. Without a leader, use the node's own diagnosis too."""
     request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
-    get_own: Callable[[], list[Finding]] = partial(_fetch_own_problems, api)
+    get_local: Callable[[], list[Finding]] = partial(_fetch_local_problems, api)
     if not wait([request], _SLOW_ANSWER_S).done:
-        diagnosis = _start_in_thread(partial(_fetch_own_problems, api))
-        get_own = diagnosis.result
+        diagnosis = _start_in_thread(partial(_fetch_local_problems, api))
+        get_local = diagnosis.result
         both: list[Future[Any]] = [request, diagnosis]
         wait(both, return_when=FIRST_COMPLETED)
-        is_hanging = not request.done() and any(f.Reason == MANAGER_SILENT for f in get_own())
+        is_hanging = not request.done() and any(f.Reason == MANAGER_SILENT for f in get_local())
         if is_hanging and not wait([request], _HANGING_MANAGER_S).done:
-            return add_node_problems(_NO_OVERVIEW, get_own())
+            return add_node_problems(_NO_OVERVIEW, get_local())
     try:
         overview = request.result()
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
             raise
-        own = get_own()
-        if not any(finding.Level is Level.ERROR for finding in own):
+        local_problems = get_local()
+        if not any(finding.Level is Level.ERROR for finding in local_problems):
             raise
         print_error(f"skep status: {error.message}")
-        return add_node_problems(_NO_OVERVIEW, own)
+        return add_node_problems(_NO_OVERVIEW, local_problems)
     if not overview.IsStale:
         return overview
-    return add_node_problems(overview, get_own())
+    return add_node_problems(overview, get_local())
 
 
-def _fetch_own_problems(api: ApiClient) -> list[Finding]:
+def _fetch_local_problems(api: ApiClient) -> list[Finding]:
     try:
         return fetch_node_problems(api, probes_paths=False)
     except SkepError:
@@ -94,7 +94,7 @@ def _fetch_own_problems(api: ApiClient) -> list[Finding]:
 
 
 def _start_in_thread(fetch: Callable[[], T]) -> Future[T]:
-    """Call `fetch` in a thread that, unlike an executor's, does not delay the exit."""
+    """Call `fetch` in a daemon thread, which unlike an executor does not block process exit."""
     future: Future[T] = Future()
 
     def run() -> None:

@@ -29,7 +29,7 @@ _HISTORY_HEADINGS = (
     *("MEMORY", "HISTORY", "PEAK"),
     *("NET", "HISTORY", "PEAK"),
 )
-_HIGH_SHARE = 0.9
+_HIGH_USAGE_RATIO = 0.9
 _GRAPH_WIDTH = 16
 _BARS, _ASCII_BARS = "▁▂▃▄▅▆▇█", "_.-=+*#@"
 # The minimum scale of each graph, so that an idle task's noise stays flat.
@@ -91,10 +91,10 @@ def _format_current(item: Stats) -> tuple[str, ...]:
         cpu, memory = usage.NanoCPUs, usage.MemoryBytes
         receive, transmit = usage.ReceiveBytesPerSecond, usage.TransmitBytesPerSecond
     return (
-        _format_share(format_cores, cpu, limit.NanoCPUs),
+        _format_usage(format_cores, cpu, limit.NanoCPUs),
         _format_optional(format_cores, reserved.NanoCPUs or None),
         _format_optional(format_cores, limit.NanoCPUs or None),
-        _format_share(format_bytes, memory, limit.MemoryBytes),
+        _format_usage(format_bytes, memory, limit.MemoryBytes),
         _format_optional(format_bytes, reserved.MemoryBytes or None),
         _format_optional(format_bytes, limit.MemoryBytes or None),
         _format_optional(_format_rate, receive),
@@ -133,11 +133,11 @@ def _format_series(
     )
 
 
-def _format_share(format_value: Callable[[int], str], value: int | None, limit: int) -> str:
+def _format_usage(format_value: Callable[[int], str], value: int | None, limit: int) -> str:
     if value is None or not limit:
         return _format_optional(format_value, value)
     text = f"{format_value(value)} ({value / limit:.0%})"
-    return colored(text, "yellow") if value >= _HIGH_SHARE * limit else text
+    return colored(text, "yellow") if value >= _HIGH_USAGE_RATIO * limit else text
 
 
 def _format_optional(format_value: Callable[[int], str], value: int | None) -> str:

@@ -21,14 +21,14 @@ class _ShowVersion(argparse.Action):
 
 
 def add_version_flag(parser: argparse.ArgumentParser) -> None:
-    """Add the flag to a command."""
+    """Add --version to a command."""
     parser.add_argument(
         "-v", "--version", action=_ShowVersion, nargs=0, help="show the version, and exit"
     )
 
 
 def print_plugin_metadata(_words: Sequence[str]) -> None:
-    """Answer docker's query, so that a link to `skep` named docker-rollout is a plugin."""
+    """Print Docker CLI plugin metadata, so that a docker-rollout link to `skep` is a plugin."""
     metadata = {
         "SchemaVersion": "0.1.0",
         "Vendor": "Skep",

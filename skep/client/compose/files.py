@@ -1,4 +1,4 @@
-"""Read the files of a stack, each once and within limits."""
+"""Read and cache a stack's files, enforcing size limits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pure steps from the text of compose files to a stack's spec.
+"""Pure functions that convert compose file text to a stack spec.
 
 text -> yaml_nodes -> schema (values, readers, interpolation) -> merge -> stack_spec
 """

@@ -2,8 +2,8 @@
 
     an absolute path                    a path on the node; the short syntax creates it
     a missing or empty folder           created on the node, in the stack's own directory
-    small files that tasks only read    configs and secrets; a tmpfs hides the image's folder
-    anything else                       must exist on the node, and gets a hazard
+    small files that tasks only read    configs and secrets; a tmpfs masks the image's directory
+    anything else                       must exist on the node; reported as a hazard
 
 The files become ordinary config and secret definitions, so later steps need no special cases.
 """
@@ -30,15 +30,15 @@ from skep.client.compose.core.project_files import (
 )
 from skep.client.compose.core.values import Section
 
-_EMPTY_TEMPLATE: Final = b'{{""}}'  # a config cannot be empty, but its expansion can
+_EMPTY_TEMPLATE: Final = b'{{""}}'  # configs cannot be empty, so use a template that renders ""
 _FILE_NAME: Final = re.compile(
     r"\.env.*|.+\.(c[o]?nf|cfg|crt|env|ini|js|json|key|pem|py|sh|sql|toml|txt|xml|ya?ml)"
 )
-_ON_NODES: Final = "copy it to the nodes, and write its absolute path there"
+_COPY_TO_NODES_HINT: Final = "copy it to the nodes, and write its absolute path there"
 
 
 def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Section]:
-    """Yield the bind mounts whose source is a path of the project, or of the `home` folder."""
+    """Yield the bind mounts whose source has the given origin, `project` or `home`."""
     for service in model["services"].values():
         yield from (m for m in service.get("volumes", ()) if m.get("origin") == origin)
 
@@ -66,16 +66,16 @@ class BindPlacer:
 
     @property
     def node_directory(self) -> str:
-        """The first deploy's folder, so that a deploy from another checkout finds the data."""
+        """The project path on nodes, fixed at the first deploy so other checkouts share data."""
         return self.stored.Directory or _to_posix(self.directory)
 
     @property
     def folders(self) -> tuple[str, ...]:
-        """The folders that hold data on the nodes, now or since an earlier deploy."""
+        """The data directories on the nodes, from this deploy and earlier deploys."""
         return tuple(sorted({*self.stored.Folders, *self._folders}))
 
     def place(self) -> None:
-        """Change the model's services, and add its new secrets and configs."""
+        """Rewrite the model's bind mounts in place, adding secrets and configs as needed."""
         model = self.namespace.model
         for key, volume in model.get("volumes", {}).items():
             model["volumes"][key] = self._place_device(key, volume)
@@ -89,7 +89,7 @@ class BindPlacer:
             ]
 
     def _place_device(self, key: str, volume: Section) -> Section:
-        """Make the folder of a volume with `o: bind` absolute, as Compose does."""
+        """Make the `device` path of an `o: bind` volume absolute, as Compose does."""
         options = volume.get("driver_opts", {})
         device = options.get("device", "")
         if "bind" not in options.get("o", "").split(",") or not device.startswith("."):
@@ -101,7 +101,7 @@ class BindPlacer:
             f"volume {self.namespace.find('volumes', key, volume.location)[0]}",
             options.locate("device"),
             f"{device} is not sent to the nodes: tasks start only on a node that has {source}",
-            f"remove driver_opts; or {_ON_NODES}",
+            f"remove driver_opts; or {_COPY_TO_NODES_HINT}",
         )
         return placed
 
@@ -109,7 +109,7 @@ class BindPlacer:
         return posixpath.relpath(_to_posix(mount["source"]), _to_posix(self.directory))
 
     def _writes(self, mount: Section) -> bool:
-        """Return whether tasks may write to a source of the project."""
+        """Return whether tasks may write to a bind mount of a project path."""
         if "read_only" in mount:
             return not mount["read_only"]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
@@ -125,22 +125,22 @@ class BindPlacer:
             return [mount]
         if mount.get("origin") == "home" and not self._is_new_folder(mount):
             text = f"{mount['source']} is in the home folder on this machine, and is not sent"
-            remedy = f"move it into the project, or {_ON_NODES}"
+            remedy = f"move it into the project, or {_COPY_TO_NODES_HINT}"
             self._add_hazard(HazardKind.NODE, name, mount, text, remedy)
         if mount.get("origin") != "project":
-            return [_on_node(mount, mount["source"], creates=mount.get("is_short", False))]
+            return [_make_node_mount(mount, mount["source"], creates=mount.get("is_short", False))]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
         source = posixpath.normpath(posixpath.join(self.node_directory, path))
         if tree is None or tree.is_empty:
             creates = tree is not None or mount.get("is_short", False)
-            placed = _on_node(mount, source, creates=creates)
+            placed = _make_node_mount(mount, source, creates=creates)
             self._check_missing(name, placed, path, is_missing=tree is None)
             return [placed]
         if obstacle := self._find_obstacle(path, tree):
             self._report_obstacle(name, mount, path, source, obstacle)
             # Create only known data directories: an empty one would hide that files are missing.
-            return [_on_node(mount, source, creates=path in self.stored.Folders)]
-        return self._send(service, original, mount, path, tree)
+            return [_make_node_mount(mount, source, creates=path in self.stored.Folders)]
+        return self._embed_files(service, original, mount, path, tree)
 
     def _is_new_folder(self, mount: Section) -> bool:
         """Return whether the source is a missing or empty directory that nodes will create."""
@@ -151,8 +151,10 @@ class BindPlacer:
         creates = mount.get("bind", {}).get("create_host_path")
         if is_missing and (not creates or _FILE_NAME.fullmatch(posixpath.basename(path))):
             effect = "nodes create a folder in its place" if creates else "nodes may lack it too"
-            text = f"{_show(path)} does not exist on this machine, and {effect}"
-            self._add_hazard(HazardKind.NODE, name, mount, text, f"create it, or {_ON_NODES}")
+            text = f"{_format_path(path)} does not exist on this machine, and {effect}"
+            self._add_hazard(
+                HazardKind.NODE, name, mount, text, f"create it, or {_COPY_TO_NODES_HINT}"
+            )
         elif creates and not mount.get("read_only"):
             self._folders.add(path)
 
@@ -174,8 +176,8 @@ class BindPlacer:
     def _report_obstacle(
         self, name: str, mount: Section, path: str, source: str, obstacle: str
     ) -> None:
-        text = f"{_show(path)} is not sent to the nodes, because {obstacle}: "
-        remedies = ["put it into the image", _ON_NODES]
+        text = f"{_format_path(path)} is not sent to the nodes, because {obstacle}: "
+        remedies = ["put it into the image", _COPY_TO_NODES_HINT]
         if path in self.stored.Folders:
             text += f"tasks see {source} of their node"
             remedies = [f"if that is right, write {source}:{mount['target']}"]
@@ -198,10 +200,10 @@ class BindPlacer:
         subject = f"service {self.namespace.name_service(name)}"
         self.namespace.report.add_hazard(kind, subject, mount.location, text, remedy)
 
-    def _send(
+    def _embed_files(
         self, service: Section, original: Section, mount: Section, path: str, tree: LocalTree
     ) -> list[Section]:
-        """Add a source's files to a service, and return the mounts that replace its folders."""
+        """Add a bind source's files as configs or secrets; return tmpfs mounts for directories."""
         target = mount["target"]
         inner = [other for other in _list_targets(original) if _contains(target, other)]
         if not tree.is_folder and target in _list_file_targets(original):
@@ -255,7 +257,7 @@ class BindPlacer:
         service[kind] = [*service.get(kind, ()), reference]
 
 
-def _on_node(mount: Section, source: str, *, creates: bool) -> Section:
+def _make_node_mount(mount: Section, source: str, *, creates: bool) -> Section:
     placed = mount.copy()
     placed["source"] = source
     if creates:
@@ -287,9 +289,9 @@ def _join(folder: str, name: str) -> str:
 
 
 def _to_posix(path: PurePath | str) -> str:
-    """Return an absolute path of the client in a node's notation, also on Windows."""
+    """Convert an absolute client path, which may be a Windows path, to POSIX form."""
     return posixpath.join("/", PurePath(path).as_posix())
 
 
-def _show(path: str) -> str:
+def _format_path(path: str) -> str:
     return path if path in (".", "..") or path.startswith("../") else f"./{path}"

@@ -10,7 +10,7 @@ from skep.client.compose.core.report import InvalidValue
 from skep.client.compose.core.values import Value
 
 # Unlike in a shell, a backslash escapes any character, also within double quotes.
-_PIECE: Final = re.compile(
+_TOKEN: Final = re.compile(
     r"""(?P<space>[ \t\r\n]+)|'(?P<single>[^']*)'|"(?P<double>(?:[^"\\]|\\.|(?!))*+)"|"""
     r"""\\(?P<escaped>.)|(?P<bare>[^ \t\r\n'"\\]+)""",
     re.DOTALL,
@@ -38,7 +38,7 @@ def _split_command(value: Value) -> list[str]:
     position, is_in_word = 0, False
     while position < len(text):
         report.spend(value.location, 1)
-        piece = _PIECE.match(text, position)
+        piece = _TOKEN.match(text, position)
         if piece is None:
             raise InvalidValue("a quote is not closed, or a backslash ends the text")
         position = piece.end()

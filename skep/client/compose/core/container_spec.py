@@ -120,7 +120,7 @@ def _convert_healthcheck(check: Section | None, report: Report) -> HealthConfig 
 def _convert_references(
     service: Section, kind: str, namespace: Namespace
 ) -> list[tuple[str, FileTarget]]:
-    """Return the full names and files of a service's secrets or configs, in Docker's order."""
+    """Return (full name, file target) for a service's secrets or configs, sorted as Docker does."""
     references = []
     for reference in service.get(kind, ()):
         name, _ = namespace.find(kind, reference["source"], reference.location)

@@ -16,8 +16,12 @@ _CONDITIONS: Final = {"service_healthy": "healthy", "service_completed_successfu
 
 def is_active(service: Section, profiles: Collection[str]) -> bool:
     """Return whether a service has no profile, or an active one."""
-    own = service.get("profiles")
-    return not own or "*" in profiles or any(profile in profiles for profile in own)
+    service_profiles = service.get("profiles")
+    return (
+        not service_profiles
+        or "*" in profiles
+        or any(profile in profiles for profile in service_profiles)
+    )
 
 
 def resolve_dependencies(
@@ -62,7 +66,7 @@ def _find_cycle(graph: Mapping[str, Collection[str]]) -> list[str]:
 
 
 def _report(location: Location, text: str, report: Report, effect: str = "ignored") -> None:
-    """Reject a dependency, unless `docker stack deploy` accepts the file."""
+    """Report an invalid dependency: an error in the Compose dialect, and otherwise a warning."""
     if report.is_compose:
         report.reject(location, text)
     else:

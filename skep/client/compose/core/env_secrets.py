@@ -1,6 +1,6 @@
 """The keys that Skep adds for secrets: `env_file: {secret: NAME}`, and a secret's `command`.
 
-Neither selects a dialect, so adding one to a stack's file changes none of its other values.
+Neither key selects a dialect, so adding one does not change how the rest of the file is parsed.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ def split_secrets(entries: list[Section], report: Report) -> tuple[list[Section]
     """Return the secrets and the plain files among the entries of `env_file`."""
     secrets = [entry for entry in entries if "secret" in entry]
     for entry in entries[len(secrets) :]:
-        if "secret" in entry:  # a file's variables are the service's own, which override a secret's
+        # Variables from plain files always override those from secrets, so secrets must come first.
+        if "secret" in entry:
             report.reject(entry.location, "a secret cannot override a plain file: list it first")
     return secrets, [entry for entry in entries if "secret" not in entry]
 

@@ -23,7 +23,7 @@ _NAMESPACES: Final = {
     "pid": "pid", "ipc": "ipc", "uts": "uts", "userns_mode": "userns",
     "cgroup": "cgroup", "cgroupns_mode": "cgroup",
 }  # fmt: skip
-_BY_CDI: Final = "the node's CDI specification describes the device"
+_CDI_REASON: Final = "the node's CDI specification describes the device"
 _TEXTS: Final = r.list_of(r.read_text)
 _DEVICE_PARTS: Final = ("source", "target", "permissions")
 _LONG_DEVICE: Final = r.section_of(dict.fromkeys(_DEVICE_PARTS, r.read_text), required=["source"])
@@ -55,14 +55,18 @@ def _read_count(value: Value) -> str:
 _REQUEST_KEYS: Final[dict[str, r.Reader]] = {
     "count": _read_count,
     "device_ids": _TEXTS,
-    "options": refused(_BY_CDI),
+    "options": refused(_CDI_REASON),
 }
 DEVICE_REQUESTS: Final = r.list_of(
     r.section_of({**_REQUEST_KEYS, "driver": r.read_text, "capabilities": _TEXTS})
 )
 _GPU_REQUESTS: Final = r.list_of(
     r.section_of(
-        {**_REQUEST_KEYS, "driver": ignored(_BY_CDI, "nvidia"), "capabilities": ignored(_BY_CDI)}
+        {
+            **_REQUEST_KEYS,
+            "driver": ignored(_CDI_REASON, "nvidia"),
+            "capabilities": ignored(_CDI_REASON),
+        }
     )
 )
 

@@ -73,7 +73,7 @@ class _Expansion:
     def expand(self, depth: int, is_used: bool) -> str:
         """Expand up to the end of the text or, in a nested word, up to its closing brace.
 
-        A word that is not used is only skipped: its variables may be unset.
+        If `is_used` is false, the result is discarded, so unset variables are not reported.
         """
         if depth > MAX_NESTING:
             raise InvalidValue(f"variables are nested more than {MAX_NESTING} levels deep")
@@ -105,7 +105,7 @@ class _Expansion:
         needs_word = is_present == operator.endswith("+")
         word = self.expand(depth + 1, is_used and needs_word)
         if operator.endswith("?") and is_used and not is_present:
-            reason = self._text[token.end() : self._position - 1]  # unexpanded: it has no secret
+            reason = self._text[token.end() : self._position - 1]  # unexpanded, to hide secrets
             raise InvalidValue(f"the variable {name} is required: {reason or 'set it'}")
         return word if needs_word else value or ""
 

@@ -46,10 +46,10 @@ def _describe_object(kind: str) -> Schema:
     block = {"description": "Skep's labels, without `skep.`", **_describe_group(kind, PREFIX)}
     schema: Schema = {"properties": {LABEL_BLOCK: block}}
     for scope, path in LABEL_PATHS[kind].items():
-        place = schema
+        subschema = schema
         for key in path:
-            place = place.setdefault("properties", {}).setdefault(key, {})
-        place.update(_describe_labels(scope))
+            subschema = subschema.setdefault("properties", {}).setdefault(key, {})
+        subschema.update(_describe_labels(scope))
     return schema
 
 
@@ -67,7 +67,7 @@ def _describe_labels(scope: LabelScope) -> Schema:
 
 
 def _describe_group(kind: str, prefix: str) -> Schema:
-    """Describe a mapping in a block, whose keys may be nested or dotted."""
+    """Describe a mapping in an `x-skep` block, whose keys may be nested or dotted."""
     keys, schemas = list_block_keys(kind, prefix), {}
     for key, label in keys.items():
         is_group = bool(list_block_keys(kind, f"{prefix}{key}."))
@@ -96,9 +96,9 @@ def _describe_keys(schemas: dict[str, Schema]) -> Schema:
 
 
 def _describe_value(label: Label[Any]) -> Schema:
-    """Describe a label's scalar values. Its callers say whether it may be a list or a group."""
-    facts = [f"{title}: {text}" for title, text in describe_label(label).items()]
-    schema: Schema = {"description": "\n".join([label.help, "", *facts])}
+    """Describe a label's scalar values. Callers add the list and group forms."""
+    details = [f"{title}: {text}" for title, text in describe_label(label).items()]
+    schema: Schema = {"description": "\n".join([label.help, "", *details])}
     if label.type.words:
         schema["examples"] = [*label.type.words]
     if label.type.kind not in _PATTERNS:
@@ -107,7 +107,7 @@ def _describe_value(label: Label[Any]) -> Schema:
     forms = "|".join([*map(_match_any_spelling, words), *_PATTERNS[label.type.kind]])
     schema["pattern"] = f"^{_QUOTES}({forms}){_QUOTES}$|{_VARIABLE}"
     schema["patternErrorMessage"] = message = f"Write {label.type.hint}."
-    # A pattern applies only to text, so name the numbers and booleans that are valid too.
+    # `pattern` applies only to strings, so list the valid numbers and booleans separately.
     types = ["boolean"] if label.type.kind == "integer" else ["boolean", "number"]
     valid = [value for value in (True, False, 0, 1) if str(value).lower() in words]
     schema["if"] = {"type": types, "not": {"enum": [None, *valid]}}

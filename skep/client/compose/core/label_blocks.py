@@ -71,8 +71,8 @@ def apply_label_blocks(model: Section, report: Report) -> None:
             if LABEL_BLOCK not in definition:
                 continue
             converted = model[kind][name] = definition.copy()
-            for row_name, labels in converted.pop(LABEL_BLOCK).items():
-                row = LABELS[row_name]
+            for definition_name, labels in converted.pop(LABEL_BLOCK).items():
+                row = LABELS[definition_name]
                 path = next(paths[scope] for scope in row.scopes if scope in paths)
                 _add_labels(converted, path, row, labels, report)
 
@@ -141,7 +141,7 @@ class _BlockReader:
         return f"unknown key; see `{command}`"
 
     def _guess(self, key: str, entry: Value) -> str:
-        """Return the hint that a label gets, for the key and its first child, or for the key."""
+        """Suggest labels for an unknown key, trying `key.first_child` before the key alone."""
         children = islice(_iterate_entries(entry), 1 if entry.is_mapping else 0)
         for name in (*(f"{key}.{child}" for child, _ in children), key):
             if guesses := guess_labels(PREFIX + name, "", LABEL_PATHS[self._kind]):
@@ -177,7 +177,7 @@ class _BlockReader:
         return labels
 
     def _put(self, row: Label[Any], name: str, entry: Value) -> None:
-        """Add a label. YAML merges one level only, so a dotted key may override an anchor's."""
+        """Add a label. It may override a label from an anchor, since YAML merges are shallow."""
         labels, text = self._get_labels(row, entry), _read_value(row, entry)
         if not row.has_same_meaning(labels.get(name, text), text):
             line = labels.locate(name).line
@@ -202,7 +202,7 @@ def _read_value(row: Label[Any], value: Value) -> str:
 
 
 def _read_item(item: Value) -> str:
-    """Read an item of a list. YAML takes `- db: healthy` for a mapping."""
+    """Read a list item. YAML parses `- db: healthy` as a mapping, so convert it back to text."""
     if not item.is_mapping:
         return item.as_text()
     return ",".join(f"{key}:{entry.as_text()}" for key, entry in item.iterate_entries())

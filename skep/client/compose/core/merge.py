@@ -22,7 +22,7 @@ _IDENTITIES: Final[dict[str, Callable[[Section], Hashable]]] = {
     "security_opt": lambda option: option["name"],
     "config": lambda pool: pool["subnet"],
 }
-# Docker keeps one item for each value of this field, and sorts by it.
+# For each list, the field by which Docker deduplicates and sorts its items.
 _DOCKER_IDENTITIES: Final = {
     "ports": "published", "volumes": "target", "secrets": "source", "configs": "source",
 }  # fmt: skip
@@ -97,7 +97,7 @@ def _merge_docker_service(base: Section, override: Section) -> Section:
 
 
 def _merge_docker_sections(base: Section, override: Section) -> Section:
-    """Append lists, and skip values that are false, 0 or empty."""
+    """Merge as Docker does: concatenate lists, and ignore overrides that are false, 0 or empty."""
     merged = base.copy()
     for key, new in override.items():
         old, value = base.get(key), new

@@ -108,14 +108,14 @@ def read_mount(value: Value) -> Section:
         if value.report.acts_as_compose:
             mount.update(origin=_find_origin(value, written), is_short=not value.is_mapping)
     if value.report.acts_as_compose:
-        if kind == "bind" and not mount["target"].startswith("/"):  # `/data:ro` is a common slip
+        if kind == "bind" and not mount["target"].startswith("/"):  # `/data:ro` is a common typo
             raise InvalidValue("the path in the container must be absolute")
         mount["target"] = _clean_target(mount["target"])
     return mount
 
 
 def _find_origin(value: Value, source: str) -> str:
-    """Return the base of a source's path: `project`, `home`, or the root of the `node`."""
+    """Classify a bind source: `project` or `home` if relative to those, and otherwise `node`."""
     written = dict(value.iterate_entries()).get("source", value) if value.is_mapping else value
     variable = _LEADING_VARIABLE.match(str(written.node.content))
     if source.startswith("~") or (variable and variable[1] == "HOME"):
@@ -125,7 +125,7 @@ def _find_origin(value: Value, source: str) -> str:
 
 
 def _clean_target(target: str) -> str:
-    """Return a path in the container as Compose compares it: `/data/` is `/data`."""
+    """Normalize a mount target as Compose does: `/data/` becomes `/data`."""
     return target and clean_target(target)
 
 

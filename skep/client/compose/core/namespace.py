@@ -62,8 +62,8 @@ class Namespace:
         if not self.report.acts_as_compose:
             return name
         # Swarm names are case-insensitive: if two keys collide, rename the one with capitals.
-        has_twin = key != key.lower() and key.lower() in self.model.get(kind, ())
-        if has_twin and kind != "volumes" and name == self.qualify(key):
+        has_case_conflict = key != key.lower() and key.lower() in self.model.get(kind, ())
+        if has_case_conflict and kind != "volumes" and name == self.qualify(key):
             return derive_name(name, name)
         return _to_valid_name(kind, name)
 

@@ -18,7 +18,7 @@ _RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 _MAX_PORT: Final = 65535
 _VALUES_PER_PORT: Final = 5
 _MAX_LISTED_PORTS: Final = 50  # the publish address label has a length limit
-_UNASSIGNED: Final = range(1)  # port 0: the managers choose
+_UNASSIGNED: Final = range(1)  # port 0, which lets the managers assign a port
 
 
 def read_ports(value: Value) -> list[Section]:
@@ -131,7 +131,7 @@ def list_publish_addresses(ports: Sequence[Section]) -> list[str]:
         return [] if "" in shared else sorted(shared)
     return [
         f"{f'[{address}]' if ':' in address else address}:{published or target}/{protocol}"
-        for (published, target, protocol), own in addresses.items()
-        if "" not in own
-        for address in sorted(own)
+        for (published, target, protocol), host_ips in addresses.items()
+        if "" not in host_ips
+        for address in sorted(host_ips)
     ]

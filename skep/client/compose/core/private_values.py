@@ -38,7 +38,7 @@ class PrivateValues:
 def hide_values(changes: Sequence[StackChange], private: PrivateValues | None) -> list[StackChange]:
     """Return changes with `(hidden)` for each value that may come from an env file.
 
-    private: None if no files were read, as in a rollback: then all free text is hidden.
+    private: None if no files were read, as in a rollback. All free-text fields are then hidden.
     """
 
     def hide(change: FieldChange) -> FieldChange:
@@ -60,7 +60,8 @@ def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
         return bool(name or private.names)
     if name in private.names or is_credential_name(name):
         return True
-    if change.Path.endswith(".Env") and private.names:  # the whole list, as a name is duplicated
+    # Env is diffed as one list when a variable appears twice.
+    if change.Path.endswith(".Env") and private.names:
         return True
     texts = f"{change.Old or ''} {change.New}"
     return _contains_any(texts, private.values) or _contains_any(
@@ -69,7 +70,7 @@ def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
 
 
 def _contains_any(text: str, values: set[str]) -> bool:
-    """Compare letters and digits only: splitting a command changes quotes and spaces."""
+    """Search for any value by letters and digits only, since command splitting alters quoting."""
     words = _WORD.findall(text)
     letters, spaced = "".join(words), f" {' '.join(words)} "
     for value in filter(str.strip, values):

@@ -1,6 +1,6 @@
 """Decide which files of a project can be sent to the nodes, and which of them are secrets.
 
-A config is a read-only copy for each task, so nothing that a container changes may become one.
+Each task gets a read-only copy of a config, so files that containers modify cannot be configs.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-MAX_FILE_BYTES: Final = 500 * 1024 - 1  # the limit of a secret
+MAX_FILE_BYTES: Final = 500 * 1024 - 1  # the maximum size of a secret
 MAX_FOLDER_FILES: Final = 64
 # A deploy is a single cluster state change, which must hold both the files and the specs.
 MAX_STACK_FILES: Final = 200
@@ -58,9 +58,9 @@ class LocalFile:
 class LocalTree:
     """The source of a bind mount on the client's machine.
 
-    files:    by their paths in the folder; a single file has the path "".
-    folders:  the paths of the folders in it.
-    obstacle: why it cannot be sent to the nodes, however it is mounted.
+    files:    the files by relative path; if the source is a single file, its path is "".
+    folders:  the relative paths of its subdirectories.
+    obstacle: the reason it cannot be sent to the nodes regardless of mount options, or "".
     """
 
     is_folder: bool
@@ -70,7 +70,7 @@ class LocalTree:
 
     @property
     def is_empty(self) -> bool:
-        """Whether it is a folder without a file."""
+        """Whether the source is a directory that contains no files."""
         return self.is_folder and not self.files and not self.obstacle
 
 

@@ -1,4 +1,4 @@
-"""Collect the warnings and errors from loading compose files, and limit the work.
+"""Collect the warnings and errors from loading compose files, and cap their expanded size.
 
 Any value may be a secret, so messages name files, keys and objects, and never quote a value.
 """
@@ -56,7 +56,7 @@ class InvalidValue(Exception):
 class Report:
     """The dialect, messages and remaining budget while a project is loaded.
 
-    acts_as_compose:  the stack has the defaults 0.4.0, which enable Compose's behaviour.
+    acts_as_compose:  the stack uses the 0.4.0 defaults, which enable Compose's behaviour.
     is_pinned:        the stack has stored its dialect, so a Compose-only key does not change it.
     """
 
@@ -98,7 +98,7 @@ class Report:
     def add_hazard(
         self, kind: HazardKind, subject: str, location: Location, text: str, remedy: str
     ) -> None:
-        """Add a hazard, which a plan lists with the managers' hazards."""
+        """Add a hazard, which the plan shows alongside those found by the managers."""
         self.spend(location, _VALUES_PER_WARNING)
         message = location._replace(key="").describe(text)
         self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))
@@ -106,7 +106,7 @@ class Report:
     def warn(self, location: Location, text: str) -> None:
         """Add a warning."""
         self.spend(location, _VALUES_PER_WARNING)
-        self._warnings.setdefault(_identify(location, text), location.describe(text))
+        self._warnings.setdefault(_get_dedup_key(location, text), location.describe(text))
 
     def warn_once(self, location: Location, text: str) -> None:
         """Add a project-wide warning, at its first occurrence only."""
@@ -120,7 +120,7 @@ class Report:
 
     def reject(self, location: Location, text: str) -> None:
         """Add an error; loading continues, to find more. Errors: ComposeError for too many."""
-        self._errors.setdefault(_identify(location, text), location.describe(text))
+        self._errors.setdefault(_get_dedup_key(location, text), location.describe(text))
         if len(self._errors) == _MAX_ERRORS:
             self.check()
 
@@ -142,14 +142,14 @@ class Report:
             raise ComposeError("\n".join([*self._errors.values(), *warnings]))
 
     def spend(self, location: Location, values: int) -> None:
-        """Count values against the limit. Errors: ComposeError."""
+        """Charge `values` against the `MAX_VALUES` budget. Errors: ComposeError."""
         self._remaining_values -= values
         if self._remaining_values < 0:
             raise too_many_values(location)
 
 
-def _identify(location: Location, text: str) -> tuple[str, int, str, str]:
-    """Identify a message, so that an anchor with many aliases is reported once."""
+def _get_dedup_key(location: Location, text: str) -> tuple[str, int, str, str]:
+    """Return a deduplication key, so that an anchor with many aliases is reported once."""
     return location.file, location.line, location.key.rpartition(".")[2], text
 
 

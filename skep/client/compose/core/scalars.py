@@ -41,7 +41,7 @@ def resolve_scalar(text: str) -> Scalar:
 
 
 def reformat_scalar(text: str) -> str:
-    """Return an unquoted scalar as it reaches a variable or label: `1.10` becomes `1.1`."""
+    """Format an unquoted scalar as Docker does in a variable or label: `1.10` becomes `1.1`."""
     match resolve_scalar(text):
         case None:
             return ""

@@ -60,7 +60,7 @@ def _read_extra_hosts(value: Value) -> list[str]:
     """Read `extra_hosts` into lines of /etc/hosts."""
     if value.is_mapping:
         addresses = r.dictionary_of(r.one_or_list_of(r.read_text))(value)
-        # Docker sorts the text `HOST:ADDRESS`.
+        # Match Docker, which sorts the entries as `HOST:ADDRESS` strings.
         hosts = sorted(addresses, key=lambda host: f"{host}:")
         pairs = [(host, address) for host in hosts for address in addresses[host]]
     else:

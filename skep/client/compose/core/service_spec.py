@@ -47,7 +47,7 @@ from skep.client.compose.core.values import Section
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 START_PERIOD_NS: Final = 5 * MINUTE_NS
-"""Generous, since Compose never stops an unhealthy container: half the default deploy deadline."""
+"""Half the default deploy deadline. It is long because Compose never stops unhealthy containers."""
 
 _START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
 _SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)
@@ -106,7 +106,7 @@ def convert_service(
 def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
     """Adjust a spec so that the service behaves in a swarm as it would under Compose."""
     assert spec.TaskTemplate.ContainerSpec is not None
-    container = _protect_container(spec.TaskTemplate.ContainerSpec)
+    container = _escape_container_templates(spec.TaskTemplate.ContainerSpec)
     if "start_period" not in service.get("healthcheck", ()):
         container = replace(container, Healthcheck=_allow_slow_start(container.Healthcheck))
     template = replace(spec.TaskTemplate, ContainerSpec=container)
@@ -134,7 +134,7 @@ def _convert_labels(
     return labels
 
 
-def _get_either(service: Section, key: str, path: str, report: Report) -> Any:
+def _get_key_or_deploy_value(service: Section, key: str, path: str, report: Report) -> Any:
     """Return a setting that can be given either as a Compose key or under `deploy`."""
     value: Any = service.get("deploy", {})
     for part in path.split("."):
@@ -147,7 +147,7 @@ def _get_either(service: Section, key: str, path: str, report: Report) -> Any:
 def _convert_mode(service: Section, must_complete: bool, report: Report) -> ServiceMode:
     deploy = service.get("deploy", {})
     mode = deploy.get("mode") or ("replicated-job" if must_complete else "replicated")
-    replicas = _get_either(service, "scale", "replicas", report)
+    replicas = _get_key_or_deploy_value(service, "scale", "replicas", report)
     if must_complete and not mode.endswith("-job"):
         text = "must be a job, because another service waits for it to complete"
         report.reject(deploy.locate("mode"), text)
@@ -166,13 +166,20 @@ def _convert_mode(service: Section, must_complete: bool, report: Report) -> Serv
 def _convert_resources(service: Section, report: Report) -> ResourceRequirements:
     resources = service.get("deploy", {}).get("resources", {})
     limits = Limit(
-        NanoCPUs=_get_either(service, "cpus", "resources.limits.cpus", report) or 0,
-        MemoryBytes=_get_either(service, "mem_limit", "resources.limits.memory", report) or 0,
-        Pids=max(_get_either(service, "pids_limit", "resources.limits.pids", report) or 0, 0),
+        NanoCPUs=_get_key_or_deploy_value(service, "cpus", "resources.limits.cpus", report) or 0,
+        MemoryBytes=_get_key_or_deploy_value(
+            service, "mem_limit", "resources.limits.memory", report
+        )
+        or 0,
+        Pids=max(
+            _get_key_or_deploy_value(service, "pids_limit", "resources.limits.pids", report) or 0, 0
+        ),
     )
     reserved = resources.get("reservations", {})
     generic = [item["discrete_resource_spec"] for item in reserved.get("generic_resources", ())]
-    memory = _get_either(service, "mem_reservation", "resources.reservations.memory", report)
+    memory = _get_key_or_deploy_value(
+        service, "mem_reservation", "resources.reservations.memory", report
+    )
     reservations = ResourceObject(
         NanoCPUs=reserved.get("cpus", 0),
         MemoryBytes=memory or 0,
@@ -267,8 +274,8 @@ def _convert_networks(
     for key, attachment in get_attachments(service).items():
         target, _ = namespace.find("networks", key, attachment.location)
         written = attachment.get("aliases", [])
-        further = [alias for alias in aliases.get(key, ()) if alias not in written]
-        own_names = [] if target in PREDEFINED_NETWORKS else [*further, name]
+        extra_aliases = [alias for alias in aliases.get(key, ()) if alias not in written]
+        own_names = [] if target in PREDEFINED_NETWORKS else [*extra_aliases, name]
         attachments.append(
             NetworkAttachmentConfig(
                 Target=target,
@@ -302,7 +309,7 @@ def _allow_slow_start(check: HealthConfig | None) -> HealthConfig:
     return replace(check, StartPeriod=START_PERIOD_NS, StartInterval=interval_ns)
 
 
-def _protect_container(spec: ContainerSpec) -> ContainerSpec:
+def _escape_container_templates(spec: ContainerSpec) -> ContainerSpec:
     """Escape literal braces in a spec, so that templating expands only real placeholders."""
     if "{{" not in repr((spec.Hostname, spec.Env, spec.Mounts)):
         return spec

@@ -1,6 +1,6 @@
 """Convert the merged model to the spec of a stack.
 
-The names of containers and `links` become aliases on the services' networks.
+`container_name` and `links` become aliases on the services' networks.
 """
 
 from __future__ import annotations
@@ -207,7 +207,7 @@ def collect_aliases(
 ) -> dict[str, dict[str, list[str]]]:
     """Return each service's aliases by network. `networks` lists each service's networks.
 
-    A link's alias resolves for the whole network, so it must mean one service there.
+    A link alias is visible to the whole network, so it must be unique on that network.
     """
     names, report = _Names(networks), namespace.report
     for name, service in services.items():
@@ -246,7 +246,7 @@ def _add_generated_names(
 
 
 class _Names:
-    """The names that are taken on each network."""
+    """Tracks which service owns each DNS name on each network."""
 
     def __init__(self, networks: Mapping[str, Collection[str]]) -> None:
         self.aliases: dict[str, dict[str, list[str]]] = {name: {} for name in networks}

@@ -45,7 +45,7 @@ def read_ignored_silently(_value: Value) -> Unsupported:
 
 
 def ignored_by_docker(read: Reader, *defaults: str) -> Reader:
-    """Mark a key that has an equivalent, but that `docker stack deploy` accepts and ignores."""
+    """Mark a key that Skep supports in the Compose dialect, but `docker stack deploy` ignores."""
 
     def read_or_ignore(value: Value) -> Any:
         if value.report.is_compose:
@@ -63,7 +63,7 @@ def ignored(reason: str, *defaults: str) -> Reader:
 def refused(reason: str, *defaults: str, even_if_docker_ignores: bool = False) -> Reader:
     """Return a reader that rejects an unsupported key which is unsafe to ignore.
 
-    In a file that `docker stack deploy` accepts, the key gets a warning, and so the file deploys.
+    If `docker stack deploy` would accept the file, only warn, so that the file still deploys.
     """
 
     def read(value: Value) -> Unsupported:
@@ -100,7 +100,7 @@ def report_unsupported(section: Section, report: Report) -> Section:
 
 
 def is_written_for_swarm(model: Section) -> bool:
-    """Return whether a model has settings that only a swarm uses, and none that only Compose does.
+    """Return whether a model has swarm-only settings and no Compose-only settings.
 
     `version`, `restart`, `depends_on`, replicas and resources are common in files of both kinds.
     """

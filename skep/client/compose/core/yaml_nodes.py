@@ -37,7 +37,7 @@ class Node:
 
     is_plain: a scalar without quotes, which may stand for a number, a boolean or null.
     size: the number of values in the node, with aliases expanded.
-    has_anchor: it defines an anchor, or a value inside it does.
+    has_anchor: whether the node or any of its descendants defines an anchor.
     """
 
     content: str | list[Node] | dict[str, tuple[int, Node]]
