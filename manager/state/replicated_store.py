@@ -111,7 +111,7 @@ class ReplicatedStore:
 
     @property
     def watch_delay_s(self) -> float:
-        """The longest time until all watches are woken for the changes so far."""
+        """The maximum delay before watchers are notified of a committed change."""
         return 0.0 if self._wakeups is None else self._wakeups.max_wait_s
 
     @property
@@ -182,8 +182,8 @@ class ReplicatedStore:
         else:
             builder = EntryBuilder(base, self.now_ns(), self._limits, self._reader)
         # If commits are slow, small entries would lower throughput without reducing latency.
-        usual_s = self._limits.max_fill_s
-        fill_s = min(max(usual_s, self._last_commit_s / 3), usual_s * _MAX_FILL_FACTOR)
+        base_fill_s = self._limits.max_fill_s
+        fill_s = min(max(base_fill_s, self._last_commit_s / 3), base_fill_s * _MAX_FILL_FACTOR)
         batches = ([slow] if slow else []) + self._queue.fill_entry(builder, TimeSlice(fill_s))
         self._in_flight_batches = batches
         if not batches:
@@ -210,7 +210,7 @@ class ReplicatedStore:
             await asyncio.sleep(0)  # a single manager confirms reads without yielding
 
     async def _run_in_thread(self, batch: ChangeBatch) -> EntryBuilder:
-        """Begin an entry with a slow update. Reads go on meanwhile; other writes wait."""
+        """Begin an entry with a slow update. Reads continue meanwhile; other writes wait."""
         builder = self.create_draft()
         try:
             await asyncio.to_thread(batch.run_next, builder)

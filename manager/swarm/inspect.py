@@ -50,7 +50,7 @@ async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmIn
     cluster: ClusterInfo | UnsetType = next((_to_info(cluster) for cluster in view.clusters), UNSET)
     managers = [node for node in view.nodes.by(membership="manager") if node.manager is not None]
     warnings = [TWO_MANAGERS_WARNING] if len(managers) == _FRAGILE_MANAGER_COUNT else []
-    if cluster is not UNSET:  # the responses to `swarm init` and `update` have no room for these
+    if cluster is not UNSET:  # warn here, since `swarm init` and `update` cannot return warnings
         ignored = list_ignored_swarm_fields(cluster.Spec, view.schema)
         warnings += [f"WARNING: {text}" for text in ignored]
     return SwarmInfo(

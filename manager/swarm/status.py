@@ -22,7 +22,7 @@ class ManagerReport(Struct, frozen=True, kw_only=True):
     LagSeconds:  the queueing delay on this manager.
     RoundTripSeconds:  the round-trip time between this manager and the leader.
     IsLinkSaturated:  replication is limited by the bandwidth from the leader to this manager.
-    DeposedSecondsAgo:  the last times that this manager lost leadership without handing it over.
+    DeposedSecondsAgo:  the age of each recent involuntary loss of leadership by this manager.
     """
 
     NodeID: str

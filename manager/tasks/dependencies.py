@@ -1,4 +1,4 @@
-"""The FastAPI dependency for the index of tasks, which is created at its first use."""
+"""The FastAPI dependency for the task index, which is created on first use."""
 
 from __future__ import annotations
 

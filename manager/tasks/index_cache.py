@@ -18,12 +18,13 @@ _IDLE_S: Final = 120.0
 _TASKS_PER_STEP: Final = 100
 _STEPS_PER_REPORT: Final = 30
 _FREQUENT_S: Final = 6.0
-# Below this range, direct counting is fast. Above it, reports do not justify the index's memory.
+# The task counts at which reports build the index. With fewer tasks, direct counting is fast
+# enough; with more, the index uses too much memory.
 _WORTHWHILE_TASKS: Final = range(1_000, 150_000)
 
 
 class TaskIndexCache:
-    """A manager's `TaskIndex`. Only requests update it, so it adds no work without them."""
+    """A manager's `TaskIndex`. Only requests update it, so it costs nothing when idle."""
 
     def __init__(self, idle_s: float = _IDLE_S) -> None:
         self.is_built = False

@@ -57,7 +57,8 @@ async def list_tasks(
         request, lambda task: not only_serving or task.id in list_serving_ids(task.service_id)
     )
     if filters.get("_up-to-date"):
-        # The Docker CLI follows an update by this filter, and must wait for the reloads too.
+        # The Docker CLI tracks update progress with this filter. Report reloading tasks as
+        # STARTING, so that it waits for them too.
         page = page.render(lambda task: _as_starting(task) if is_reloading(task) else task)
     return page.render(lambda task: to_api(task, view))
 
@@ -116,7 +117,7 @@ class TaskFilters:
         return page
 
     def _iter_candidates(self, request: PageRequest) -> Iterator[StoredTask]:
-        """Use the most selective index. A whole list is grouped by service or node."""
+        """Use the most selective index. An unpaginated list is grouped by service or node."""
         index, ids = (
             ("service", self._service_ids) if self._service_ids else ("node", self._node_ids)
         )

@@ -39,7 +39,7 @@ from skep.registry.access import check_registry
 from skep.signatures.core.rules import RuleMatch
 
 TIMEOUT_S: Final = 20.0
-"""The limit for all checks of one request. A follower waits 30 s for the leader's response."""
+"""The timeout for all checks of a request. A follower waits 30 s for the leader's response."""
 _MAX_CONCURRENT_CHECKS: Final = 8
 _MAX_PROBLEM_LENGTH: Final = 1000
 
@@ -142,7 +142,7 @@ async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[I
 
 
 async def list_mirrors(env: TrustEnv) -> Sequence[str]:
-    """Return Docker Hub's mirrors for a report; none without a policy or with invalid settings."""
+    """Return the Docker Hub mirrors; empty if there is no policy or the settings are invalid."""
     if get_policy(env.store.view()) is not None:
         with suppress(InvalidArgument):
             return (await env.open_image_verifier()).mirrors
@@ -225,7 +225,7 @@ async def run_verifier_standby(
 def _describe_kept_image(
     policy: TrustPolicy, change: ImageChange, mirrors: Sequence[str], now_ns: int
 ) -> str:
-    """Return the warning that follows from the last check of an image; "" if there is none."""
+    """Return a warning if an unchanged image failed its last check or its signature expired."""
     rule = find_signing_rule(policy, change.spec, mirrors)
     check = find_check(change.service, get_image(change.spec)) if change.service else None
     if rule is None or check is None:

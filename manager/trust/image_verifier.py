@@ -33,7 +33,7 @@ class RegistryImageVerifier:
         return self.current.registry_mirrors
 
     async def open(self) -> Self:
-        """Read the registries' settings again, and return the verifier. Errors: InvalidArgument."""
+        """Reload the registry settings, and return the verifier. Errors: InvalidArgument."""
         self.current = await asyncio.to_thread(read_registry_config, self._config_file)
         return self
 

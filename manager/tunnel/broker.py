@@ -1,4 +1,4 @@
-"""The node broker: delivers the leader's orders to the nodes, which listen on no port."""
+"""The node broker: delivers the leader's commands ("orders") to nodes, which have no open port."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class NodeObserver(Protocol):
 
 
 class NodeBroker:
-    """The listening nodes of one term of leadership."""
+    """Tracks the nodes that listen for orders during one leadership term."""
 
     def __init__(self, sessions: AgentSessions) -> None:
         self._sessions = sessions
@@ -50,7 +50,7 @@ class NodeBroker:
         self._observers: list[NodeObserver] = []
 
     def add_observer(self, observer: NodeObserver) -> None:
-        """Notify an observer whenever a node begins or stops to listen."""
+        """Notify an observer whenever a node starts or stops listening."""
         self._observers.append(observer)
 
     def listen(self, node_id: str, session_id: str, *, can_dial: bool = False) -> Feed[Order]:

@@ -37,9 +37,9 @@ from skep.api.types.nodes import NodeState
 class TunnelForwarder:
     """ASGI middleware that serves the tunnelled operations, and passes on all others.
 
-    It reads this manager's state without a read barrier, so that a missing container is a prompt
-    404 even without a leader. It authorizes each request; the node authorizes it again, and writes
-    the audit record.
+    It reads this manager's state without a read barrier, so that a missing container gets an
+    immediate 404 even without a leader. It authorizes each request; the node authorizes it again,
+    and writes the audit record.
     """
 
     def __init__(

@@ -42,7 +42,7 @@ class ConnectionLost(Unavailable):
 
 
 async def build_request_head(request: Request, path: str) -> RequestHead:
-    """Return the head that sends a request to `path` on a node. Only a PUT's body is streamed.
+    """Build the request head for `path` on a node. Only the body of a PUT is streamed.
 
     Errors:  BodyTooLarge.
     """
@@ -60,7 +60,7 @@ async def build_request_head(request: Request, path: str) -> RequestHead:
 
 
 class RequestRelay:
-    """One request on its way to a node."""
+    """Relays one request to a node, and its response back to the client."""
 
     def __init__(self, request: Request, stream: TunnelStream, node_name: str) -> None:
         self._request = request

@@ -1,4 +1,4 @@
-"""The Tunnel gRPC service, and the client with which a manager orders a tunnel from the leader."""
+"""The Tunnel gRPC service, and the client that a manager uses to ask the leader for a tunnel."""
 
 from __future__ import annotations
 

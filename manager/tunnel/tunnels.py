@@ -72,14 +72,14 @@ class Tunnels:
         def on_done(task: asyncio.Task[None]) -> None:
             del self._dials[node_id]
             if not task.cancelled():
-                task.exception()  # all requests may have been cancelled
+                task.exception()  # mark it as retrieved, in case all waiters were cancelled
 
         dial = self._dials[node_id] = asyncio.create_task(self._dial(node_id))
         dial.add_done_callback(on_done)
         return dial
 
     async def _dial(self, node_id: str) -> None:
-        await self._order_with_retries(node_id)
+        await self._request_dial_with_retries(node_id)
         try:
             async with asyncio.timeout(_DIAL_TIMEOUT_S):
                 await self._accepted.wait_for(lambda: self._find(node_id) is not None)
@@ -89,7 +89,7 @@ class Tunnels:
                 f"check that it can reach {self._address}"
             ) from error
 
-    async def _order_with_retries(self, node_id: str) -> None:
+    async def _request_dial_with_retries(self, node_id: str) -> None:
         now_s = asyncio.get_running_loop().time
         deadline_s, failures = now_s() + _ORDER_TIMEOUT_S, 0
         while True:

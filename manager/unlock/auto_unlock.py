@@ -34,7 +34,7 @@ _WRONG_PLAINTEXT = "decrypting the encrypted unlock key gives another value"
 
 
 class UnlockKeyCipher(Protocol):
-    """An outside service that encrypts. Its methods raise SkepError."""
+    """An external encryption service. Its methods raise SkepError."""
 
     async def encrypt(self, plaintext: bytes) -> bytes:
         """Return a ciphertext that only the service can decrypt."""
@@ -124,7 +124,7 @@ class AutoUnlock:
         try:
             if key:
                 ciphertext = await _within_timeout(self._encrypt(key))
-                kept = await asyncio.to_thread(self._read_intact) if keep_current else {}
+                kept = await asyncio.to_thread(self._read_or_empty) if keep_current else {}
                 content = encode_ciphertexts(kept | {kek_digest(key): ciphertext})
                 await finish_in_thread(replace_file, self._path, content)
             else:
@@ -154,7 +154,7 @@ class AutoUnlock:
         except OSError as error:
             raise Internal(f"cannot read {self._path}: {error.strerror}") from error
 
-    def _read_intact(self) -> dict[str, bytes]:
+    def _read_or_empty(self) -> dict[str, bytes]:
         try:
             return self._read()
         except Internal:

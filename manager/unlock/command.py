@@ -62,7 +62,7 @@ async def _run(command: Sequence[str], stdin: bytes) -> bytes:
 
 async def _write_input(process: Process, content: bytes) -> None:
     assert process.stdin is not None
-    with suppress(ConnectionError):  # the exit code tells whether the command failed
+    with suppress(ConnectionError):  # the exit code shows whether the command failed
         await send(process.stdin, content)
     process.stdin.close()
 

@@ -13,7 +13,7 @@ class Autolock(Protocol):
         ...
 
     async def adopt(self, unlock_key: bytes) -> None:
-        """Lock all reachable managers with a key that a client has seen; wait a limited time."""
+        """Lock all reachable managers with a key already sent to a client, subject to a timeout."""
         ...
 
     async def adopt_locally(self, digest: str) -> None:

@@ -14,5 +14,5 @@ Invariants:
   because containers outlive their daemon.
 - A call is replicated before it is made. Until it is answered or has expired, no other is made.
 
-The node's half is agent/volumes.
+The node side is in agent/volumes.
 """

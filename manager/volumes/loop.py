@@ -80,7 +80,7 @@ class VolumeLoop:
                 self._wake(volume.id)
 
     async def reconcile(self) -> float:
-        """Leave the work to the workers."""
+        """Do nothing: the per-volume workers reconcile the volumes."""
         return NEVER
 
     def _wake(self, volume_id: str) -> None:
@@ -134,7 +134,7 @@ class _VolumeWorker:
             call = min(due_s, key=due_s.__getitem__)
             async with limit:
                 error = await self._call(volume.driver.Name, call)
-            self._plan_retry(volume, call, error)
+            self._schedule_retry(volume, call, error)
         else:
             return min([self._expiry_s, *due_s.values()]) - now_s
         return 0.0
@@ -164,7 +164,7 @@ class _VolumeWorker:
         await self._commit(partial(calls.finish, call_id=call_id, result=result))
         return result.error
 
-    def _plan_retry(self, volume: Volume, call: CsiCall, error: str) -> None:
+    def _schedule_retry(self, volume: Volume, call: CsiCall, error: str) -> None:
         if not error:
             del self._failures[call]
             return

@@ -89,7 +89,7 @@ async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
     def change(tx: Transaction) -> None:
         volume = find_volume(tx, ref)
         for publication in volume.publications.values():
-            # A detach that has not failed is about to end, and must not be interrupted.
+            # A detach that has not failed is still in progress, and must not be interrupted.
             if publication.tasks or (force and not publication.error):
                 raise Conflict(f"volume {volume.name} {describe_use(tx, volume, publication)}")
         if volume.spec.Availability != "drain" and (service := _find_service(tx, volume)):
@@ -119,7 +119,7 @@ def _find_service(tx: Transaction, volume: Volume) -> str:
 def find_volume(state: View | Transaction, ref: str) -> Volume:
     """Return a volume by its full id or exact name. Errors: NoSuchVolume.
 
-    Nothing else matches, since a request for a missing local volume also arrives here.
+    Prefixes are not matched, since requests for missing local volumes also arrive here.
     """
     volume = state.volumes.get(ref) or state.volumes.find(name=ref)
     if volume is None or ref not in (volume.id, volume.name):

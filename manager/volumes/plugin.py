@@ -36,7 +36,7 @@ async def find_controller(driver: str) -> CsiClient:
 
 
 async def connect_controller(driver: str) -> CsiController:
-    """Return the controller of a plugin that answers. Errors: Unavailable."""
+    """Connect to a plugin's controller, and query its capabilities. Errors: Unavailable."""
     client = await find_controller(driver)
     return CsiController(client, await client.list_capabilities())
 
@@ -53,7 +53,7 @@ class CsiController:
     ) -> CsiResult:
         """Call the plugin. Failures are returned in the result, not raised."""
         if call.node_id and _PUBLISH_UNPUBLISH_VOLUME not in self.capabilities:
-            return CsiResult()  # as for a file share, which nodes only mount
+            return CsiResult()  # the plugin has no attach step, as with a file share
         try:
             return await self._call(call, volume, secrets, timeout_s)
         except CsiError as error:

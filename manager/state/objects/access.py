@@ -9,7 +9,7 @@ from skep.api.types.access import AccessPolicy, Credential, CredentialKind, User
 
 ACCESS_SETTINGS_ID: Final = "access"
 
-# The store builds a blank object of each kind.
+# Placeholder defaults, needed because the store builds a blank object of each kind.
 _NO_USER: Final = User(ID="", Name="")
 _NO_CREDENTIAL: Final = Credential(
     ID="", Kind=CredentialKind.TOKEN, UserID="", Created=0, Expires=0

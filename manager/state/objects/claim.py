@@ -25,13 +25,14 @@ class Claim(StoredObject, frozen=True, kw_only=True):
 
     hostname:  the node's name, kept for messages after the node has been removed.
     volumes:   the volumes that the slot's containers have mounted; empty before the first one.
-    owner:     the stack of the service, which the claim outlives.
+    owner:     the service's stack, stored here because the claim outlives the service.
     source:    the volume's name or the folder's path; "" in a slot's claim. If it is set,
                `service_name` is the first service to mount it, and `slot` is 0 unless the volume
                is anonymous.
     reserved:  the volumes of an assigned task that no container has mounted yet.
 
-    A claim with a source and no node only records a release: older copies are not adopted again.
+    A claim with a source but no node is a tombstone: it records that the claim was released, so
+    that older copies of the data are not adopted again.
     """
 
     service_name: str = ""

@@ -82,9 +82,9 @@ class Node(StoredObject, frozen=True, kw_only=True):
 
     `manager` is set while the node is a raft member. Leader and reachability change too often to be
     stored: query Raft for them. `networks` are the node's own attachments, such as the ingress
-    network; `gateway_networks` are those of its HTTP gateway. `host_networks` are those of its
-    machine; None before schema 4, and for a node of an older release. `is_serving` is set while the
-    node is down, but other nodes still reach its containers.
+    network; `gateway_networks` are its HTTP gateway's attachments. `host_networks` are the host
+    machine's networks; None before schema 4, and for a node that runs an older release.
+    `is_serving` is set while the node is down but other nodes can still reach its containers.
     """
 
     spec: NodeSpec = field(default_factory=NodeSpec)
@@ -126,7 +126,7 @@ class VolumeInventory(StoredObject, frozen=True, kw_only=True):
     """A node's last report of its volumes; the id is the node's.
 
     digest:          "" while a report is being stored.
-    is_complete:     the report had all of the node's named volumes.
+    is_complete:     the report listed all of the node's named volumes.
     engine_version:  the reporting engine's version. A downgraded node may stop reporting.
     """
 

@@ -15,8 +15,8 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 def get_owner(item: object) -> str:
     """Return the stack that owns an object; "" if none does.
 
-    The field `owner` is set when a restricted user creates the object, and never changes. Without
-    it, the object's label decides. Tasks, revisions and rollouts belong to their service.
+    The field `owner` is set when a restricted user creates the object, and never changes. If it
+    is empty, the stack label is used. Tasks, revisions and rollouts belong to their service.
     """
     match item:
         case Service() | Secret() | Config() | Network():

@@ -12,7 +12,7 @@ from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 
 NO_DATA_REASON = "has a value for each task, which the managers never store"
-"""Why a label cannot name a leased secret, or the secret of a driver."""
+"""The error text for a label that refers to a leased or driver-provided secret."""
 
 
 class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -44,7 +44,7 @@ class SyncProblem(StoredObject, frozen=True, kw_only=True):
 class RemovedValue(Struct, frozen=True, kw_only=True, gc=False):
     """The digest of a removed version's data, with its original number and creation time.
 
-    is_rotated: a rotation stored the value, and not a stack's file.
+    is_rotated: the value came from a rotation rather than from a stack file.
     """
 
     number: int

@@ -62,7 +62,7 @@ class Service(StoredObject, frozen=True, kw_only=True):
     scaling_decisions: list[ScalingDecision] = field(default_factory=list)
     """The autoscaler's last changes of the replica count, oldest first."""
     image_checks: list[ImageCheck] = field(default_factory=list)
-    """The results for the service's last images, oldest first."""
+    """The verification results for the service's most recent images, oldest first."""
     owner: str = ""
     """The owning stack; read it with `get_owner`."""
     confinement: Confinement = Confinement.NONE

@@ -13,7 +13,7 @@ class SigningKey(StoredObject, frozen=True, kw_only=True):
 
     since_ns:     when the key entered its state.
     private_pem:  empty once the key is retired.
-    hold_reason:  why a pending key that is due does not sign yet.
+    hold_reason:  why the activation of a pending key is being delayed.
     """
 
     state: SigningKeyState = SigningKeyState.PENDING

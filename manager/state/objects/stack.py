@@ -22,7 +22,7 @@ from skep.api.types.stacks import (
 
 
 class SavedService(Struct, frozen=True, gc=False):
-    """A service's spec and credentials. The spec names its networks, which may be created again."""
+    """A service's spec and credentials. Networks are referenced by name: they may be recreated."""
 
     spec: ServiceSpec
     registry_auth: str = ""
@@ -56,7 +56,7 @@ class WatchedService(Struct, frozen=True, gc=False):
 
 
 class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
-    """A service's new image, and the nodes that get it before the deploy changes anything.
+    """A service's new image, and the nodes that pull it before the deploy changes anything.
 
     needs_all: each of the nodes must run a task, so the pull must succeed on all of them.
     """
@@ -79,7 +79,7 @@ class DeployStep(Struct, frozen=True, gc=False):
     """One step of a deploy, which ends once its services are ready, or have their images.
 
     writes:        the part of the request to write when the step begins; None once it is written.
-    pending:       the services in `writes`, as the request found them. A new one has no id.
+    pending:       the services in `writes`, as of the request. New services have no id.
     image_checks:  the trust policy's results for these services, by name.
     """
 
@@ -99,8 +99,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     failed_tasks:  some of those tasks, with their last output.
     defaults:  the stack's defaults from this revision on, whatever its result.
     project:   client-supplied metadata about the stack's files; also kept whatever the result.
-    step:      the step that the deploy is in, or ended in; None before the first of several, and
-               if it has only one.
+    step:      the step that the deploy is in, or ended in; None for a single-step deploy, and
+               before the first step of a multi-step deploy.
 
     The other fields are cleared when the deploy ends:
 
@@ -108,12 +108,12 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     next_steps:   the steps that have not begun.
     ready_ids:    the watched services that have become ready.
     created_ids:  the objects that the deploy has created, and that a rollback removes.
-    inherited_names:  the services that a replaced deploy has written, and a rollback restores.
+    inherited_names:  services written by a superseded deploy, which a rollback also restores.
     pruned_ids:   the objects to remove once the deploy has succeeded.
     entitlements: a restricted author's rights, which limit the deploy's later writes; else None.
     confinement:  the confinement to apply to the services that a restricted author writes.
     progress_ns:  when the state last changed, or a service became ready.
-    deadline_ns:  the longest time without progress.
+    deadline_ns:  the progress deadline: how long the deploy may go without progress.
     """
 
     stack: str = ""

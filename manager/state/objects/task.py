@@ -26,7 +26,7 @@ class TaskNetwork(Struct, frozen=True, kw_only=True, gc=False):
 class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
     """A running task's last switch to other versions of its secrets and configs.
 
-    number:        counts the task's reloads from 1; the node's reports repeat it.
+    number:        counts the task's reloads from 1; the node echoes it in its reports.
     notified_ids:  the secrets and configs that the task was last notified about.
     healthy_ns:    when the managers learned that the task stayed healthy; 0 until then.
     failed_ns:     when they learned that the switch failed or the task is unhealthy; else 0.
@@ -92,8 +92,8 @@ class Task(StoredObject, frozen=True, kw_only=True):
     `ending_task_id` is set if it replaces that task because a leased secret expires.
     `one_off` is set if the task runs a command and is not a replica: see `manager.runs`.
     `pull_for` is the id of a stack's revision, if the task only pulls an image for its deploy.
-    `replaced_task_id` names an old task that keeps running until this task is ready to start, and
-    is then stopped first.
+    `replaced_task_id` identifies an old task that keeps running until this task is ready, and is
+    stopped just before this task starts.
     """
 
     spec: TaskSpec = field(default_factory=TaskSpec)
@@ -134,8 +134,8 @@ class Task(StoredObject, frozen=True, kw_only=True):
     def slot_name(self) -> str:
         """The name by which `docker exec` finds the task's slot: `<service>.<slot or node>`.
 
-        A job's first slot is `<service>.0`. Docker's `name` has the node there, but other tasks of
-        the job may share that node.
+        A job's first slot is `<service>.0`. `name` uses the node id instead, as Docker does, but
+        that is ambiguous because other tasks of the job may share the node.
         """
         return f"{self.service_name}.{self.api_slot if self.slot else self.node_id}"
 

@@ -1,7 +1,8 @@
 """The cluster's compatibility level: the release whose behaviour it keeps.
 
-Releases before 0.4.0 stored no level, but their state's schema tells which of them the cluster
-last ran, also in a backup. The level is stored when the schema is raised to `LEVEL_SCHEMA`.
+Releases before 0.4.0 stored no level, so it is inferred from the schema version, which identifies
+the release that the cluster last ran. This also works for backups. The level is stored once the
+schema is raised to `LEVEL_SCHEMA`.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def is_withheld(view: View | Transaction, change: BehaviorChange) -> bool:
 
 
 def raise_schema_and_keep_level(tx: Transaction, schema: int) -> None:
-    """Raise the state's schema, and store the level that the old schema stood for."""
+    """Raise the state's schema, and store the level that the old schema implied."""
     level = get_level(tx)
     tx.raise_schema(schema)
     if tx.schema < LEVEL_SCHEMA <= schema:

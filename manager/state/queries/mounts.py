@@ -15,7 +15,7 @@ from skep.api.types.tasks import TaskSpec
 
 _PROBE_SLOTS: Final = (1, 2)
 _PROBE_VALUES: Final = ("a", "b")
-"""Stand-ins for unknown placeholders. If a source's expansions differ, it depends on one."""
+"""Dummy values for unknown placeholders. A source that uses one expands differently with each."""
 
 
 class SourceExpander(Struct, frozen=True):

@@ -94,7 +94,7 @@ def is_unreachable(node: Node) -> bool:
 
 
 def is_disconnected(node: Node) -> bool:
-    """Return whether the node has lost its session unannounced, and is not down yet."""
+    """Return whether the node has lost its session unexpectedly, and is not down yet."""
     return node.status.Message in (DISCONNECTED_MESSAGE, UNREACHABLE_MESSAGE)
 
 
@@ -135,7 +135,7 @@ def is_lost(node: Node) -> bool:
 
 
 def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
-    """Return the leader's node with or without the message about overload, if it is ready."""
+    """Set or clear the overload message on the leader's node, if the node is ready."""
     mesh_message = node.status.Message.removeprefix(OVERLOADED_MESSAGE).removeprefix(_SEPARATOR)
     return _with_ready_message(node, mesh_message, is_overloaded=is_overloaded)
 
@@ -153,7 +153,7 @@ def mark_mesh_error(node: Node, reason: str) -> Node:
 
 def _with_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) -> Node:
     if node.status.State != NodeState.READY:
-        return node  # its message says why, which takes precedence
+        return node  # keep the message that explains why the node is not ready
     parts = OVERLOADED_MESSAGE if is_overloaded else "", mesh_message
     message = _SEPARATOR.join(filter(None, parts))
     return _replace_if_changed(node, status=replace(node.status, Message=message))
@@ -253,6 +253,6 @@ def is_outdated(node: Node | None) -> bool:
 
 
 def assume_registered(node: Node) -> Node:
-    """Return a node as ready if it is unknown, as all nodes are directly after an election."""
+    """Treat an UNKNOWN node as READY, because all nodes are UNKNOWN right after an election."""
     is_unknown = node.status.State == NodeState.UNKNOWN
     return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node

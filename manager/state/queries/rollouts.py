@@ -72,7 +72,7 @@ def as_revision(service: Service, revision: Revision) -> Service:
 def with_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
     """Return a service's labels, with the task labels and `com.docker.stack.image` of a revision.
 
-    `docker stack deploy` keeps a service's image if the latter equals the image in the file.
+    `docker stack deploy` keeps a service's image if that label matches the image in the stack file.
     """
     labels = with_task_labels(service.spec.Labels, revision.spec.Labels)
     image = revision.spec.Labels.get(_STACK_IMAGE_LABEL)

@@ -22,7 +22,7 @@ def get_access_policy(state: View | Transaction) -> AccessPolicy | None:
 
 
 class _IndexCache:
-    """The scopes of the last policy. A policy is not hashable, so it is compared by identity."""
+    """Caches the latest policy's scope index. Policies are unhashable, so identity is compared."""
 
     last: ClassVar[tuple[AccessPolicy, ScopeIndex] | None] = None
 
@@ -34,7 +34,7 @@ def find_scope(state: View | Transaction, owned: object) -> AccessScope | None:
 
 
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
-    """Return whether a stack that mounts this name gets the volume of `owner`.
+    """Return whether `stack` may mount a volume that belongs to the stack `owner`.
 
     A service outside all scopes may mount any volume. The exception is a scoped volume with an
     unreserved name: any user could squat on that name to divert the service from its own data.

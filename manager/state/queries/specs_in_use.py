@@ -35,7 +35,7 @@ def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec
 
 
 def find_endpoint_users(tx: Transaction, keys: Iterable[str], except_id: str) -> list[Service]:
-    """Return the other services whose specs in use may have a key of the index `endpoint`."""
+    """Return the other services that may hold any of these keys of the `endpoint` index."""
     ids: set[str] = set()
     for key in keys:
         ids.update(tx.services.list_ids(endpoint=key))

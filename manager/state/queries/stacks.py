@@ -32,7 +32,7 @@ def find_latest(view: View | Transaction, stack: str) -> StackRevision | None:
 
 
 def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
-    """Return a stack's defaults; for a stack that does not exist, those that it would get."""
+    """Return a stack's defaults, or the defaults for a new stack if it does not exist."""
     if latest := find_latest(view, stack):
         return latest.defaults
     is_new = view.schema >= FIELDS[StackRevision]["defaults"] and not list_services(view, stack)

@@ -29,10 +29,10 @@ def is_target(task: Task) -> bool:
 
 
 def gets_traffic(view: View, task: Task) -> bool:
-    """Return whether a task is a target, and its node is within reach.
+    """Return whether a task is a target, and its node is reachable.
 
     On a down node, no agent would notice that a task has failed, and a global service's task is
-    never replaced. So it is used only while the service has no task on a node that is up.
+    never replaced. Such a task gets traffic only while its service has no target on a live node.
     """
     node = view.nodes.get(task.node_id)
     if not is_target(task) or not may_get_traffic(node):

@@ -1,4 +1,4 @@
-"""Cache the counts and checks of a service's tasks, so that a report visits only changed ones."""
+"""Cache the counts and checks of a service's tasks, so that reports skip unchanged services."""
 
 from __future__ import annotations
 

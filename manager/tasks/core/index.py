@@ -26,7 +26,7 @@ from skep.api.types.summaries import TaskSelection
 
 
 class IndexedTasks:
-    """The tasks of one service. `problems` has the latest first; the other lists are by slot."""
+    """The tasks of one service. `problems` is sorted newest first, the other lists by slot."""
 
     def __init__(self) -> None:
         self.all: list[TaskEntry] = []
@@ -40,7 +40,7 @@ class IndexedTasks:
         self._unsteady_slots: set[int] = set()
 
     def select(self, selection: TaskSelection) -> list[TaskEntry]:
-        """Return one of the lists."""
+        """Return the task list for a selection."""
         if selection is TaskSelection.ALL:
             return self.all
         return self.current if selection is TaskSelection.CURRENT else self.problems
@@ -109,7 +109,7 @@ class TaskIndex:
         return part
 
     def count_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
-        """Return the running and the desired tasks. For a job, desired equals running."""
+        """Return the running and desired task counts. For a job, desired equals running."""
         running = desired = 0
         for service in services:
             tasks, replicated = self.get(service.id), service.spec.Mode.Replicated
@@ -121,7 +121,7 @@ class TaskIndex:
         return running, desired
 
     def sum_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
-        """Like `count_tasks`, but ignore surplus tasks, which would mask another service's gap."""
+        """Like `count_tasks`, but ignore surplus tasks, which could mask a shortfall elsewhere."""
         counts = [self.count_tasks([service]) for service in services]
         return sum(map(min, counts)), sum(desired for _, desired in counts)
 
@@ -142,7 +142,7 @@ class TaskIndex:
         for _ in range(min(count, len(self._outdated_ids))):
             self._update(self._outdated_ids.pop())
         if not self._outdated_ids:
-            self._outdated_ids.clear()  # a set keeps its size, and `pop` would search all of it
+            self._outdated_ids.clear()  # shrink the hash table, which `pop` would otherwise scan
         return bool(self._outdated_ids)
 
     def _mark_dependents(

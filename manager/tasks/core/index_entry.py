@@ -24,7 +24,7 @@ _NO_RESOURCES: Final = ResourceAmount()
 class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
     """A task in the index. Entries sort by slot, and within a slot the newest first.
 
-    slot_node_id:  stands for the slot in a global service.
+    slot_node_id:  the node id, which takes the place of the slot in a global service.
     is_desired:    counts towards the desired tasks of a global service.
     """
 
@@ -45,7 +45,7 @@ class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
 
 
 def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
-    """Return a task's entry. Keep `get_node_inputs` and `get_service_inputs` in step with it."""
+    """Return a task's entry. Keep `get_node_inputs` and `get_service_inputs` in sync with it."""
     state, is_node_up = task.status.State, is_up(node)
     is_wanted, has_ended = task.desired_state <= TaskState.COMPLETE, state > TaskState.RUNNING
     is_latest_run = service.job is None or task.job_iteration == service.job.iteration

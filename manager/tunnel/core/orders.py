@@ -1,4 +1,4 @@
-"""The orders that the leader sends to a node. The node answers each by calling a manager."""
+"""Orders: commands from the leader to a node. The node responds to each by calling a manager."""
 
 from __future__ import annotations
 

@@ -91,8 +91,8 @@ def _find_by_name(view: View, name: str) -> Task | None:
 def _rank(task: Task) -> tuple[int, int]:
     """Order a slot's tasks: serving, starting, stopping, stopped, and the rest.
 
-    Of two serving tasks the older comes first, so that a name keeps its meaning during a rollout
-    until the old version stops. Among the others, the newest comes first.
+    Of two serving tasks the older comes first, so that during a rollout a name resolves to the same
+    task until the old version stops. Among the others, the newest comes first.
     """
     state, created_ns = task.status.State, task.meta.created_ns
     should_run = task.desired_state <= TaskState.COMPLETE

@@ -1,4 +1,4 @@
-"""unlock.json: the unlock key, encrypted by an outside service."""
+"""unlock.json: the unlock key, encrypted by an external service."""
 
 from __future__ import annotations
 

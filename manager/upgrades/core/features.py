@@ -42,8 +42,8 @@ _SCHEMA_BY_RELEASE: Final = {release: schema for schema, release in MIN_RELEASE_
 class WriteRequest(Struct, frozen=True):
     """A write request: its path, the spec that it sends, and the stored spec that it replaces.
 
-    lacks_data: it is a rotation that leaves the value to the secret's source.
-    keeps_secrets: it is a service's rollback that asks to leave the secrets alone.
+    lacks_data: a rotation without data; the secret's source supplies the new value.
+    keeps_secrets: a service rollback that keeps the current secrets.
     stack_fields: the fields that it sets, if it is a stack's deploy, plan or rollback.
     members: the writes of the services, secrets and configs in a stack's deploy or plan.
     """
@@ -244,7 +244,7 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
 
 
 def _find_use(feature: Feature, spec: Spec) -> object:
-    """Return a true value if a spec uses a feature."""
+    """Return a truthy value if a spec uses a feature."""
     if feature.is_used_by_secret is not None:
         return isinstance(spec, SecretSpec) and feature.is_used_by_secret(spec)
     if feature.is_used is not None:

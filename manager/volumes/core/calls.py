@@ -84,7 +84,7 @@ def with_error(volume: Volume, call: CsiCall, error: str) -> Volume:
 
 
 def is_deleted(volume: Volume) -> bool:
-    """Return whether a removed volume has no storage, so that its name can be used again."""
+    """Return whether a removed volume has no storage, so that its name can be reused."""
     return volume.is_removed and volume.info is None and volume.open_call is None
 
 
@@ -107,7 +107,7 @@ def _apply_success(volume: Volume, call: CsiCall, result: CsiResult) -> Volume:
             return replace(volume, info=result.info)
         case CsiMethod.PUBLISH:
             publication = volume.publications[call.node_id]
-            if publication.state is not PublishState.PENDING_PUBLISH:  # its tasks have ended
+            if publication.state is not PublishState.PENDING_PUBLISH:  # its tasks ended meanwhile
                 return volume
             published = replace(publication, state=PublishState.PUBLISHED, context=result.context)
             return with_publication(volume, published)

@@ -27,7 +27,7 @@ _IN_USE: Final = "is in use"
 
 
 def explain_unfit(state: View | Transaction, task: Task, node: Node) -> str:
-    """Return why a task cannot have its volumes on a node; "" if it can."""
+    """Return why a task cannot use its volumes on a node; "" if it can."""
     choice = _choose_volumes(state, _expand_mounts(task, node), node)
     return choice if isinstance(choice, str) else ""
 
@@ -55,13 +55,13 @@ def find_contested_volume(state: View | Transaction, old: Task, new: Task) -> st
     node = state.nodes.get(old.node_id)
     for mount in _expand_mounts(replace(new, slot=old.slot), node) if node else ():
         volumes = _list_candidates(state, mount.Source or "")
-        obstacles = [
+        conflicts = [
             find_conflicting_publication(v, old.node_id, is_writer=not mount.ReadOnly)
             for v in volumes
         ]
-        if all(obstacle and obstacle.tasks for obstacle in obstacles):
-            for volume, obstacle in zip(volumes, obstacles, strict=True):
-                if obstacle and old.id in obstacle.tasks:
+        if all(conflict and conflict.tasks for conflict in conflicts):
+            for volume, conflict in zip(volumes, conflicts, strict=True):
+                if conflict and old.id in conflict.tasks:
                     return volume.name
     return ""
 
@@ -105,7 +105,8 @@ def _choose_volumes(
             if not fault:
                 chosen.append(volume)
                 break
-            if not reason or not fault.startswith(_IN_USE):  # ordinary use needs no attention
+            # Prefer any other reason to "in use", which is normal and needs no action.
+            if not reason or not fault.startswith(_IN_USE):
                 reason = f"volume {volume.name} {fault}"
         else:
             if is_group:

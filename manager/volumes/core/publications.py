@@ -82,7 +82,7 @@ def apply_report(volume: Volume, node_id: str, report: VolumeReport) -> Volume:
 
 
 def abandon(volume: Volume, nodes: Rows[Node], *, is_confirmed: bool) -> Volume:
-    """Give up the publications on nodes that were removed from the swarm.
+    """Abandon the publications on nodes that were removed from the swarm.
 
     Such a node may still run its containers. So an exclusive publication stays, unless an operator
     has confirmed that the node is off.

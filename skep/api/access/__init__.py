@@ -1,1 +1,1 @@
-"""The table of operations, principals, and the step that authorizes and records requests."""
+"""Access control: the operation table, principals, and request authorization and auditing."""

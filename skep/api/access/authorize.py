@@ -85,7 +85,7 @@ class RoleCheck:
         request.user, request.expires_s = identity.user, identity.expires_s
         if principal.kind is PrincipalKind.SERVICE:
             return index.get_service_rights(identity.user, principal.role, principal.scope)
-        if principal.credential_id:  # tokens carry no name, which revision histories need
+        if principal.credential_id:  # tokens carry no name, so add it for revision histories
             request.principal = replace(principal, name=identity.user)
         return index.get_rights(identity.user, identity.groups)
 
@@ -96,7 +96,8 @@ class RoleCheck:
             case Reach.PUBLIC | Reach.SELF:
                 pass
             case Reach.ADMIN if operation.name == "PluginInspect":
-                # `docker inspect NAME` continues with secrets and configs only after this message.
+                # `docker inspect NAME` goes on to try secrets and configs only if the error
+                # says "not supported".
                 purpose = f"'{verb} {kind}' (not supported for other users)"
                 raise AdminRequired(rights.user, purpose)
             case Reach.ADMIN:

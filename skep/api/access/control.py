@@ -41,11 +41,11 @@ class Authorizer(Protocol):
         ...
 
     def authorize(self, request: AccessRequest) -> None:
-        """Return if the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
+        """Check that the request is allowed. Errors: Forbidden, Unauthenticated, NotFound."""
         ...
 
     def reauthorize(self, request: AccessRequest) -> None:
-        """Return if an allowed request has kept its rights. Errors: PermissionDenied."""
+        """Check that a running request is still allowed. Errors: PermissionDenied."""
         ...
 
     def track(self, request: AccessRequest) -> Callable[[], None]:
@@ -57,7 +57,7 @@ class AccessRecorder(Protocol):
     """Records requests. `AuditRecorder` documents the methods."""
 
     def is_on(self, principal: Principal, path: str) -> bool:
-        """Return whether a request may need a record."""
+        """Return whether a request may need an audit record."""
         ...
 
     def begin(self, request: AccessRequest) -> None:
@@ -101,7 +101,7 @@ class AccessControl:
         """Authorize a request before the block that serves it, and record it afterwards.
 
         Errors:  any error of the authorizer; PageNotFound if the table has no such operation, so
-                 that a route without a row cannot bypass the policy.
+                 that an unlisted route cannot bypass the policy.
         """
         if not self.is_needed(principal, path):
             return nullcontext()

@@ -1,8 +1,8 @@
 """Limit the rate of failed logins, by the client's address.
 
 An address with recent failures must wait for a turn before each attempt is checked, and only a
-failure consumes the turn. Guessing is thus slow, while a valid credential from the same address is
-delayed rather than locked out.
+failure consumes the turn. This slows down guessing, while a valid credential from the same
+address is delayed rather than locked out.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class FailureLimiter:
         return wait_s
 
     def release_attempt(self, address: str) -> None:
-        """Give back the turn of an attempt that was not a wrong guess."""
+        """Release the time slot reserved by an attempt that did not fail authentication."""
         if (bucket := self._buckets.get(to_client_network(address))) is not None:
             bucket.next_turn_s -= TURN_S
 
@@ -71,7 +71,7 @@ class FailureLimiter:
 
 
 def to_client_network(address: str) -> str:
-    """Return an IPv4 address, or the /64 of an IPv6 address, all of which one client may own."""
+    """Return the rate-limit key: an IPv4 address, or an IPv6 /64, since a client may own a /64."""
     with suppress(ValueError):
         parsed = IPv6Address(address)
         return str(parsed.ipv4_mapped or parsed.packed[:8].hex())

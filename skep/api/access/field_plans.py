@@ -25,7 +25,7 @@ _WITHOUT_TEXT: Final = (Struct, Enum, int, float, UnsetType, type(None))
 
 
 def find_field_class(struct_type: type, name: str) -> FieldClass | None:
-    """Return the class that the table gives to a field of a type, or of one of its bases."""
+    """Look up a field's classification in `FIELD_CLASSES`, searching the type's bases too."""
     for base in struct_type.__mro__:
         if found := FIELD_CLASSES.get(base.__module__, {}).get(base.__name__, {}).get(name):
             return found

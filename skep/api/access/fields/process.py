@@ -61,7 +61,7 @@ def list_capability_requirements(added: Iterable[str], field: str) -> list[Requi
 def list_ulimit_requirements(
     limits: Iterable[Ulimit], field: str, defaults: Iterable[Ulimit] = ()
 ) -> list[Requirement]:
-    """Return the requirements of ulimits above the daemon's `defaults`, or else the usual ones."""
+    """Return the requirements of ulimits above the daemon's `defaults`, or typical defaults."""
     ceilings = {**_USUAL_ULIMITS, **{limit.Name: _to_number(limit.Hard) for limit in defaults}}
     return [
         Requirement(f"{field} {limit.Name} above {ceiling}", Entitlement.NO_LIMITS)
@@ -94,7 +94,7 @@ def list_oom_requirements(score_adjustment: int, field: str) -> list[Requirement
 def list_log_requirements(
     driver: str, options: Mapping[str, str], field: str, default: LogConfig = _UNKNOWN_DEFAULT
 ) -> list[Requirement]:
-    """Return the requirements of a log driver. `default` is the daemon's, which needs none."""
+    """Return the requirements of a log driver. The daemon's `default` is always allowed."""
     if driver not in _LOCAL_LOG_DRIVERS and driver != default.Type:
         return [Requirement(f"{field} with the driver {driver}", Entitlement.DAEMON_REQUESTS)]
     return [
