@@ -21,7 +21,7 @@ from skep.api.outbound.timeouts import CALL_TIMEOUT_S
 
 _SUCCESS_STATUSES = range(200, 300)
 _RETRYABLE_STATUSES = frozenset({408, 429, 502, 503, 504})
-"""Statuses of an overloaded server, or of a proxy in front of it: these are not rejections."""
+"""Statuses from an overloaded server or its proxy. They are transient, and not rejections."""
 _UNAUTHORIZED_STATUSES = frozenset({401, 403})
 _QUERY_ERROR_STATUSES = frozenset({400, 422})
 _MIN_SERVER_ERROR_STATUS = 500
@@ -60,13 +60,13 @@ class HttpMetricsProvider:
             raise Unavailable(f"{_safe_host(server)} refuses access with status {status}")
         try:
             response = msgspec.json.decode(received.body, type=_QueryResponse)
-            # Tell Prometheus's errors from a gateway's, which may also be JSON with `error`.
-            is_own = (
+            # Distinguish Prometheus errors from proxy errors, which may also be JSON with `error`.
+            is_prometheus_format = (
                 response.data is not None
                 or response.status == "error"
                 or (status in _QUERY_ERROR_STATUSES and bool(response.error))
             )
-            if is_foreign(received, has_own_format=is_own):
+            if is_foreign(received, has_own_format=is_prometheus_format):
                 raise Unavailable(f"{_safe_host(server)}: {describe_foreign(received)}")
             if response.error or status not in _SUCCESS_STATUSES:
                 raise InvalidArgument(

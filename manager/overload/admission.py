@@ -21,7 +21,7 @@ class QueueLimits:
 
 
 class AdmissionQueue:
-    """`async with queue:` waits for the caller's turn. Errors: Overloaded, before the block runs.
+    """`async with queue:` waits for admission. Errors: Overloaded, before the block runs.
 
     A limit on concurrency alone would not protect the event loop, since work that never awaits is
     never concurrent. So the queue also admits callers for only one time slice in each iteration.
@@ -38,11 +38,11 @@ class AdmissionQueue:
         self._arrivals_s: dict[object, float] = {}
         self._time_slice = TimeSlice()
         self._is_slice_requested = False
-        self._is_slice_old = True  # it began in an earlier iteration of the loop
+        self._is_slice_stale = True  # the slice began in an earlier event loop iteration
 
     @property
     def waiting_count(self) -> int:
-        """The number of callers that wait."""
+        """The number of waiting callers."""
         return len(self._arrivals_s)
 
     @property
@@ -52,22 +52,22 @@ class AdmissionQueue:
         return now_s - next(iter(self._arrivals_s.values()), now_s)
 
     def refuse(self) -> Overloaded:
-        """Count a refusal, and return its error."""
+        """Count a rejection, and return the error to raise."""
         self.refusal_count += 1
         return Overloaded(f"too many {self.name}", self._hints.reserve_turn_s(self._clock.now_s()))
 
     def is_open(self) -> bool:
-        """Return whether no caller waits, and this iteration of the loop has time for more work."""
+        """Return whether the queue is empty and the current time slice has not run out."""
         if self._arrivals_s:
             return False
-        if self._is_slice_old:
+        if self._is_slice_stale:
             self._start_slice()
         return not self._time_slice.is_over()
 
     async def enter(self, max_wait_s: float | None = None) -> None:
-        """Wait for the caller's turn. The caller must `leave` afterwards. Errors: Overloaded.
+        """Wait for admission. The caller must call `leave` afterwards. Errors: Overloaded.
 
-        max_wait_s:  replaces the queue's limit for this caller.
+        max_wait_s:  overrides the queue's timeout for this caller.
         """
         if self.is_open() and not self._slots.locked():
             await self._slots.acquire()
@@ -75,7 +75,7 @@ class AdmissionQueue:
             await self._wait_in_queue(max_wait_s or self._limits.max_wait_s)
 
     def leave(self) -> None:
-        """Make room for the next caller."""
+        """Release the caller's slot."""
         self._slots.release()
 
     async def __aenter__(self) -> None:
@@ -113,8 +113,8 @@ class AdmissionQueue:
 
     def _start_slice(self) -> None:
         self._time_slice.restart()
-        self._is_slice_requested = self._is_slice_old = False
-        asyncio.get_running_loop().call_soon(self._mark_slice_old)
+        self._is_slice_requested = self._is_slice_stale = False
+        asyncio.get_running_loop().call_soon(self._mark_slice_stale)
 
-    def _mark_slice_old(self) -> None:
-        self._is_slice_old = True
+    def _mark_slice_stale(self) -> None:
+        self._is_slice_stale = True

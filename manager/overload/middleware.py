@@ -16,7 +16,7 @@ from skep.api.access.table import find_operation
 from skep.api.http.hijack import get_connection
 
 _LANE_KEY: Final = "lane"
-_SLOW_READER_S: Final = 2.0
+_SLOW_READER_TIMEOUT_S: Final = 2.0
 
 
 class RequestLimit:
@@ -45,7 +45,7 @@ class RequestLimit:
 
 
 class RequestPacer:
-    """ASGI middleware that starts a request's route when its turn has come.
+    """ASGI middleware that passes a request to its route once it is admitted.
 
     It runs after the leader proxy, whose read barrier releases many requests at once.
     """
@@ -59,9 +59,11 @@ class RequestPacer:
         lane = scope["state"][_LANE_KEY]
         if lane is not Lane.LIST and self._queues[lane].is_open():
             return self._app(scope, receive, send)
-        return self._serve_in_turn(lane, scope, receive, send)
+        return self._serve_when_admitted(lane, scope, receive, send)
 
-    async def _serve_in_turn(self, lane: Lane, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve_when_admitted(
+        self, lane: Lane, scope: Scope, receive: Receive, send: Send
+    ) -> None:
         queue = self._queues[lane]
         await queue.enter()
         if lane is Lane.LIST:
@@ -75,18 +77,18 @@ class RequestPacer:
     ) -> None:
         """Hold the queue's slot until the list ends, or until its client stops reading.
 
-        A long list takes a time slice in every iteration of the loop, so only a few may run.
+        A large list uses a time slice in every event loop iteration, so only a few may run at once.
         """
-        with ExitStack() as place:
-            place.callback(queue.leave)
+        with ExitStack() as slot:
+            slot.callback(queue.leave)
             if (connection := get_connection(scope)) and connection.disconnected.is_set():
                 raise ConnectionResetError("the client has not waited for its turn")
 
-            async def send_or_leave(message: Message) -> None:
-                timer = asyncio.get_running_loop().call_later(_SLOW_READER_S, place.close)
+            async def send_releasing_slot_if_slow(message: Message) -> None:
+                timer = asyncio.get_running_loop().call_later(_SLOW_READER_TIMEOUT_S, slot.close)
                 try:
                     await send(message)
                 finally:
                     timer.cancel()
 
-            await self._app(scope, receive, send_or_leave)
+            await self._app(scope, receive, send_releasing_slot_if_slow)

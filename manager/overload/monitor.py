@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 
 MAX_REQUESTS: Final = 1000
 """The limit of HTTP requests in flight, in each lane."""
-# Each wait ends before its caller gives up: a follower waits 30 s for the leader's response, and
+# Each queue times out before its client: a follower waits 30 s for the leader's response, and
 # an agent of release 0.2 waits 5 s for a session and 10 s for the response to a report.
 _REQUEST_LIMITS: Final = QueueLimits(max_active=64, max_waiting=MAX_REQUESTS, max_wait_s=15)
 _LIST_LIMITS: Final = replace(_REQUEST_LIMITS, max_active=4)
@@ -47,10 +47,10 @@ class LoadMonitor:
             for lane in Lane
         }
         self._queues = (self.registrations, self.task_reports, *self.requests.values())
-        self._handshake_wait_s = 0.0  # the longest since the last sample
+        self._handshake_wait_s = 0.0  # the longest wait since the last sample
 
     async def run(self) -> None:
-        """Take samples, and log the start and the end of each episode, until cancelled."""
+        """Take samples, and log when overload starts and ends, until cancelled."""
         while True:
             while not self.meter.is_overloaded:
                 await self._sample()
@@ -112,7 +112,7 @@ class LoadMonitor:
 async def announce_overload(
     node_id: str, store: ReplicatedStore, meter: LagMeter, clock: Clock
 ) -> None:
-    """Keep the message in the status of the leader's node current, until cancelled."""
+    """Set or clear the overload message in the leader's node status, until cancelled."""
 
     def change(tx: Transaction, *, is_overloaded: bool) -> None:
         node = tx.nodes.get(node_id)

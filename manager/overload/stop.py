@@ -14,14 +14,14 @@ import structlog
 log = structlog.get_logger(__name__)
 
 STOP_TIMEOUT_S: Final = 8.0
-"""Less than the ten seconds after which the daemon kills its manager."""
+"""The shutdown timeout. It must be under ten seconds, after which the daemon kills the manager."""
 _LOG_TIMEOUT_S: Final = 1.0
 
 
 def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
     """Return an event that is set on SIGTERM or SIGINT; exit `timeout_s` later at the latest.
 
-    The handlers are Python's, not the event loop's, so they also run during a long callback.
+    The handlers use `signal.signal`, not the event loop, so they run even during a long callback.
     """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -52,7 +52,7 @@ def exit_without_finalization(exit_code: int) -> NoReturn:
 
 def _exit_now(*_: object) -> None:
     """Exit without clean-up. Every acknowledged write is on disk already."""
-    # The log may be blocked, or locked by the code that this handler has interrupted.
+    # Logging may block, or deadlock with the interrupted code, so set a second timer to exit.
     signal.signal(signal.SIGALRM, lambda *_: os._exit(0))
     signal.setitimer(signal.ITIMER_REAL, _LOG_TIMEOUT_S)
     try:

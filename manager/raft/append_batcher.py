@@ -21,10 +21,10 @@ MAX_HELD_BYTES: Final = 64 << 10
 
 
 class AppendBatcher:
-    """Passes messages on to `send`, in order. Any other message to a peer flushes its append.
+    """Passes messages on to `send`, in order. A held append is flushed before other messages.
 
-    is_spare: returns whether the followers that are ahead of a member suffice for a quorum. If one
-              of them stalls, the held appends let the member overtake it.
+    is_spare: returns whether the followers ahead of a peer suffice for a quorum without it. If one
+              of them stalls, the peer overtakes it once the delayed appends arrive.
     """
 
     def __init__(self, send: Callable[[Message], None], is_spare: Callable[[int], bool]) -> None:
@@ -46,13 +46,13 @@ class AppendBatcher:
                 )
             else:
                 self._send(held)  # flush first: a read reply, for example, depends on it
-        if self._bursts.is_bursting and self._may_wait(message):
+        if self._bursts.is_bursting and self._may_delay(message):
             self._held[message.to] = message
             self._bursts.call(self._send_held)
         else:
             self._send(message)
 
-    def _may_wait(self, message: Message) -> bool:
+    def _may_delay(self, message: Message) -> bool:
         if message.kind is not MessageKind.APPEND:
             return False
         entries = message.entries

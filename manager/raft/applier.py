@@ -38,7 +38,7 @@ class StateMachine(Protocol):
         """Return the current state in chunks of at most about 1 MiB.
 
         The event loop reads them between other work, so each may take only a few milliseconds.
-        An empty chunk only ends such a step, and is not stored.
+        An empty chunk only yields control to the event loop, and is not stored.
         """
         ...
 

@@ -52,7 +52,8 @@ class ReadBarriers:
         """Extra time, on top of `timeout_s`, that a reader waits for a leader."""
         self._sequence = itertools.count(1)
         self._queued: list[_Waiter] = []
-        self._in_flight: list[tuple[int, _Waiter]] = []  # each with the number of its first round
+        # Pairs of the first round that a reader joined, and the reader's future.
+        self._in_flight: list[tuple[int, _Waiter]] = []
         self._last_request_s = 0.0
         # A heap of (read index, tie-breaker, waiters).
         self._confirmed: list[tuple[int, int, list[_Waiter]]] = []
@@ -61,7 +62,7 @@ class ReadBarriers:
     async def wait(self, now_s: float) -> None:
         """Return when everything committed before the call is applied here.
 
-        Errors:  NoLeader; Overloaded if there is a leader, and it or this member is too slow.
+        Errors:  NoLeader; Overloaded if a leader exists, but the read still times out.
         """
         loop = asyncio.get_running_loop()
         waiter: _Waiter = loop.create_future()

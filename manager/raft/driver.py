@@ -75,7 +75,7 @@ class RaftDriver:
     def deliver(self, message: Message) -> None:
         """Route a message to the local Raft core, or to the addressed peer.
 
-        The core's output waits for the caller's `process_now`, or the processing that is under way.
+        Unless processing is already under way, the caller must call `process_now` afterwards.
         """
         if message.to == self._raft_id:
             self._step(message)

@@ -88,7 +88,7 @@ class PeerReceiver:
 
     @contextmanager
     def watch_stream(self, sender: int, count_unread_bytes: Callable[[], int]) -> Iterator[None]:
-        """Treat partial messages on an accepted stream as contact, while the context is open."""
+        """Treat partially received messages as a sign that the peer is alive, during the block."""
         stream = _Stream(sender, count_unread_bytes)
         self._streams.add(stream)
         try:

@@ -97,7 +97,7 @@ class RaftNode:
             prefix=random_below(_READ_PREFIX_RANGE).to_bytes(8, "big"),
             retry_s=self._settings.read_retry_s,
             timeout_s=self._settings.read_timeout_s,
-            # A removed member has no ticks, so it never forgets its last leader.
+            # Check for removal too: a removed member stops ticking, and never forgets its leader.
             has_leader=lambda: self.leader_id != NONE and not self.removed.is_set(),
         )
 
@@ -295,7 +295,8 @@ class RaftNode:
         self._spec_ticks, previous = (election_tick, heartbeat_tick), self._timing
         self._update_timing()
         if self._timing != previous:
-            self.store_commit_index()  # a restart needs the ticks before there is a leader
+            # Persist the commit index, so that these values apply right after a restart.
+            self.store_commit_index()
 
     async def reseal(self) -> None:
         """Re-encrypt the log with the newest data key; older keys are not needed afterwards."""
@@ -306,7 +307,7 @@ class RaftNode:
     def on_unreachable(self, raft_id: int) -> None:
         """Report to the Raft core that messages to a member were lost."""
         if raft_id == self.leader_id and self._timing.extension_s:
-            return  # connections break on a poor link, so this is no reason to campaign early
+            return  # disconnects are common on a poor link, so do not campaign early
         self._raft.report_unreachable(raft_id)
         self._driver.wake()
 
@@ -434,7 +435,7 @@ class RaftNode:
             self._link_history.record_deposition(now_s)
 
     def _stop_replicating(self) -> None:
-        """Drop a former leader's backlog: while it arrives, followers elect no other leader."""
+        """Drop queued appends and snapshots, whose delivery would delay the next election."""
         self._transport.drop_appends()
         while self._snapshot_senders:
             self._snapshot_senders.pop().cancel()

@@ -1,6 +1,6 @@
-"""The time-outs and size limits of consensus.
+"""Raft timeouts and size limits.
 
-Raft's time-outs are derived from the swarm's spec and the round-trip times between managers.
+The timeouts are derived from the swarm's spec and the round-trip times between managers.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from skep.api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT,
 
 MAX_ENTRY_BYTES = 1536 << 10
 """Maximum size of an entry. The store rejects commands above 1.5 MiB before proposing them."""
-# Caps the derived time-out, so that a distant member or a congested link cannot stall a failover.
+# Caps the derived timeout, so that a distant member or a congested link cannot stall a failover.
 _MAX_AUTOMATIC_TIMEOUT_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class RaftTiming:
-    """One member's timers, in ticks of the Raft core. Members may disagree without harm.
+    """One member's timers, in ticks of the Raft core. Members may safely use different values.
 
     extension_s:  extra time, beyond the default, that may pass before an election starts.
     """
@@ -35,14 +35,15 @@ class ConsensusSettings:
 
     tick_s:             the length of a tick. A follower campaigns after one to two times
                         election_ticks, or after a few heartbeats if the connection broke.
-                        `compute_timing` extends both timers, and the two time-outs below.
+                        `compute_timing` extends both timers, and the two timeouts below.
     read_timeout_s:     how long a read waits for the leader; it retries after read_retry_s.
     outcome_timeout_s:  how long a proposal waits for its outcome after leadership was lost.
     snapshot_entries, snapshot_bytes:  take a snapshot after applying this many entries or bytes.
-    small_snapshot_bytes:  a larger snapshot also waits until the log has grown by its size.
+    small_snapshot_bytes:  a snapshot above this size is replaced only after the log has grown by
+                        the snapshot's size.
     trailing_entries, trailing_bytes:  how much log to keep after compaction, for slow followers.
-    promote_lag:        a learner at most this many entries, and promote_lag_bytes, behind is
-                        promoted to voter.
+    promote_lag:        a learner is promoted to voter once it lags by at most this many entries,
+                        and by at most promote_lag_bytes.
     """
 
     tick_s: float = 0.05
@@ -70,7 +71,7 @@ def compute_timing(
     heartbeat_tick: int = 0,
     round_trips_s: Iterable[float] = (),
 ) -> RaftTiming:
-    """Return the timing for the spec's `ElectionTick` and `HeartbeatTick`, on these links."""
+    """Compute the timers from the spec's `ElectionTick` and `HeartbeatTick`, and the peer RTTs."""
     election, heartbeat = limit_ticks(election_tick, heartbeat_tick)
     automatic_s = ROUND_TRIPS_PER_TIMEOUT * max(round_trips_s, default=0)
     election_ticks = max(

@@ -42,7 +42,7 @@ class SnapshotManager:
         self._pin_counts: Counter[int] = Counter()
         self._pinned_indexes: dict[int, int] = {}
         self._bytes_at_snapshot = 0
-        self._size_bytes = 0  # of the current snapshot
+        self._size_bytes = 0  # the size of the current snapshot
         self._snapshot_lock = asyncio.Lock()
         self.current = current
 
@@ -73,7 +73,7 @@ class SnapshotManager:
         )
 
     def request(self) -> None:
-        """Request a snapshot, unless one is in progress. Raft asks again if it proves too old."""
+        """Request a snapshot, unless one is in progress. Raft retries if the result is outdated."""
         if not self._snapshot_lock.locked():
             self._snapshot_due.set()
 

@@ -18,15 +18,15 @@ from skep.api.http.principals import get_principal
 from skep.api.swarm_errors import NoLeader
 
 # Short enough that the client gets its error within five seconds, including the wait for a leader.
-_ASK_TIMEOUT_S: Final = 0.7
-_WITHOUT_NAMES: Final = (
+_STATUS_TIMEOUT_S: Final = 0.7
+_REDACTED_MESSAGE: Final = (
     "this manager is cut off from the leader: use another manager for now; `skep status` names "
     "the broken link"
 )
 
 
 class CutOffFromLeader(Unavailable):
-    """Other managers have a leader that this one does not reach."""
+    """The cluster has a leader, but this manager cannot reach it."""
 
     def __init__(self, explanation: str) -> None:
         super().__init__(rpc_text("Unknown", explanation))
@@ -45,14 +45,14 @@ class CutOffExplainer:
             await self._app(scope, receive, send)
         except NoLeader as error:
             if explanation := await explain_cut_off(self._env):
-                # The access check has not run, so a remote client learns no names or addresses.
+                # The access check has not run, so hide names and addresses from remote clients.
                 is_local = get_principal(scope).kind is PrincipalKind.UNIX_USER
-                raise CutOffFromLeader(explanation if is_local else _WITHOUT_NAMES) from error
+                raise CutOffFromLeader(explanation if is_local else _REDACTED_MESSAGE) from error
             raise
 
 
 async def explain_cut_off(env: ManagerEnv) -> str:
-    """Ask the other managers for their leader; return "" unless this one is cut off from it."""
+    """Ask the peers for their leader; describe the partition if there is one, else return ""."""
     local = env.statuses.local_status()
     others = {
         member.raft_id: member
@@ -63,7 +63,7 @@ async def explain_cut_off(env: ManagerEnv) -> str:
 
     async def ask(member: RaftMember) -> None:
         with suppress(Unavailable, TimeoutError):
-            async with asyncio.timeout(_ASK_TIMEOUT_S):
+            async with asyncio.timeout(_STATUS_TIMEOUT_S):
                 status = await env.statuses.remote_status(member.address)
             if status.term >= local.term:
                 leader_ids[member.raft_id] = status.leader

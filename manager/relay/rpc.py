@@ -34,13 +34,13 @@ _CHUNK_BYTES: Final = 16 << 10
 
 
 class NotRelayed(Unavailable):
-    """A manager cannot carry a connection to the leader."""
+    """A manager cannot relay a connection to the leader."""
 
 
 class RelayService:
     """Runs on every manager; only a follower relays.
 
-    get_node_name:  returns the name of the node with an id.
+    get_node_name:  maps a node id to the node's name.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class RelayService:
     async def Connect(
         self, requests: AsyncIterator[RelayRequest], context: ServerCall
     ) -> AsyncIterator[RelayResponse]:
-        """Carry one connection of the caller to the leader. Errors: NotRelayed."""
+        """Relay one connection from the calling node to the leader. Errors: NotRelayed."""
         node_id = caller().node_id
         with self._count_stream(node_id):
             leader, leader_socket = await self._connect_to_leader()
@@ -126,7 +126,7 @@ async def _receive(leader_socket: socket.socket) -> bytes | None:
     """Return the next data from the leader; b"" if idle for `_KEEPALIVE_S`, and None at EOF."""
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
-    # A `sock_recv` that times out could lose bytes that it has just read.
+    # Wait for readability instead of using `sock_recv`, which could lose data on a timeout.
     loop.add_reader(leader_socket.fileno(), readable.set)
     try:
         async with asyncio.timeout(_KEEPALIVE_S):

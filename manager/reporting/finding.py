@@ -1,4 +1,4 @@
-"""Create the findings about one object."""
+"""Helpers for building findings: the problems that status checks report about an object."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class FindingSubject(Struct, frozen=True):
     name: str = ""
 
     def report(self, level: FindingLevel, reason: str, message: str, command: str) -> Finding:
-        """Return a finding, with its message cut to one short line."""
+        """Return a finding, with its message truncated to one short line."""
         return Finding(
             Level=level,
             Reason=reason,

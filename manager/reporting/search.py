@@ -36,7 +36,7 @@ class SummaryQuery(Struct, frozen=True, kw_only=True):
             raise InvalidArgument(f"limit must be 1 to {MAX_LIMIT}: use offset for further pages")
 
     def matches(self, *texts: str) -> bool:
-        """Return whether any of an object's texts contains the search text."""
+        """Return whether any of the given fields contains the search term."""
         return not self.search or self.search in join_searchable(*texts)
 
     def select_page(self, items: Sequence[T]) -> Sequence[T]:

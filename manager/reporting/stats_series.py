@@ -20,7 +20,8 @@ from skep.api.types.usage import Usage, UsageSample
 
 RETENTION_S: Final = 3600
 
-# The newest sample's time, window and usage; totals; the newest point, and its seconds of samples.
+# Header fields: the newest sample (time, window, usage), the totals, the newest point, and that
+# point's weight (the seconds that its samples cover).
 _HEADER = struct.Struct("=df4f3d4ff")
 _SAMPLE = struct.Struct("=df4f")
 _POINT = struct.Struct("=4f")
@@ -37,7 +38,7 @@ class TimedSample(Struct, frozen=True, gc=False):
 
 
 class Totals(Struct, frozen=True, gc=False):
-    """The CPU time and traffic of all samples of a series."""
+    """The cumulative CPU time and network traffic of a series."""
 
     cpu_s: float
     receive_bytes: float
@@ -135,7 +136,7 @@ class SeriesTable:
         self._rows.pop(object_id, None)
 
     def _advance(self, row: bytearray, steps: int, sample: UsageSample) -> bytearray:
-        """Return a copy of a row that is ready for a newest point `steps` later.
+        """Return a copy of a row, advanced by `steps` to make room for a new point.
 
         Skipped steps within the sample's window are backfilled with its usage.
         """

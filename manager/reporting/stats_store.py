@@ -1,4 +1,4 @@
-"""The leader's store of samples: checks the nodes' reports, and answers queries."""
+"""The leader's store of resource usage samples: validates node reports, and serves queries."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class StatsStore:
         for task_id, sample in report.tasks.items():
             task = tasks.get(task_id)
             if task is not None and task.node_id == node_id:
-                # The stored task's id is the key, so that the report's copy can be freed.
+                # Use the stored task's id string as the key, to avoid retaining a second copy.
                 self.tasks.add(task.id, sample, time_s)
 
     def get_node(self, node_id: str, now_s: float) -> TimedSample | None:

@@ -1,6 +1,6 @@
 """Canary and blue-green rollouts: run a new revision beside the old one, and shift traffic.
 
-    loop.py           advances the steps, by the state machine of core/
+    loop.py           advances the steps, using the state machine in core/
     analysis/         decides from requests, connections and checks whether the canary is good
     collector.py      holds the leader's metrics; result_loop.py stores the final ones
     series/           records the traffic over time, for graphs

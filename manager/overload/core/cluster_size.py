@@ -11,21 +11,21 @@ from typing import Final
 
 _HEARTBEATS_PER_S: Final = 500
 _REGISTRATIONS_PER_S: Final = 400
-_RETURN_WINDOWS: Final = 3
+_RECONNECT_GRACE_WINDOWS: Final = 3
 _MIN_LARGE_NODE_COUNT: Final = 128
 MAX_RETRY_AFTER_S: Final = 30
 _SMOOTHING: Final = 0.02
 
 
 class RetryHints:
-    """Tells each refused caller when to retry, based on the rate at which the queue has moved.
+    """Computes a retry delay for each rejected caller, from the queue's admission rate.
 
     Units:   now_s is seconds of a monotonic clock.
     """
 
     def __init__(self) -> None:
         self._interval_s = 0.01
-        self._last_admission_s = self._last_turn_s = float("-inf")
+        self._last_admission_s = self._last_retry_at_s = float("-inf")
 
     def record_admission(self, arrived_s: float, now_s: float) -> None:
         """Record that a caller has left the head of the queue."""
@@ -35,9 +35,9 @@ class RetryHints:
 
     def reserve_turn_s(self, now_s: float) -> int:
         """Return the seconds until the caller should retry, at least 1."""
-        turn_s = max(self._last_turn_s, now_s) + self._interval_s
-        self._last_turn_s = min(turn_s, now_s + MAX_RETRY_AFTER_S)
-        return min(max(math.ceil(turn_s - now_s), 1), MAX_RETRY_AFTER_S)
+        retry_at_s = max(self._last_retry_at_s, now_s) + self._interval_s
+        self._last_retry_at_s = min(retry_at_s, now_s + MAX_RETRY_AFTER_S)
+        return min(max(math.ceil(retry_at_s - now_s), 1), MAX_RETRY_AFTER_S)
 
 
 def get_min_heartbeat_period_s(node_count: int) -> float:
@@ -52,7 +52,7 @@ def get_reconnect_window_s(node_count: int) -> float:
 
 def get_reconnect_grace_s(node_count: int) -> float:
     """Return how long a new leader postpones non-urgent work, so that agents reconnect first."""
-    return get_reconnect_window_s(node_count) * _RETURN_WINDOWS
+    return get_reconnect_window_s(node_count) * _RECONNECT_GRACE_WINDOWS
 
 
 def _round_size(node_count: int) -> int:

@@ -1,4 +1,4 @@
-"""Limit the rate at which lost nodes are marked down, and so their tasks are replaced."""
+"""Rate-limit node evictions: marking a lost node down causes its tasks to be replaced."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class EvictionQueue:
         self._node_ids[node_id] = None
 
     def discard(self, node_id: str) -> None:
-        """Forget a node that has returned, or was removed."""
+        """Dequeue a node that has reconnected or was removed."""
         self._node_ids.pop(node_id, None)
 
     def pop_due(self, node_count: int, now_s: float) -> list[str]:

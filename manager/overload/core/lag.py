@@ -15,7 +15,7 @@ from skep.api.types.overview import FindingLevel as Level
 OVERLOAD_LAG_S: Final = 0.5
 """A manager is overloaded while most work waits at least this long."""
 _SAMPLE_COUNT: Final = 9
-# An episode ends after this long without lag, so that a load that comes in waves is one episode.
+# Overload ends only after this long without lag, so that the state does not flap under bursty load.
 _RECOVERY_S: Final = 10.0
 
 _CLUSTER: Final = FindingSubject("cluster")
@@ -24,9 +24,9 @@ _CLUSTER: Final = FindingSubject("cluster")
 class NodeClock:
     """Counts only the time in which the leader could have read a heartbeat.
 
-    The loop that expires sessions announces each of its sleeps. The clock runs until that sleep is
-    due, and then stands still until the next one. So no delay counts against a node, be it one long
-    stall or many short ones. Every sleep still advances the clock, so every deadline passes.
+    The session expiry loop calls `run_for` before each sleep. The clock runs for the requested
+    duration, then pauses until the next sleep. Event loop stalls, long or short, therefore never
+    count against a node. Every sleep still advances the clock, so all deadlines eventually expire.
 
     Units:   now_s is seconds of a monotonic clock.
     """
@@ -59,13 +59,13 @@ class LagMeter:
         self._behind_until_s = self._congested_until_s = self._overloaded_until_s = float("-inf")
         self.lag_s = 0.0
         self.is_behind = False
-        """Whether any recent work has waited long, so that peers may have timed out."""
+        """Whether any work was recently delayed long enough that peers may have timed out."""
         self.is_congested = False
-        """Whether a recent handshake or registration has waited long, so agents may be kept out."""
+        """Whether handshakes or registrations were recently slow, so agents may fail to connect."""
         self.is_overloaded = False
 
     def record(self, wait_s: float, now_s: float, connect_wait_s: float = 0.0) -> None:
-        """Add a sample. `connect_wait_s` is the wait of handshakes and registrations."""
+        """Add a sample. `connect_wait_s` is the wait time of handshakes and registrations."""
         wait_s = max(wait_s, connect_wait_s)
         self._samples.append(wait_s)
         self.lag_s = sorted(self._samples)[_SAMPLE_COUNT // 2]
@@ -81,14 +81,14 @@ class LagMeter:
 
 
 def check_overload(lags_s: Mapping[str, float]) -> Iterator[Finding]:
-    """Report the overloaded managers, given the lag of each by its name."""
+    """Report the overloaded managers, given a mapping from manager name to lag."""
     for name, lag_s in lags_s.items():
         message = f"manager {name} is overloaded: work waits {lag_s:.1f} s, and may be refused"
         yield _CLUSTER.report(Level.WARNING, "overloaded", message, "skep cluster status")
 
 
 def check_evictions(view: View) -> Iterator[Finding]:
-    """Report the lost nodes that wait to be marked down."""
+    """Report the lost nodes that are queued to be marked down."""
     if names := [node.display_name for node in view.nodes.scan() if is_lost(node)]:
         message = (
             "many nodes were lost at once, so their tasks are replaced gradually; "

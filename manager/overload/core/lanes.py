@@ -1,4 +1,4 @@
-"""The lanes of HTTP requests. Each has its own queue, so a flood in one leaves the others open."""
+"""Classify HTTP requests into lanes with separate queues, so no lane can starve the others."""
 
 from __future__ import annotations
 

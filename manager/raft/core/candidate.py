@@ -117,7 +117,7 @@ def _request_votes(state: RaftState, kind: MessageKind, term: int, context: byte
 def _count_vote(state: RaftState, message: Message) -> None:
     log, tracker = state.log, state.tracker
     if message.commit > log.committed and log.matches(message.log_term, message.commit):
-        # The entries may change the configuration, in which the votes so far would not count.
+        # Abort the election: the newly committed entries may change the set of voters.
         log.commit_to(message.commit)
         follower.become_follower(state, state.term, NONE)
         return

@@ -32,11 +32,11 @@ class MemberConfig:
                    generator makes a run repeatable.
     applied:       the last applied index at startup; later committed entries are applied again.
     max_message_bytes:   size of one append message; at least one entry is always sent.
-    max_probe_bytes:     entries in a probe, which is repeated with each heartbeat; 0 for no limit.
+    max_probe_bytes:     size of a probe, which is resent with each heartbeat; 0 for no limit.
     max_inflight_bytes:  unacknowledged appends to one follower, 0 for no limit.
-    max_uncommitted_bytes:  proposals of this leader that are not committed; more are dropped.
+    max_uncommitted_bytes:  size of uncommitted proposals; further proposals are dropped.
     max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
-    max_entry_bytes:     data of one proposal.
+    max_entry_bytes:     size of one proposal's data.
     thrifty_reads:       confirm a read with as few messages as possible: see reads.py.
     async_storage_writes:  etcd's AsyncStorageWrites: send storage work to workers as messages, so
                            that a leader writes to disk and replicates in parallel.

@@ -178,8 +178,8 @@ class RaftLog:
 
         allow_unstable: include entries that are not stored yet.
         """
-        is_applied = self.applying == self.committed
-        if is_applied or not self.has_next_committed(allow_unstable=allow_unstable):
+        is_all_applying = self.applying == self.committed
+        if is_all_applying or not self.has_next_committed(allow_unstable=allow_unstable):
             return []
         hi = self._max_appliable(allow_unstable=allow_unstable) + 1
         return self.slice(self.applying + 1, hi, self._max_apply_bytes - self._applying_bytes)

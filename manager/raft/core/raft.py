@@ -124,7 +124,7 @@ class Raft:
         return is_applied and state.role is RaftRole.LEADER and reads.is_only_voter(state)
 
     def is_spare(self, peer: int) -> bool:
-        """Return whether this leader and the followers that are ahead of a peer are a quorum."""
+        """Return whether the leader and the followers ahead of `peer` form a quorum without it."""
         return self._state.tracker.is_quorum_ahead_of(peer, self._state.id)
 
     def transfer_leader(self, to: int) -> None:
@@ -168,7 +168,7 @@ class Raft:
     def set_timing(self, election_ticks: int, heartbeat_ticks: int) -> None:
         """Change the timers. Errors: InvalidArgument.
 
-        Members may use different timers, except with lease reads, which this method rejects.
+        Members may use different timers. Lease reads need fixed timers, and must be disabled.
         """
         assert self._config.read_mode is ReadMode.SAFE, "a lease needs fixed timers"
         self._config = self._state.config = replace(

@@ -20,8 +20,8 @@ class ReadyTracker:
         self._soft_state: SoftState = state.soft_state()
         self._hard_state: HardState = state.hard_state()
         self._steps_on_advance: list[Message] = []
-        # A synchronous driver stores entries before it applies them anyway. Asynchronous workers
-        # run in any order.
+        # Only a synchronous driver may receive unstable entries to apply, since it persists them
+        # first. Asynchronous workers run in any order.
         self._may_apply_unstable = not state.config.async_storage_writes
 
     def has_ready(self) -> bool:

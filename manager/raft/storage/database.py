@@ -1,7 +1,7 @@
 """Synchronous access to raft.db: one transaction per call, durable when the call returns.
 
 SQLite in WAL mode with synchronous=FULL: a commit ends with an fsync of the write-ahead log.
-Checkpoints run here, because SQLite's own hook ignores a failed fsync. Only one thread may write;
+Checkpoints run here, because SQLite's auto-checkpoint ignores fsync errors. Only one thread writes;
 `read_chunk` and `checkpoint` have their own connection for a second thread.
 
 """
@@ -31,7 +31,7 @@ from manager.raft.storage.interface import StoredSnapshot, WriteBatch
 from manager.raft.storage.record_codec import RecordCodec, SnapshotRecord, StateRecord
 from manager.raft.storage.tables import CHUNK, LOG, SNAPSHOT, STATE
 
-# Every write runs these two statements, so they are compiled once, and passed to the driver.
+# Every write runs these two statements, so they are precompiled for the DB-API driver.
 _DIALECT = sqlite.dialect(paramstyle="named")
 _INSERT_ENTRIES = str(insert(LOG).compile(dialect=_DIALECT))
 _UPDATE_STATE = str(

@@ -60,7 +60,7 @@ class Keys:
 
     @property
     def unlock_key(self) -> bytes:
-        """The unlock key of the decrypted keys; b"" without autolock."""
+        """The unlock key that protects the keys; b"" without autolock."""
         return self._kek if self._is_autolocked else b""
 
     def read_kek_digest(self) -> str:

@@ -2,7 +2,7 @@
 
 Appends have a connection of their own, so that heartbeats, votes and replies never wait behind
 large entries. The two fail and reconnect together: otherwise heartbeats could keep a leader
-that cannot replicate in power. A receiver of any release accepts several streams from one member.
+elected although it cannot replicate. All releases accept several streams from one member.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class _Peer:
 class GrpcRaftTransport:
     """Implements `RaftTransport`. Each new connection uses the current credentials.
 
-    has_append_stream:  False saves a connection to each member, if no entries will be sent.
+    has_append_stream:  pass False if no entries will be sent, to save one connection per member.
     """
 
     def __init__(
@@ -172,7 +172,7 @@ class GrpcRaftTransport:
             self._senders[peer.raft_id] = self._group.create_task(coroutine, name=name)
 
     async def _run_sender(self, peer: _Peer) -> None:
-        """Stream messages to one peer, and reconnect with back-off when there are more to send.
+        """Stream messages to one peer, and reconnect with backoff when new messages are queued.
 
         The first message is a greeting with this member's address. A learner that restarts at a new
         address sends nothing else, so without the greeting no peer would learn that address.

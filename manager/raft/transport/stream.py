@@ -120,7 +120,7 @@ async def stream_messages(outbox: Outbox, channel: Channel, greeting: Greeting) 
 def timeout_without_delivery(
     channel: Channel, period_s: float
 ) -> AbstractAsyncContextManager[None]:
-    """Return a time-out that expires if delivery to the peer stalls for `period_s`."""
+    """Return a timeout that expires if delivery to the peer stalls for `period_s`."""
     return timeout_without_progress(period_s, lambda: channel.read_sender_info().delivered_bytes)
 
 

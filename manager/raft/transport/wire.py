@@ -18,7 +18,7 @@ from protos.skep.v1 import raft_pb2 as pb
 
 ENTRY_OVERHEAD_BYTES = 48
 MESSAGE_OVERHEAD_BYTES = 128
-# Calling an enum takes a microsecond. Invalid numbers raise, so they are not cached.
+# Cache enum lookups, which take a microsecond each. Invalid values raise, and are not cached.
 _to_message_kind = cache(MessageKind)
 _to_entry_kind = cache(EntryKind)
 

@@ -32,7 +32,7 @@ _POLL_S = 2.0
 
 
 class ConnectionAnalysisLoop:
-    """Fails a rollout with too many failed connections. `now_ns` returns the wall-clock time."""
+    """Fails a rollout if too many connections fail. `now_ns` returns the wall-clock time."""
 
     def __init__(
         self,

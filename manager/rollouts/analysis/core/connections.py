@@ -114,9 +114,8 @@ class ConnectionTotals:
         stable = _sum(count for key, count in increase.items() if key.task_id in sides.stable)
         self.canary += canary
         self.stable += stable
-        if (
-            now_ns >= self._share_changed_ns + _MAX_REPORT_LAG_NS
-        ):  # earlier reports may still reflect the previous canary weight
+        # Skip the first reports of a step, which may still reflect the previous canary weight.
+        if now_ns >= self._share_changed_ns + _MAX_REPORT_LAG_NS:
             self.step_canary += canary.begun
             self.step_stable += stable.begun
 
@@ -157,12 +156,14 @@ class ConnectionWindow:
         self._previous_baseline |= excluded
         self._baseline |= excluded
         closed_ports = _find_closed_ports(reports.get_counts(sides.stable))
-        counted = {key: count for key, count in current.items() if key.port not in closed_ports}
-        recent = _compute_increase(counted, self._previous_baseline)
+        open_port_counts = {
+            key: count for key, count in current.items() if key.port not in closed_ports
+        }
+        recent = _compute_increase(open_port_counts, self._previous_baseline)
         self._recent = total = _sum(recent.values())
         if total.begun >= limit.min_connections and _exceeds_limit(limit, total):
             return Verdict(failure=_describe_failure(limit, total, recent))
-        window = _sum(_compute_increase(counted, self._baseline).values())
+        window = _sum(_compute_increase(open_port_counts, self._baseline).values())
         if (
             window.begun >= limit.min_connections
             and now_ns >= self._window_start_ns + analysis.interval_ns

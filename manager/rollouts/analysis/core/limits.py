@@ -30,7 +30,7 @@ _MIN_BAD_REQUESTS: Final = 3
 
 
 class Criteria(Struct, frozen=True, kw_only=True):
-    """The parsed labels.
+    """The success criteria of a rollout, parsed from the service's labels.
 
     compared: the metrics on which the canary is compared with the stable tasks.
     warm_up_ns: how long latencies are ignored at the start of each step.

@@ -60,7 +60,7 @@ async def test_full_lane_refuses_with_retry_after_and_leaves_other_lanes_open(
 async def test_clients_that_stop_reading_do_not_hold_up_other_lists(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("manager.overload.middleware._SLOW_READER_S", 0.01)
+    monkeypatch.setattr("manager.overload.middleware._SLOW_READER_TIMEOUT_S", 0.01)
     blocked: list[Message] = []
 
     async def route(_scope: Scope, _receive: Receive, send: Send) -> None:
