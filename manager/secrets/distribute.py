@@ -1,4 +1,4 @@
-"""Give the current version of a secret or config to the services that use an older one.
+"""Roll out the current version of a secret or config to the services that use an older one.
 
 A service in a canary or blue-green rollout has two sides, stable and canary, and both are updated.
 `new_ids` maps the id of each older version to the id of the current version.
@@ -46,9 +46,9 @@ def distribute_version(
     is_new: bool,
     siblings: Sequence[Secret | Config] = (),
 ) -> RotateResponse:
-    """Check the current version against its users, and update the services that lack it.
+    """Validate the current version for its consumers, and update the services on older versions.
 
-    siblings: current versions of other names, which each service gets in the same update.
+    siblings: current versions of other secrets or configs, applied in the same service update.
     """
     rows: Rows[Any] = tx.secrets if isinstance(current, Secret) else tx.configs
     names: set[str] = set()
@@ -86,7 +86,7 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
 
 
 def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -> list[Service]:
-    """Update each service by its own policy, and return these services as they were before."""
+    """Update the services that use an old version; return their state before the update."""
     services = [s for s in list_services_using(tx, new_ids) if _uses_old_version(tx, s, new_ids)]
     for service in services:
         for spec in specs_in_use(tx, service):
@@ -96,7 +96,7 @@ def _update_services(tx: Transaction, new_ids: Mapping[str, str], author: str) -
 
 
 def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, str]) -> bool:
-    """Return whether the service, or the stable side of its rollout, has a version to replace."""
+    """Return whether the service, or its rollout's stable revision, uses an old version."""
     specs = [service.spec]
     rollout = active_rollout(tx, service.id)
     if rollout is not None and _has_distinct_sides(tx, service, rollout):
@@ -129,7 +129,7 @@ def _rotate_service(
 
 
 def _has_failed_change(service: Service) -> bool:
-    """Return whether a failure has paused an update that changes more than versions."""
+    """Return whether a failure has paused an update that is more than a rotation."""
     previous = service.previous_spec or service.spec
     return is_update_paused(service) and differs_beyond_versions(service.spec, previous)
 

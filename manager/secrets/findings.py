@@ -41,7 +41,7 @@ class ExpiringVersion(Struct, frozen=True):
 
 
 def iter_secret_checks(view: View, now_ns: int) -> Iterator[tuple[str, FindingCheck]]:
-    """Yield the subject and the function of each check."""
+    """Yield a (subject, check function) pair for each check."""
     yield "expiries", partial(check_expiries, view, now_ns)
     yield "synced secrets", partial(check_synced_secrets, view)
     yield from iter_source_checks(view, now_ns)
@@ -65,7 +65,7 @@ def list_expiring_versions(view: View) -> list[ExpiringVersion]:
 
 
 def check_expiries(view: View, now_ns: int) -> Iterator[Finding]:
-    """Report each version whose expiry is near or past. The gateway reports its certificates."""
+    """Report expiring and expired versions, except certificates that the gateway reports."""
     due = [item for item in list_expiring_versions(view) if item.needs_attention(now_ns)]
     gateway_ids = {id_ for id_, _ in iter_certificate_uses(view)} if due else set()
     for item in due:

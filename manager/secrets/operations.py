@@ -232,7 +232,7 @@ async def _update_with_driver(
 
 
 def _check_may_change(stored: Secret, spec: SecretSpec) -> None:
-    """Reject a value change that the user may not expect. A driver change counts as new data."""
+    """Reject an unintended value change. By default, switching drivers requires `ROTATE`."""
     if is_older_version(stored):
         raise InvalidSpec("the value of an older version cannot change")
     has_same_driver = (spec.Driver and spec.Driver.Name) == (

@@ -29,7 +29,7 @@ _NAMES_PER_YIELD: Final = 50
 
 
 def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[HistoryEntry]:
-    """Return the versions of a name, newest first. Errors: a NotFound subclass, AmbiguousRef."""
+    """Return the version history, newest first. Errors: a NotFound subclass, AmbiguousRef."""
     view = env.store.view()
     versions = resolve_versions(view, kind, ref)
     label_uses = collect_label_uses(view)
@@ -62,7 +62,7 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
 
 
 def list_usage(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list[VersionUse]:
-    """Return the uses of all versions of a name. Errors: a NotFound subclass, AmbiguousRef."""
+    """Return the uses of every version of `ref`. Errors: a NotFound subclass, AmbiguousRef."""
     view = env.store.view()
     return list_uses(view, resolve_versions(view, kind, ref), collect_label_uses(view))
 
@@ -93,7 +93,7 @@ def inspect_rotation(
 
 
 def resolve_versions(view: View, kind: SecretOrConfigKind[T], ref: str) -> list[T]:
-    """Return all versions of a name, even if its current version has been removed."""
+    """Return all versions of a secret or config, even if its current version has been removed."""
     rows = view.rows(kind.table)
     if rows.find(name=ref) is None and (older := list_versions(rows, ref)):
         return older

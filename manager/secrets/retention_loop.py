@@ -40,11 +40,11 @@ RELEASE_DELAY_S: Final = 10.0
 `docker stack rm` lists the secrets, removes the services, and then fails on a secret that is gone.
 """
 _MAX_REMOVALS: Final = 50
-"""The most versions that one transaction removes."""
+"""Maximum number of versions removed per transaction."""
 
 
 class RetentionLoop(Generic[T]):
-    """Rechecks a name when it gets a new version or policy, or a surplus version is released."""
+    """Applies the retention policy whenever versions, policies or references change."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, table: Table[T]) -> None:
         self._store = store
@@ -52,7 +52,7 @@ class RetentionLoop(Generic[T]):
         self._table: Table[T] = table
         self._queue = DelayQueue()
         self._needed: dict[str, str] = {}
-        """The name of each surplus version that is still needed, by id."""
+        """Maps the id of each surplus version that is still in use to its original name."""
         self._held_until_s: dict[str, float] = {}
         """The earliest removal time of such a version. Each change to a referrer postpones it."""
 
@@ -96,7 +96,7 @@ class RetentionLoop(Generic[T]):
 
     async def _apply_policy(self, name: str) -> None:
         view = self._store.view()
-        if view.schema < RECORDS_SCHEMA:  # the numbers of the other versions would shift
+        if view.schema < RECORDS_SCHEMA:  # a removal would renumber the remaining versions
             return
         removable, needed = split_surplus(view, self._table, name)
         self._needed.update((version.id, name) for version in needed)

@@ -36,7 +36,7 @@ _MAX_LISTED_NUMBERS: Final = 20
 async def roll_back_secret_or_config(
     env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, number: int, principal: Principal
 ) -> RotateResponse:
-    """Return to the content of a version, by default (0) the one before the current version.
+    """Restore the content of version `number`, or of the previous version if `number` is 0.
 
     The labels and the driver stay as they are now, except for an expiry date.
     Errors:  a NotFound subclass, AmbiguousRef, Conflict, and the errors of a service update.

@@ -1,6 +1,6 @@
 """Rotate a secret or config: store a new version under the same name, and update its services.
 
-A dry run does the same on a draft of the state, and reports the effects.
+A dry run does the same in a transaction that is discarded, and reports the effects.
 """
 
 from __future__ import annotations

@@ -108,17 +108,17 @@ def _add_version_routes(kind: SecretOrConfigKind[Any]) -> None:
 
     @router.get(f"{prefix}/{{ref}}/versions", openapi_extra=describe(list[HistoryEntry]))
     async def get_versions(ref: str, env: Cluster) -> JsonResponse:
-        """List the versions of a name, newest first."""
+        """List the versions of a secret or config, newest first."""
         return JsonResponse(await asyncio.to_thread(list_history, env, kind, ref))
 
     @router.get(f"{prefix}/{{ref}}/usage", openapi_extra=describe(list[VersionUse]))
     async def get_usage(ref: str, env: Cluster) -> JsonResponse:
-        """List the tasks, services and labels that use the versions of a name."""
+        """List the tasks, services and labels that use any version of a secret or config."""
         return JsonResponse(list_usage(env, kind, ref))
 
     @router.get(f"/cluster{prefix}/usage", openapi_extra=describe(list[VersionUse]))
     async def get_all_usage(env: Cluster) -> JsonResponse:
-        """List the tasks, services and labels that use the versions of any name."""
+        """List the tasks, services and labels that use each secret or config."""
         return JsonResponse(await list_all_usage(env, kind))
 
     @router.get(f"{prefix}/{{ref}}/rotation", openapi_extra=describe(RotationStatus))

@@ -69,7 +69,7 @@ def _has_same_driver(stored: SecretSpec, new: SecretSpec) -> bool:
 class SecretSource:
     """The origin of the values of one kind of secret.
 
-    name:            the field `Source` of a secret's summary.
+    name:            the value of the `Source` field in a secret's summary.
     matches:         returns whether a secret gets its values from this source.
     validate:        rejects a secret with invalid settings. Errors: InvalidSpec.
     fetch:           returns the next value. It writes nothing, because a dry run calls it too.
@@ -80,7 +80,7 @@ class SecretSource:
     has_same_value:  returns whether a new spec asks for the same value as the stored spec.
     collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
     check_labels:    rejects the source's labels on other objects, unless they are stored already.
-    prepare_rotation:        replaces `fetch` in a rotation; it gets the author.
+    prepare_rotation:        used instead of `fetch` in a rotation; takes the author's name.
     list_rollback_siblings:  returns the versions to roll back together with the given version.
     compute_renewal_ns:      returns when a version is due for renewal; 0 for never.
     list_findings:   returns problems for `skep status`, given the time.
@@ -111,7 +111,7 @@ class SecretSource:
         return self.is_external and self.fetch is not None
 
 
-# The first match wins. Every driver that no other row claims is a plugin.
+# The first match wins. Any driver that no earlier entry matches is treated as a plugin.
 SOURCES: Final[tuple[SecretSource, ...]] = (
     SecretSource(
         name="generated",

@@ -42,11 +42,11 @@ def create_app(
 
     forwarders:  middleware that may send a request elsewhere, outermost first. It runs before the
                  access check, which is left to the process that serves the request.
-    busiest:     the router whose routes are added to the application itself. FastAPI matches the
-                 routes of an included router twice for each request.
+    busiest:     the router with the most traffic. Its routes are added directly, for speed:
+                 FastAPI matches an included router's routes twice per request.
     """
     app = FastAPI(
-        openapi_url=None,  # the document is an operation like any other, with a row in the table
+        openapi_url=None,  # our own route serves the OpenAPI document, so access control applies
         redirect_slashes=False,
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )

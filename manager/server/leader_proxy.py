@@ -1,4 +1,4 @@
-"""Serve a request on this manager or forward it to the leader, as the table of operations says."""
+"""Serve a request on this manager or forward it to the leader, depending on the operation."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ class ForwardedState:
 
 
 READ_METHODS = frozenset({"GET", "HEAD"})
-_ASKED_OF_EVERY_MANAGER = Server.EVERY_NODE | Server.MANAGER_LOCAL
+_SERVED_BY_EVERY_MANAGER = Server.EVERY_NODE | Server.MANAGER_LOCAL
 _PAGE_NOT_FOUND = PageNotFound().message.encode()
 
 
 class LeaderTooOld(Conflict):
-    """The leader's release lacks an operation of this manager."""
+    """The leader runs an older release that does not support the operation."""
 
     def __init__(self, operation: Operation) -> None:
         super().__init__(
@@ -91,14 +91,14 @@ class LeaderProxy:
             return self._serve_forwarded(forwarded, scope, receive, send)
         server = _find_server(scope["method"], scope["path"])
         if Server.MANAGER in server:
-            return self._read_current(scope, receive, send)
+            return self._serve_linearizable_read(scope, receive, send)
         if Server.LEADER in server:
             return self._serve_on_leader(scope, receive, send)
         if Server.LEADER_IF_REACHABLE in server:
             return self._read_from_leader(scope, receive, send)
         return self._app(scope, receive, send)
 
-    async def _read_current(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve_linearizable_read(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._leadership.read_barrier()
         await self._app(scope, receive, send)
 
@@ -106,7 +106,7 @@ class LeaderProxy:
         self, forwarded: ForwardedState, scope: Scope, receive: Receive, send: Send
     ) -> None:
         try:
-            if _ASKED_OF_EVERY_MANAGER not in _find_server(scope["method"], scope["path"]):
+            if _SERVED_BY_EVERY_MANAGER not in _find_server(scope["method"], scope["path"]):
                 if not self._leadership.is_leader:
                     raise NotLeader
                 if scope["method"] in READ_METHODS:
@@ -181,7 +181,7 @@ class LeaderProxy:
     async def _forward(self, address: str, request: ApiRequest) -> ApiResponse:
         """Forward a request and return the response; give up if the leader changes.
 
-        Errors:  NotDone; OutcomeUnknown without a response.
+        Errors:  NotDone; OutcomeUnknown if the request was sent but no response arrived.
         """
         is_sent = False
 
@@ -223,7 +223,7 @@ def _is_unknown_route(response: ApiResponse) -> bool:
 
 
 def _check_leader_has_operation(scope: Scope, response: ApiResponse) -> None:
-    """Raise LeaderTooOld if the leader has no route for an operation of this release."""
+    """Raise LeaderTooOld if this release supports the operation but the leader does not."""
     if _is_unknown_route(response):
         match = find_operation(scope["method"], scope["path"])
         if match is not None:

@@ -92,7 +92,7 @@ async def serve_grpc(
     )
     for service, servicer in services.items():
         server.add_service(service, servicer)
-    # Each agent takes a file descriptor, and the usual soft limit is 1,024.
+    # Raise the soft limit (usually 1,024), because each agent connection uses a file descriptor.
     _, file_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (file_limit, file_limit))
     async with AsyncExitStack() as stack:

@@ -30,7 +30,7 @@ class NotAllowed(Forbidden):
 
 
 class NodeLookup(Protocol):
-    """The state of nodes that authorization needs, read from memory."""
+    """In-memory lookup of the node state that authorization needs."""
 
     def is_removed(self, node_id: str) -> bool:
         """Whether the node was removed from the cluster, so that its certificate is revoked."""
@@ -63,7 +63,7 @@ class AuthInterceptor:
         self._trust = trust
 
     def intercept(self, call: ServerCall) -> None:
-        """Check that the caller's role may call the method, and make it the call's `caller`.
+        """Check that the caller's role may call the method, and set `current_caller`.
 
         Errors:  Unauthenticated, Forbidden.
         """

@@ -20,7 +20,7 @@ _TIMEOUT_S = 10.0
 async def announce_unlock_key(
     members: RaftMembers, own_id: str, open_channel: Callable[[str], Channel], digest: str
 ) -> None:
-    """Return when the reachable managers have adopted a key. The others adopt it by themselves."""
+    """Ask the reachable managers to adopt a key, and wait. The others adopt it on their own."""
 
     async def announce(address: str) -> None:
         try:

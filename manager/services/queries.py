@@ -142,8 +142,8 @@ async def _count_tasks(view: View, service: StoredService, time_slice: TimeSlice
     """Return a service's status, counting its tasks in batches."""
     tasks = map(view.tasks.require, view.tasks.list_ids(service=service.id))
     total = empty = compute_service_status(service, (), view.nodes)
-    while step := list(islice(tasks, _TASKS_PER_STEP)):
-        status = compute_service_status(service, step, view.nodes)
+    while batch := list(islice(tasks, _TASKS_PER_STEP)):
+        status = compute_service_status(service, batch, view.nodes)
         total = ServiceStatus(
             RunningTasks=total.RunningTasks + status.RunningTasks,
             # Every batch includes the spec's replica count, so subtract it to count it only once.

@@ -67,7 +67,7 @@ def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
 
 
 def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
-    """Refuse secrets and configs that the user may not use, before an error describes them."""
+    """Authorize the use of secrets and configs early, so that later errors cannot leak details."""
     if env.rights is not UNRESTRICTED:
         references.check_new_contents(env.store.view(), env.rights, spec)
 
@@ -136,7 +136,7 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     if not (ports := [*ports, *health_ports(spec)]):
         return
     service = tx.services.get(service_id)
-    # The ports that the service holds were checked before.
+    # Skip the ports that the service already holds: they were checked earlier.
     held = set() if service is None else set(map(astuple, service.endpoint.Ports))
     ports = [port for port in ports if astuple(port) not in held]
     ingress_ports = {

@@ -65,7 +65,7 @@ async def post_service(
 @router.get("/services/{ref}")
 async def get_service(ref: str, env: Env, request: Request) -> JsonResponse:
     """Show one service."""
-    query = await parse_query(request)  # a dependency would slow down every update
+    query = await parse_query(request)  # a FastAPI dependency would slow down every update
     insert_defaults = query.strict_boolean("insertDefaults")
     return JsonResponse(await inspect_service(env, ref, insert_defaults=insert_defaults))
 
@@ -139,7 +139,7 @@ async def post_revision(
 
 @router.get("/services/{ref}/volumes", openapi_extra=describe(ServiceVolumes))
 async def get_service_volumes(ref: str, env: Cluster) -> JsonResponse:
-    """List a service's named volumes, with their homes, their copies and their hazards."""
+    """List a service's named volumes, with their home nodes, copies and hazards."""
     return JsonResponse(await list_service_volumes(env, ref))
 
 

@@ -1,7 +1,7 @@
 """Authorize a request early, before it contacts a registry or an error leaks a redacted value.
 
-The store of a restricted user passes each draft to `admit_changes`. The request's own transaction
-is checked again, so this dry run only prevents a denied request from having side effects.
+For a restricted user, the store runs `admit_changes` on every transaction, including a dry run. The
+real transaction is authorized too, so the dry run only prevents side effects of a denied request.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from skep.api.types.services import ServiceSpec
 from skep.signatures.core.rules import UntrustedImage
 
 
-async def _try_service(
+async def _authorize_service(
     env: ClusterEnv, spec: ServiceSpec, auth: str, stored: Service | None
 ) -> None:
-    """Check a restricted user's right to a service's new spec; `stored` is None if it is new.
+    """Authorize a service's new spec in a dry run; `stored` is None for a new service.
 
     Errors:  PermissionDenied, and those of a missing service or network.
     """
@@ -72,7 +72,7 @@ def authorize_redacted_update(
 async def admit_image(env: TrustEnv, change: ImageChange) -> ImageAdmission:
     """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
     if env.rights is not UNRESTRICTED and has_new_image(change) and get_policy(env.store.view()):
-        await _try_service(env, change.spec, change.auth, change.service)
+        await _authorize_service(env, change.spec, change.auth, change.service)
     (admission,) = await check_changes(env, [change])
     if admission.is_refused:
         raise UntrustedImage(admission.violation)

@@ -125,9 +125,9 @@ async def update_service(
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
-        read = next(iter(env.store.states_since(SERVICES, service.id, version)), service)
+        client_state = next(iter(env.store.states_since(SERVICES, service.id, version)), service)
         new_spec, count_warnings = resolve_count(
-            service, resolve_networks(tx, spec), sent, read.spec
+            service, resolve_networks(tx, spec), sent, client_state.spec
         )
         updated = replace(
             replace(_with_update_resumed(service), spec=new_spec)
@@ -259,7 +259,7 @@ async def roll_back_service(
         check_ports(tx, previous, service.id)
         check_certificate(tx, previous, service)
         rolled_back = _with_previous_spec(service, image.pin(previous), tx.now_ns)
-        if previous != service.previous_spec:  # no task has run with it
+        if previous != service.previous_spec:  # a modified spec needs a new spec version
             rolled_back = replace(rolled_back, spec_version=next_spec_version(service))
         record_revision(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author

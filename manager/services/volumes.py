@@ -31,7 +31,7 @@ async def list_service_volumes(env: ClusterEnv, ref: str) -> ServiceVolumes:
 
 
 def describe_volumes(view: View, service: Service) -> ServiceVolumes:
-    """Return the volumes of a service's first slots, each once, and their hazards."""
+    """Return the distinct volumes of a service's first `_MAX_SLOTS` slots, and their hazards."""
     slots: dict[VolumeMount, int] = {}
     for slot in range(1, min(max(get_replicas(service.spec), 1), _MAX_SLOTS) + 1):
         for mount in list_service_mounts(service, slot):

@@ -1,7 +1,7 @@
 """Stacks: plan, deploy and roll back a group of services, networks, secrets and configs as one.
 
     deploy.py        the operations: plan and deploy; rollback.py has the same for rollbacks
-    forecast.py      simulate scheduling their tasks, and predict downtime; homes.py adds hazards
+    forecast.py      simulate task scheduling, and predict downtime; homes.py adds hazards
     apply.py         write a stack's spec, or an earlier snapshot, into a transaction
     services.py      ... its services
     contents.py      ... its secrets and configs
@@ -20,5 +20,5 @@ Invariants:
   the revision that can undo them, and one undoes them all. Nothing depends on the client, or on a
   leader's memory.
 - A stack's objects are those with Docker's namespace label, whichever command created them.
-- Revisions refer to secrets by id. Only a step that has not begun holds a new version's data.
+- Revisions refer to secrets by id. Only pending steps store a new version's data.
 """

@@ -63,7 +63,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         *(("config", n) for n in (*(c.Name for c in spec.Configs), *spec.ExternalConfigs)),
     }
     for kind, name, object_id in _list_members(changeset):
-        # The services and networks that a replaced deploy has added were never part of a release.
+        # Always prune the services and networks of a superseded deploy: they were never released.
         is_leftover = kind in ("service", "network") and object_id in leftover_ids
         if (kind, name) not in declared and (request.Prune or is_leftover):
             _prune_later(changeset, kind, name, object_id)
@@ -192,13 +192,15 @@ def _put_network(changeset: Changeset, spec: NetworkSpec) -> None:
         changeset.record("network", spec.Name, "create")
     elif not changeset.owns(network.spec.Labels):
         raise Conflict("a network outside the stack has this name: mark it as external")
-    elif fields := diff_values(_select_settings(network.spec), _select_settings(spec)):
+    elif fields := diff_values(
+        _strip_generated_fields(network.spec), _strip_generated_fields(spec)
+    ):
         paths = ", ".join(field.Path for field in fields)
         warning = f"a network cannot change, and keeps its {paths}: give it a new name"
         changeset.warn("network", spec.Name, [warning])
 
 
-def _select_settings(spec: NetworkSpec) -> NetworkSpec:
+def _strip_generated_fields(spec: NetworkSpec) -> NetworkSpec:
     """Return a network's spec without the fields that clients and the allocator fill in."""
     ipam = IPAMOptions(Configs=(spec.IPAMOptions or IPAMOptions()).Configs)
     return replace(spec, IPAMOptions=ipam, IPv6Enabled=spec.IPv6Enabled or bool(ipam.Configs))

@@ -23,7 +23,7 @@ from skep.api.types.stacks import (
 
 
 def describe_fault(kind: str, name: str, error: SkepError) -> str:
-    """Return the line that says why an object of a stack is refused."""
+    """Format the error message for a rejected stack object."""
     return f"{kind} {name}: {strip_rpc_prefix(error.message)}"
 
 
@@ -113,5 +113,5 @@ class Changeset:
         return labels.get(NAMESPACE_LABEL) == self.stack
 
     def with_namespace(self, labels: Mapping[str, str] | None) -> dict[str, str]:
-        """Return labels that mark an object as the stack's."""
+        """Return `labels` with the stack's namespace label added."""
         return {**(labels or {}), NAMESPACE_LABEL: self.stack}

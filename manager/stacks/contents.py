@@ -88,7 +88,7 @@ def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) ->
         and isinstance(version, Secret)
         and keeps_value(current, version.spec)
     ):
-        version = current  # the stack's file does not decide this value, so renewals stay
+        version = current  # keep renewals: the value does not come from the stack file
     if current is None or current is version or get_current_since_ns(current) <= since_ns:
         _make_newest(changeset, version, saved.labels, Cause.ROLLBACK)
 
@@ -120,7 +120,7 @@ def check_new_contents(changeset: Changeset) -> None:
 def _make_newest(
     changeset: Changeset, version: Secret | Config, labels: dict[str, str], cause: Cause
 ) -> None:
-    """Give a new or stored version its original name and these labels."""
+    """Make a new or stored version current, with these labels, and record the change."""
     table, name = get_kind(version).table, get_original_name(version)
     rows = changeset.tx.rows(table)
     current = rows.find(name=name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from itertools import pairwise
 
-from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
+from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_renewal_blocker
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, update_secret_or_config
 from manager.state.objects.secret import Secret
@@ -65,10 +65,12 @@ def end_schedule(cluster: Cluster) -> None:
     if secret is None:
         return
     if 0 < compute_renewal_ns(secret) <= cluster.clock.now_ns():
-        waited = describe_obstacle(cluster.view, secret)
+        waited = describe_renewal_blocker(cluster.view, secret)
         cluster.wait(_RETRY_S)
         is_renewed = cluster.view.secrets.find(name=NAME).id != secret.id
-        assert is_renewed or waited or describe_obstacle(cluster.view, secret), "a renewal was lost"
+        assert is_renewed or waited or describe_renewal_blocker(cluster.view, secret), (
+            "a renewal was lost"
+        )
     while is_scheduled(cluster):
         with suppress(StaleVersion):  # a renewal was committed just before
             deploy(cluster, build_spec(NAME))

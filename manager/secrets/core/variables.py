@@ -33,7 +33,7 @@ _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
 
 # Messages show only names like these: in a malformed file, key material can be parsed as a name.
-_USUAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
+_CONVENTIONAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
 _URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
 _MAX_LISTED_NAMES: Final = 10
 
@@ -43,23 +43,23 @@ def check_variable_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> l
 
     Returns warnings for labels that were invalid in a `stored` spec too, as release 0.2 allowed.
     """
-    faults = _find_faults(spec)
-    tolerated = {variable for old in stored for variable in _find_faults(old)} if faults else set()
+    faults = _find_errors(spec)
+    tolerated = {variable for old in stored for variable in _find_errors(old)} if faults else set()
     for variable, fault in faults.items():
         if variable not in tolerated:
             raise InvalidSpec(fault)
     return [*faults.values()]
 
 
-def _find_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
-    """Return the faults of a service's variables, by name and target."""
+def _find_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
+    """Return the validation errors of a service's variables, keyed by name and target."""
     targets = parse_variables(spec.Labels)
     container = spec.TaskTemplate.ContainerSpec
     if container is None:
         return {}
     sources = find_sources(spec.TaskTemplate, spec.Labels)
     plain_names = {variable.partition("=")[0] for variable in container.Env}
-    faults = _find_file_faults(spec)
+    faults = _find_env_file_errors(spec)
     for name, target in targets.items():
         if not _NAME.fullmatch(name):
             faults[name, target] = (
@@ -78,7 +78,7 @@ def _find_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
     return faults
 
 
-def _find_file_faults(spec: ServiceSpec) -> dict[tuple[str, str], str]:
+def _find_env_file_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
     targets = SECRET_ENV_FILES.read(spec.Labels)
     if len(targets) > _MAX_ENV_FILES:
         return {
@@ -140,7 +140,7 @@ def _check_total(spec: ServiceSpec, total_bytes: int) -> None:
 
 
 def _explain_unknown_target(spec: ServiceSpec, target: str) -> str:
-    """Return why a target is unknown. It is not quoted: a user may have written the value there."""
+    """Explain why a target is unknown, without quoting it: it may be a secret value."""
     sources = list_sources(spec.TaskTemplate)
     if named := next((source for source in sources if source.name == target), None):
         return f"name the target of {named.kind} {named.name}, which is {named.path}"
@@ -175,7 +175,7 @@ def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: 
 
 def join_variable_names(names: list[str]) -> str:
     """Format variable names for a message, omitting any that could be secret data."""
-    shown = [name for name in names if _USUAL_NAME.fullmatch(name)][:_MAX_LISTED_NAMES]
+    shown = [name for name in names if _CONVENTIONAL_NAME.fullmatch(name)][:_MAX_LISTED_NAMES]
     others = len(names) - len(shown)
     return ", ".join([*shown, f"{others} not named here"] if others else shown)
 

@@ -1,6 +1,6 @@
 """Write the versions of a secret or config: make one current, retire it, remove it.
 
-Numbers are stored once all managers can read them. Until then, `list_versions` derives them.
+Version numbers are stored once all managers support them; until then `list_versions` derives them.
 
 A value that a rotation has replaced is recognized even after its version has been removed.
 A removed version's digest is kept on another version of that name. No route shows these digests:
@@ -157,7 +157,7 @@ def find_replaced_number(rows: Rows[Secret], current: Secret, data: bytes) -> in
 
 
 def merge_removed_values(heir: Secret, removed: Secret) -> list[RemovedValue]:
-    """Return the digests that `heir` keeps once another version of its name is removed."""
+    """Return the digests to store on the surviving version `heir` when `removed` is deleted."""
     values = [*heir.removed_values, *removed.removed_values]
     if removed.spec.Driver is None and removed.spec.Data:  # driver values are never in stack files
         record = removed.records[0]
@@ -205,7 +205,7 @@ def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple
 
 
 def list_retaining_referrers(view: View | Transaction, version_id: str) -> list[str]:
-    """Return the services and stacks that have a version in a spec or in a revision."""
+    """Return the services and stacks whose specs or revisions refer to a version."""
     services = {service.spec.Name for service in list_services_using(view, [version_id])}
     stacks = {f"stack {rev.stack}" for rev in view.stack_revisions.by(content=version_id)}
     return [*sorted(services), *sorted(stacks)]

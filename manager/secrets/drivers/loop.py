@@ -64,7 +64,7 @@ class DriverLoop:
         self._values = dispatch.driver_values
         self._directories = directories or PluginDirectories()
         self._clients: dict[str, PluginClient] = {}
-        # For each worker, the event that ends its back-off because its tasks have changed.
+        # One event per worker, set to interrupt its backoff when its tasks change.
         self._workers: dict[ReuseScope, asyncio.Event] = {}
         self._group: asyncio.TaskGroup | None = None
 
@@ -92,7 +92,7 @@ class DriverLoop:
 
     def _track(self, task_id: str, view: View) -> None:
         for scope in self._values.track(task_id, view):
-            self._dispatch.resend(scope.node_id, task_id)  # it may have got a reusable value
+            self._dispatch.resend(scope.node_id, task_id)  # a cached value may now apply
             self._wake_worker(scope)
 
     def _wake_worker(self, scope: ReuseScope) -> None:
@@ -121,7 +121,7 @@ class DriverLoop:
             del self._workers[scope]
 
     async def _serve_task(self, scope: ReuseScope, task_id: str) -> str:
-        """Fetch and deliver a task's value. Returns the reason of a failure, or ""."""
+        """Fetch and deliver a task's value. Returns an error message, or "" on success."""
         view = self._store.view()
         secret, task = view.secrets.get(scope.secret_id), view.tasks.get(task_id)
         if secret is None or task is None:

@@ -14,7 +14,7 @@ from manager.loops.controller import NEVER, isolate, run_controller
 from manager.secrets.core.expiry import inherit_labels
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
-from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_obstacle
+from manager.secrets.generate.core.renewals import compute_renewal_ns, describe_renewal_blocker
 from manager.secrets.generate.core.settings import (
     RandomBytes,
     generate_value,
@@ -55,7 +55,7 @@ class RenewalLoop:
         self._store = store
         self._clock = clock
         self._random_bytes = random_bytes
-        self._attempts_ns: dict[str, int] = {}
+        self._next_attempt_ns: dict[str, int] = {}
         self._logged_reasons: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -65,7 +65,7 @@ class RenewalLoop:
 
     def resync(self, view: View) -> None:
         """Read all schedules."""
-        self._attempts_ns, self._logged_reasons = {}, {}
+        self._next_attempt_ns, self._logged_reasons = {}, {}
         for secret in view.secrets.scan():
             self._schedule(secret.id)
 
@@ -76,23 +76,23 @@ class RenewalLoop:
     async def reconcile(self) -> float:
         """Renew the secrets that are due; return the seconds until the next one is."""
         now_ns = self._store.now_ns()
-        due_ids = [id_ for id_, time_ns in self._attempts_ns.items() if time_ns <= now_ns]
+        due_ids = [id_ for id_, time_ns in self._next_attempt_ns.items() if time_ns <= now_ns]
         # Concurrent changes share a log entry, so a service with several secrets restarts once.
         await asyncio.gather(*map(self._renew, due_ids[:_BATCH_SIZE]))
-        if not self._attempts_ns:
+        if not self._next_attempt_ns:
             return NEVER
-        return min((min(self._attempts_ns.values()) - self._store.now_ns()) / 1e9, _MAX_SLEEP_S)
+        return min((min(self._next_attempt_ns.values()) - self._store.now_ns()) / 1e9, _MAX_SLEEP_S)
 
     def _schedule(self, secret_id: str) -> None:
         secret = self._store.view().secrets.get(secret_id)
         if secret is not None and (due_ns := compute_renewal_ns(secret)):
-            self._attempts_ns[secret_id] = due_ns
+            self._next_attempt_ns[secret_id] = due_ns
         else:
-            self._attempts_ns.pop(secret_id, None)
+            self._next_attempt_ns.pop(secret_id, None)
             self._logged_reasons.pop(secret_id, None)
 
     async def _renew(self, secret_id: str) -> None:
-        self._attempts_ns[secret_id] = self._store.now_ns() + _RETRY_NS
+        self._next_attempt_ns[secret_id] = self._store.now_ns() + _RETRY_NS
         reason = ""
         with isolate("secret", secret_id):
             try:
@@ -108,8 +108,8 @@ class RenewalLoop:
         secret = tx.secrets.get(secret_id)
         if secret is None or not 0 < compute_renewal_ns(secret) <= tx.now_ns:
             return ""
-        if obstacle := describe_obstacle(tx, secret):
-            return obstacle
+        if blocker := describe_renewal_blocker(tx, secret):
+            return blocker
         value = generate_value(parse_settings(secret.spec).value, self._random_bytes)
         new = Secret(id=new_object_id(), spec=replace(secret.spec, Data=value))
         labels, author = inherit_labels(secret.spec.Labels, {}), SYSTEM.author

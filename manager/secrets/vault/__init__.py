@@ -5,10 +5,10 @@
     for each     ▼  └── `skep secret rotate NAME`
     group       core/plan.py: new versions, or problems
 
-A *group* is the secrets of one stack that read one path in one role.
+A *group* consists of a stack's secrets that read the same path with the same role.
 
 Invariants:
-- A group is read in one request, and switches in one transaction or not at all.
+- A group is read in one request, and is updated atomically.
 - A failure never changes a value. It is stored as a `SyncProblem`: once for all secrets if Vault is
   sealed or unreachable.
 - A read that changes nothing writes nothing.

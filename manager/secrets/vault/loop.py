@@ -80,7 +80,7 @@ class SyncLoop:
             await run_controller(self, self._store, self._clock, synced)
 
     def resync(self, view: View) -> None:
-        """Enqueue every secret that is synced, or was."""
+        """Enqueue every currently or previously synced secret."""
         self._changed_names.update(
             self._groups,
             (secret.spec.Name for secret in list_synced_secrets(view)),
@@ -101,14 +101,14 @@ class SyncLoop:
                 changed_groups.update(self._update_member(view, name))
         for group in sorted(changed_groups):
             self._restart(view, group)
-        ended = [format_problem_id(name) for name in names if name not in self._groups]
-        ended += [] if self._groups else [SERVER_PROBLEM_ID]
+        stale_problem_ids = [format_problem_id(name) for name in names if name not in self._groups]
+        stale_problem_ids += [] if self._groups else [SERVER_PROBLEM_ID]
         with suppress(Unavailable):  # the next leader removes them
-            await self._record(dict.fromkeys(ended))
+            await self._record(dict.fromkeys(stale_problem_ids))
         return NEVER
 
     def _update_member(self, view: View, name: str) -> list[SyncGroup]:
-        """Move a secret into its present group; return the groups that have changed."""
+        """Move a secret into its current group; return the groups that have changed."""
         secret = view.secrets.find(name=name)  # this ignores case
         new = None
         if secret is not None and secret.spec.Name == name and is_current_synced(secret):
@@ -133,7 +133,8 @@ class SyncLoop:
         if not poller.sources:
             del self._pollers[group]
             return
-        # A secret that joins a group may have a newer value than the others.
+        # Read at once if the group has changed (a new member may have a newer value than the
+        # others) or has a recorded problem.
         is_urgent = poller.task is not None or any(
             format_problem_id(name) in view.sync_problems for name in poller.sources
         )
@@ -152,7 +153,7 @@ class SyncLoop:
             async with self._reads:
                 started_s, is_done, reread_s = self._clock.now_s(), False, math.inf
                 members = load_members(self._store.view(), sources)
-                # Without a quorum, nothing can be recorded either.
+                # Ignore a lost quorum: the failure could not be recorded anyway.
                 with suppress(Unavailable), isolate("secret", min(sources)):
                     if reading := await self._read(group, members, is_retry=failures > 0):
                         reread_s = reading.reread_s
@@ -180,7 +181,7 @@ class SyncLoop:
         return reading
 
     async def _sync(self, members: Sequence[SyncMember], reading: VaultReading) -> bool:
-        """Store the result of a read; return whether the group's secrets follow Vault."""
+        """Store the result of a read; return whether the sync succeeded."""
         plan = plan_sync(self._store.view(), members, reading.fields, keeps_rollbacks=True)
         if plan.values:
             return await self._store_versions(members, plan)

@@ -23,7 +23,7 @@ from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreac
 
 # Shorter than a follower's timeout for a request that it forwards to the leader.
 _TIMEOUT_S: Final = 25.0
-_USED_SHARE_OF_TTL: Final = 0.8
+_REFRESH_TTL_FRACTION: Final = 0.8
 _MAX_TOKEN_AGE_S: Final = 3600.0
 # A denial may mean that the token was revoked, or that its role's policies have changed.
 _LOGIN_AFTER_DENIAL_S: Final = 30.0
@@ -44,7 +44,7 @@ class _Login:
 
 @dataclass(slots=True, repr=False)
 class _Connection:
-    """The client and the tokens for one state of the swarm's settings."""
+    """A Vault client and its tokens, valid until the swarm's Vault settings change."""
 
     inputs: object
     settings: VaultSettings
@@ -132,7 +132,7 @@ class VaultReader:
                 token = await connection.client.login_jwt(auth_path, login.role, jwt)
             except VaultRefused as error:
                 raise explain_login_error(error, auth_path) from None
-            age_s = min(token.ttl_s * _USED_SHARE_OF_TTL or _MAX_TOKEN_AGE_S, _MAX_TOKEN_AGE_S)
+            age_s = min(token.ttl_s * _REFRESH_TTL_FRACTION or _MAX_TOKEN_AGE_S, _MAX_TOKEN_AGE_S)
             login.token, login.since_s, login.until_s = token.value, started_s, started_s + age_s
             return token.value
 
@@ -140,7 +140,7 @@ class VaultReader:
 async def _revoke_lease(
     client: VaultClient, login: _Login, token: str, response: VaultResponse
 ) -> str:
-    """Revoke a lease, or else its token, which is always allowed; describe the outcome."""
+    """Revoke a lease, falling back to revoking its token (always allowed); return the outcome."""
     try:
         await client.revoke_lease(token, response.lease_id)
     except VaultError:

@@ -96,7 +96,7 @@ def apply_plan(
     requested: the secret to report on. Its services are updated even without a new version.
     Errors:  SyncOutdated, and those of a service update.
     """
-    currents = []
+    current_versions = []
     for secret, source in members:
         name = secret.spec.Name
         if tx.secrets.get(secret.id) != secret or parse_source(secret.spec) != source:
@@ -104,12 +104,14 @@ def apply_plan(
         if name in plan.values:
             new = Secret(id=new_object_id(), spec=replace(secret.spec, Data=plan.values[name]))
             labels, cause = inherit_labels(secret.spec.Labels, {}), Cause.SYNCED
-            currents.append(make_current(tx, SECRETS, new, labels, author=author, cause=cause))
+            current_versions.append(
+                make_current(tx, SECRETS, new, labels, author=author, cause=cause)
+            )
         elif name == requested:
-            currents.append(secret)
+            current_versions.append(secret)
     store_problems(tx, describe_problems((secret for secret, _ in members), plan))
-    # The first call updates all services; the others only check their values.
-    first, *others = sorted(currents, key=lambda current: current.spec.Name != requested)
+    # The first `distribute_version` call updates all services; later calls only validate values.
+    first, *others = sorted(current_versions, key=lambda current: current.spec.Name != requested)
     is_new = first.spec.Name in plan.values
     response = distribute_version(tx, first, author, is_new=is_new, siblings=others)
     for other in others:
@@ -124,7 +126,7 @@ def apply_plan(
 async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReading:
     """Read a secret's path, after checking that the user is authorized to store the value."""
     if env.rights is not UNRESTRICTED:
-        await _try_secret(env, secret.spec)
+        await _authorize_secret(env, secret.spec)
     clients = env.secret_clients()
     if clients is None:
         raise NotLeader
@@ -132,7 +134,7 @@ async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReadi
     return await vault.read(*group, is_polling=False)
 
 
-async def _try_secret(env: ClusterEnv, spec: SecretSpec) -> None:
+async def _authorize_secret(env: ClusterEnv, spec: SecretSpec) -> None:
     """Authorize a secret, or a new version, before it has a value. Errors: PermissionDenied."""
     secret = Secret(id=new_object_id(), spec=spec)
     await env.store.dry_run(

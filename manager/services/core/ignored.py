@@ -1,4 +1,4 @@
-"""Warn of the settings of services, networks and the swarm that are stored but have no effect."""
+"""Warn about service, network and swarm settings that are stored but have no effect."""
 
 from __future__ import annotations
 

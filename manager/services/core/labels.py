@@ -79,7 +79,9 @@ def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> l
         try:
             check(spec)
         except InvalidSpec as error:
-            if all(_select(old, topic) != _select(spec, topic) for old in stored):
+            if all(
+                _get_topic_labels(old, topic) != _get_topic_labels(spec, topic) for old in stored
+            ):
                 raise
             warnings.append(error.reason)
     if cron_schedule.has_seconds_field(spec):
@@ -94,12 +96,12 @@ def _check_unless_stored(
     try:
         return check(spec) or []
     except InvalidSpec as error:
-        if not any(_find_fault(check, old) == error.reason for old in stored):
+        if not any(_get_error(check, old) == error.reason for old in stored):
             raise
         return [error.reason]
 
 
-def _find_fault(check: _SpecCheck, spec: ServiceSpec) -> str:
+def _get_error(check: _SpecCheck, spec: ServiceSpec) -> str:
     try:
         check(spec)
     except InvalidSpec as error:
@@ -112,5 +114,5 @@ def _container_labels(spec: ServiceSpec) -> Mapping[str, str]:
     return {} if container is None else container.Labels
 
 
-def _select(spec: ServiceSpec, topic: Topic) -> list[str | None]:
+def _get_topic_labels(spec: ServiceSpec, topic: Topic) -> list[str | None]:
     return [spec.Labels.get(label.name) for label in list_labels(topic)]

@@ -24,7 +24,7 @@ def diff_specs(old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:
 
 
 def keep_equivalent_tasks(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
-    """Return `new`, with the task template and endpoint of `old` if only their spelling differs.
+    """Return `new`, keeping the task template and endpoint of `old` if they are equivalent.
 
     The orchestrator compares them literally, and would replace the tasks.
     """

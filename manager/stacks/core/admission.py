@@ -22,7 +22,7 @@ from skep.api.types.stacks import MAX_PROJECT_BYTES, StackProject, StackSpec
 from skep.process.times import DAY_NS, SECOND_NS
 
 OBJECT_LIMIT: Final = 250
-"""The most objects of each kind. The leader checks and writes them in one transaction."""
+"""Maximum number of objects per kind. The leader checks and writes them in one transaction."""
 
 _MAX_DEADLINE_NS: Final = 7 * DAY_NS
 _NAME: Final = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")
@@ -46,7 +46,7 @@ def check_stack_spec(spec: StackSpec) -> None:
     _check_names("network", [network.Name for network in spec.Networks])
     _check_names("secret", [secret.Name for secret in spec.Secrets])
     _check_names("config", [config.Name for config in spec.Configs])
-    # A service past its own limit is reported with the other faults.
+    # Skip services that exceed the limit on their own: per-service validation reports them.
     replicas = sum(n for n in map(get_replicas, spec.Services) if n <= REPLICA_LIMIT)
     if replicas > REPLICA_LIMIT:
         raise InvalidArgument(f"the stack has {replicas} replicas: the limit is {REPLICA_LIMIT}")

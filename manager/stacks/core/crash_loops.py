@@ -17,13 +17,13 @@ from skep.api.types.tasks import TaskState
 def find_new_crash_loop(
     view: View | Transaction, revision: StackRevision, service: Service, now_ns: int
 ) -> CrashCount | None:
-    """Return the crashes of a service's slot that has been crashing since the deploy began."""
+    """Return the crash count of a slot whose crash loop began during the deploy, if any."""
     for task in view.tasks.by(service=service.id):
         crashes = task.crashes and find_slow_loop(task, now_ns)
         if (
             crashes
             and crashes.first_ns >= revision.meta.created_ns
-            # An earlier task may have crashed for lack of a service that has become ready since.
+            # Ignore runs from before the last progress: a dependency may not have been ready.
             and crashes.last_ns - crashes.longest_run_ns > revision.progress_ns
             and task.spec == service.spec.TaskTemplate
             and not has_outlasted(task, crashes, now_ns)

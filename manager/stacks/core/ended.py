@@ -36,7 +36,7 @@ def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int
 
 
 def has_ended_server(view: View | Transaction, service: Service, now_ns: int) -> bool:
-    """Return whether a slot of a service is empty because its server has ended."""
+    """Return whether a slot of a service is empty because its server exited with code 0."""
     tasks = list_completed_tasks(view, service, now_ns)
     return any(is_ended_server(view, service, task) for task in tasks)
 

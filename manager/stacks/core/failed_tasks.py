@@ -50,7 +50,7 @@ def select_failed_tasks(
         return []
     unready = [service for service in services if service.state is not ServiceState.READY]
     has_culprit = any(service.state in _BLAMED_STATES for service in unready)
-    known = {task.Name for task in revision.failed_tasks}
+    recorded_names = {task.Name for task in revision.failed_tasks}
     tasks = []
     for progress in sorted(unready, key=lambda service: service.state not in _BLAMED_STATES):
         if (service := view.services.get(progress.id)) is None:
@@ -59,7 +59,9 @@ def select_failed_tasks(
         newest = sorted({get_error(t): t for t in failures}.values(), key=lambda t: -t.ended_ns)
         if not newest and (progress.state in _BLAMED_STATES or not has_culprit):
             newest = _find_suspect(view, revision, service.id)
-        tasks += [task for task in newest if task.name not in known][:_MAX_TASKS_PER_SERVICE]
+        tasks += [task for task in newest if task.name not in recorded_names][
+            :_MAX_TASKS_PER_SERVICE
+        ]
     return tasks[:MAX_TASKS]
 
 

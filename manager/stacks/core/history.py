@@ -32,10 +32,10 @@ from skep.api.types.stacks import (
 )
 
 KEPT_REVISIONS: Final = 10
-"""A stack keeps this many deployed revisions, and as many others."""
+"""Number of revisions to keep per stack, applied separately to deployed and other revisions."""
 
 ROLLBACK_SUMMARY: Final = "rollback to revision "
-"""The start of a rollback's summary. The number follows, also in the revisions of release 0.3.0."""
+"""Prefix of a rollback's summary, followed by the revision number. Release 0.3.0 wrote it too."""
 
 _NOT_RECORDED: Final = "there is no new revision, so the message is not recorded"
 
@@ -53,7 +53,7 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
 def find_matching(
     view: View | Transaction, stack: str, present: StackSnapshot
 ) -> StackRevision | None:
-    """Return the revision that was deployed last, unless other commands have since changed it.
+    """Return the last deployed revision, or None if the stack has since drifted from it.
 
     Scaling, rotations and labels do not count as changes.
     """
@@ -66,7 +66,7 @@ def find_matching(
 
 
 def find_origin(view: View, stack: str, service: Service) -> StackRevision | None:
-    """Return the revision that gave a service its present release, if one did."""
+    """Return the revision that introduced a service's current release, if any."""
     spec, origin = with_network_names(view, service.spec), None
     for revision in reversed(list_revisions(view, stack)):
         saved = revision.snapshot.services.get(spec.Name)
@@ -112,7 +112,7 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
 
 
 def iter_removals(tx: Transaction, revision: StackRevision) -> Iterator[StackChange]:
-    """Yield a change for each name that a deploy has added, and that its rollback removes."""
+    """Yield a removal for each object that a deploy created and its rollback will delete."""
     for id_ in revision.created_ids:
         if (service := tx.services.get(id_)) and not service.is_removed:
             yield StackChange(Kind="service", Name=service.spec.Name, Action="remove")
@@ -159,7 +159,7 @@ def record_notes(
     response: StackDeployResponse,
     request: StackDeployRequest | StackRollbackRequest,
 ) -> StackDeployResponse:
-    """Store the notes of the revision that a request has started. Errors: FeatureUnavailable."""
+    """Store a request's message and commit on its new revision. Errors: FeatureUnavailable."""
     message = request.Message
     commit = request.Commit if isinstance(request, StackDeployRequest) else ""
     if (message or commit) and tx.schema < REVISION_NOTES.schema:

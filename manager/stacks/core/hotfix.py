@@ -115,7 +115,7 @@ def with_rotations(tx: Transaction, revision: StackRevision) -> StackRevision:
 
 
 def is_replaced_by_active_deploy(tx: Transaction, stack: str, current: Secret, data: bytes) -> bool:
-    """Return whether only the deploy in progress has replaced this data of a secret."""
+    """Return whether a secret's `data` was replaced by the running deploy, not by a rotation."""
     revision = find_in_progress(tx, stack)
     return revision is not None and any(
         (version := tx.secrets.get(saved.id)) is not None
@@ -129,7 +129,7 @@ def is_replaced_by_active_deploy(tx: Transaction, stack: str, current: Secret, d
 def list_versions_of(
     tx: Transaction, contents: Collection[SavedContent], ids: Collection[str]
 ) -> set[str]:
-    """Return the ids of the saved contents that are versions of the same names as `ids`."""
+    """Return the ids in `contents` that are versions of the same secrets or configs as `ids`."""
     current_ids = {current.id for id_ in ids if (current := _find_current(tx, id_))}
     return {
         saved.id

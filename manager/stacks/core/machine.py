@@ -12,7 +12,7 @@ While it is DEPLOYING or PAUSED, a deploy goes through its steps (phases.py), ea
     IMAGES ─ pulled ─► DEPENDENCIES ─ ready ─► JOBS ─ complete ─► SERVICES
                             ▲───── further jobs ─────┘
 
-A step without work is left out. A failure in any step drops the later ones, which are not written.
+Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
 A service that was ready once stays ready, so that a node which fails during a long canary does not
 undo the deploy. The functions are pure: transitions.py carries out the effects of a new state.
@@ -84,7 +84,7 @@ def without_next_steps(revision: StackRevision) -> StackRevision:
 def to_stack_event(event: StoreEvent) -> ObjectEvent | None:
     """Return the event for a change of a revision, with its state as the action, or None."""
     revision: StackRevision = event.object
-    # A revision that is created in a final state records the changes of other commands.
+    # Emit no event for a revision created in a final state: it only records out-of-band changes.
     is_unchanged = (
         revision.state.is_final if event.old is None else event.old.state is revision.state
     )
@@ -105,7 +105,7 @@ def _has_step_ended(revision: StackRevision, unready: Sequence[ServiceProgress])
     if _find(unready, ServiceState.FAILED, ServiceState.STOPPING):
         return False
     states = {service.state for service in unready if step and service.name in step.services}
-    # A service that has its image goes on to wait for its own step.
+    # In the pull step, WAITING counts as done: the image is pulled, and the update comes later.
     return states <= ({ServiceState.WAITING} if revision.pulls else set())
 
 
@@ -141,7 +141,7 @@ def _wait(
 
 
 def _find_subject_to_deadline(unready: Sequence[ServiceProgress]) -> ServiceProgress | None:
-    """Return the service to blame at the deadline; None while rollouts set the pace."""
+    """Return the service to blame at the deadline; None while only rollouts are active."""
     active = _find(unready, ServiceState.CRASHING, ServiceState.STARTING, ServiceState.STOPPING)
     if active is not None or _find(unready, *_IN_ROLLOUT):
         return active

@@ -51,8 +51,8 @@ def summarize_output(output: bytes, secret_texts: Collection[str]) -> str:
     """Return the last lines of some output, masked and truncated, with control codes escaped."""
     lines = output.rstrip().split(b"\n")[-MAX_LINES:]
     # Search past the truncation point, so that a secret that straddles it still matches.
-    reach = 2 * MAX_LINE_LENGTH
-    texts = [_decode(line[: 8 * reach]).rstrip()[: reach + 1] for line in lines]
+    search_length = 2 * MAX_LINE_LENGTH
+    texts = [_decode(line[: 8 * search_length]).rstrip()[: search_length + 1] for line in lines]
     joined = "\n".join(texts)
     present = [text for text in secret_texts if text in joined]
     masked = [_mask(text, present) for text in texts]
@@ -71,7 +71,7 @@ def _iter_parts(text: str) -> Iterator[str]:
 
 
 def _mask(line: str, secret_texts: Iterable[str]) -> str:
-    """Mask the start of a line. Secrets may overlap, so all are found before any is replaced."""
+    """Truncate and mask a line. Secrets may overlap, so all are found before any is replaced."""
     shown = line[:MAX_LINE_LENGTH]
     hidden = {index for match in _TOKEN.finditer(shown) for index in range(*match.span())}
     for text in secret_texts:
@@ -84,8 +84,8 @@ def _mask(line: str, secret_texts: Iterable[str]) -> str:
         for index, char in enumerate(shown)
     )
     escaped = escape_control_characters("".join(parts).expandtabs(4))
-    is_cut = max(len(line), len(escaped)) > MAX_LINE_LENGTH
-    return escaped[:MAX_LINE_LENGTH] + ("..." if is_cut else "")
+    is_truncated = max(len(line), len(escaped)) > MAX_LINE_LENGTH
+    return escaped[:MAX_LINE_LENGTH] + ("..." if is_truncated else "")
 
 
 def _decode(data: bytes) -> str:

@@ -41,7 +41,7 @@ def take_snapshot(
     without_ids: Collection[str] = (),
     uses_stable_side: bool = False,
 ) -> StackSnapshot:
-    """Return a stack's present objects.
+    """Return a snapshot of a stack's current objects.
 
     uses_stable_side: save the stable spec of a service in a rollout, instead of its canary spec.
     """

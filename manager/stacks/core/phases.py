@@ -30,7 +30,7 @@ class DependencyGraph(Struct, frozen=True):
     gates: frozenset[str]
 
     def list_needed(self, names: Iterable[str]) -> set[str]:
-        """Return the services that these depend on, directly or not."""
+        """Return the transitive dependencies of the named services."""
         needed: set[str] = set()
         queue = [*names]
         for name in queue:
@@ -41,7 +41,7 @@ class DependencyGraph(Struct, frozen=True):
 
 
 def build_graph(stack: str, specs: Collection[ServiceSpec]) -> DependencyGraph:
-    """Return the dependencies among a stack's services. Those on other services are left out."""
+    """Return the dependencies among a stack's services. External dependencies are omitted."""
     by_name = {spec.Name.lower(): spec for spec in specs}
     targets: dict[str, list[str]] = {spec.Name: [] for spec in specs}
     gates = set()

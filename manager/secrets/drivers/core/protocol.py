@@ -25,8 +25,8 @@ from skep.api.types.tasks import TaskState
 CAPABILITY: Final = "secretprovider"
 GET_SECRET: Final = "SecretProvider.GetSecret"  # noqa: S105 - the name of a method
 
-# The protocol has numbers where the API has names. The defaults (vip, tcp, ingress) are 0.
-_NUMBERS: Final = {"dnsrr": 1, "udp": 1, "sctp": 2, "host": 1}
+# The protocol encodes the API's enum names as numbers. The defaults (vip, tcp, ingress) are 0.
+_ENUM_VALUES: Final = {"dnsrr": 1, "udp": 1, "sctp": 2, "host": 1}
 
 _WORD_WITH_DIGIT: Final = re.compile(r"\S*[0-9]\S*")
 
@@ -117,18 +117,18 @@ def _convert_endpoint(spec: EndpointSpec) -> DriverEndpointSpec:
     ports = [
         DriverPort(
             Name=port.Name,
-            Protocol=_NUMBERS.get(port.Protocol, 0),
+            Protocol=_ENUM_VALUES.get(port.Protocol, 0),
             TargetPort=port.TargetPort,
             PublishedPort=port.PublishedPort,
-            PublishMode=_NUMBERS.get(port.PublishMode, 0),
+            PublishMode=_ENUM_VALUES.get(port.PublishMode, 0),
         )
         for port in spec.Ports
     ]
-    return DriverEndpointSpec(Mode=_NUMBERS.get(spec.Mode, 0), Ports=ports)
+    return DriverEndpointSpec(Mode=_ENUM_VALUES.get(spec.Mode, 0), Ports=ports)
 
 
 def with_driver_error(task: Task, secret: Secret, reason: str) -> Task:
-    """Return a task with the error of a secret's driver, or without it if `reason` is "".
+    """Return the task with a driver error in its status; an empty `reason` clears the error.
 
     The same object is returned if nothing should be stored, so that retries do not fill the Raft
     log: if another secret's error is shown, or if the errors differ only in times and ids.
@@ -145,5 +145,5 @@ def with_driver_error(task: Task, secret: Secret, reason: str) -> Task:
 
 
 def is_same_error(first: str, second: str) -> bool:
-    """Return whether two messages are equal apart from words with digits."""
+    """Return whether two messages are equal, ignoring words with digits (times and ids)."""
     return _WORD_WITH_DIGIT.sub("0", first) == _WORD_WITH_DIGIT.sub("0", second)

@@ -37,10 +37,10 @@ def compute_renewal_ns(version: Secret) -> int:
     try:
         return parse_settings(version.spec).compute_due_ns(get_current_since_ns(version))
     except InvalidSpec:  # this manager's time zone database lacks the zone
-        return get_current_since_ns(version)  # the renewal fails, and that is reported
+        return get_current_since_ns(version)  # due now, so that the failure is reported
 
 
-def describe_obstacle(view: View | Transaction, secret: Secret) -> str:
+def describe_renewal_blocker(view: View | Transaction, secret: Secret) -> str:
     """Return why a renewal must wait, or "" if it need not.
 
     A renewal waits until every service runs with the current version. Otherwise renewals would
@@ -70,11 +70,9 @@ def check_renewals(view: View, now_ns: int) -> Iterator[Finding]:
 def _report(view: View, secret: Secret, due_ns: int, now_ns: int) -> Iterator[Finding]:
     subject = FindingSubject("secret", secret.spec.Name)
     renewal = f"the renewal of {format_time(due_ns)}"
-    if obstacle := describe_obstacle(view, secret):
+    if blocker := describe_renewal_blocker(view, secret):
         command = f"skep secret usage {subject.name}"
-        yield subject.report(
-            Level.WARNING, "renewal-waits", f"{renewal} waits: {obstacle}", command
-        )
+        yield subject.report(Level.WARNING, "renewal-waits", f"{renewal} waits: {blocker}", command)
     elif now_ns - due_ns >= _FAILURE_DELAY_NS:
         command = f"skep secret rotate --dry-run {subject.name}"
         yield subject.report(Level.ERROR, "renewal-overdue", f"{renewal} is overdue", command)
@@ -82,7 +80,7 @@ def _report(view: View, secret: Secret, due_ns: int, now_ns: int) -> Iterator[Fi
 
 def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]) -> bool:
     specs = task_specs_in_use(view, service)
-    # An update can have stopped all old tasks, and still fail.
+    # Check the previous spec too: an update can still fail after it has stopped all old tasks.
     if service.previous_spec is not None and has_unfinished_update(service):
         specs.append(service.previous_spec.TaskTemplate)
     return any(uses_any(spec, older_ids) for spec in specs)

@@ -48,14 +48,14 @@ _UUID_BYTES: Final = 16
 
 
 class GenerateSettings(Struct, frozen=True, kw_only=True):
-    """The value of a generated secret, and its schedule: an interval, cron times, or neither."""
+    """A generated secret's format and renewal schedule: an interval, cron, or none."""
 
     value: ValueSpec
     interval_ns: int = 0
     cron: CronSchedule | None = None
 
     def compute_due_ns(self, since_ns: int) -> int:
-        """Return when to renew a version that has been the newest since a time; 0 for never."""
+        """Return when to renew a version that became current at `since_ns`; 0 for never."""
         if self.cron is not None:
             return self.cron.next_ns(since_ns + MIN_RENEWAL_NS - 1)
         return since_ns + self.interval_ns if self.interval_ns else 0

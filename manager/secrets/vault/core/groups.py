@@ -16,7 +16,7 @@ from skep.process.backoff import Backoff
 from skep.vault.core.sources import VaultSource, collect_labels, is_synced, parse_source_labels
 
 # Poll after this fraction of the interval, which leaves time for the request and the commit.
-_PERIOD_SHARE: Final = 0.9
+_PERIOD_FRACTION: Final = 0.9
 _MAX_FIRST_DELAY_S: Final = 60.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 _MAX_TICK_S: Final = 3.0
@@ -24,7 +24,7 @@ _TICKS_PER_INTERVAL: Final = 20
 
 
 class SyncGroup(NamedTuple):
-    """A path in Vault, and the identity that reads it. An empty role is the swarm's."""
+    """A path in Vault, and the identity that reads it. An empty role means the swarm default."""
 
     stack: str
     role: str
@@ -32,7 +32,7 @@ class SyncGroup(NamedTuple):
 
 
 def is_current_synced(secret: Secret) -> bool:
-    """Return whether a secret is the version that follows Vault."""
+    """Return whether a secret is the current version of a synced secret."""
     return is_synced(secret.spec) and not is_older_version(secret)
 
 
@@ -78,20 +78,20 @@ def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> 
 
 
 def has_same_value(stored: SecretSpec, new: SecretSpec) -> bool:
-    """Return whether two specs select the same value, with the rights of the same stack."""
+    """Return whether two specs select the same Vault value on behalf of the same stack."""
     return _select_value(stored) == _select_value(new)
 
 
 def compute_first_read_s(group: SyncGroup, now_s: float, interval_s: float) -> float:
-    """Return when to read a group first. The groups are spread evenly."""
-    share = zlib.crc32("\0".join(group).encode()) / 2**32
-    delay_s = share * min(interval_s * _PERIOD_SHARE, _MAX_FIRST_DELAY_S)
+    """Return the time of a group's first read, with jitter to spread the load."""
+    fraction = zlib.crc32("\0".join(group).encode()) / 2**32
+    delay_s = fraction * min(interval_s * _PERIOD_FRACTION, _MAX_FIRST_DELAY_S)
     return _round_down(now_s + delay_s, interval_s)
 
 
 def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> float:
-    """Return when to read again, after this many failures in a row."""
-    period_s = interval_s * _PERIOD_SHARE
+    """Return the time of the next read, backing off after consecutive `failures`."""
+    period_s = interval_s * _PERIOD_FRACTION
     if failures:
         return started_s + min(period_s, _BACKOFF.delay_s(failures))
     return _round_down(started_s + period_s, interval_s)

@@ -11,7 +11,7 @@ from skep.vault.core.sources import expand_placeholders, validate_labels
 
 
 def check_leased_secret(spec: SecretSpec) -> None:
-    """Reject invalid settings or placeholders, and data. Errors: InvalidSpec."""
+    """Reject a spec with data, invalid settings or invalid placeholders. Errors: InvalidSpec."""
     labels = validate_labels(spec)
     if spec.Data:
         raise InvalidSpec("a leased secret takes no data: each task gets its own from Vault")

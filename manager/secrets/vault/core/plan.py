@@ -79,9 +79,9 @@ def plan_sync(
         if hmac.compare_digest(data, secret.spec.Data):
             continue
         values[name] = data
-        left = find_rolled_back(view.secrets, secret) if keeps_rollbacks else None
-        if left is not None and hmac.compare_digest(data, left.spec.Data):
-            number = get_number(view.secrets, left)
+        rolled_back = find_rolled_back(view.secrets, secret) if keeps_rollbacks else None
+        if rolled_back is not None and hmac.compare_digest(data, rolled_back.spec.Data):
+            number = get_number(view.secrets, rolled_back)
             rollbacks[name] = f"version {number} was rolled back, but Vault still has its value"
     if values and rollbacks.keys() == values.keys():
         return SyncPlan(failures=failures, rollbacks=rollbacks)

@@ -110,7 +110,7 @@ def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
 
 
 def _changes_at_each_read(view: View, secret: Secret, now_ns: int) -> bool:
-    """Return whether the last versions have followed each other at the secret's interval."""
+    """Return whether each of the last few polls has created a new version."""
     if not secret.records or secret.records[-1].cause is not Cause.SYNCED:
         return False
     versions = list_versions(view.secrets, secret.spec.Name)[-_UNSTABLE_VERSIONS:]

@@ -11,7 +11,7 @@ from skep.vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.values import read_fields
 
-_USED_SHARE_OF_LIFETIME: Final = 0.6
+_REREAD_LIFETIME_FRACTION: Final = 0.6
 _MIN_REREAD_S: Final = 1.0
 
 
@@ -19,7 +19,7 @@ class VaultReading(Struct, frozen=True):
     """The fields at a path.
 
     is_stored:  the data is static. Otherwise a secrets engine may generate it for each read.
-    reread_s:  the time after which they must be read again, because they rotate or expire.
+    reread_s:  seconds until the fields must be read again, because they rotate or expire.
     """
 
     fields: dict[str, Any]
@@ -34,10 +34,10 @@ class FieldSource(Protocol):
     """Reads stored values with the rights of a stack."""
 
     async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
-        """Return the fields at a path. An empty role is the swarm's.
+        """Return the fields at a path. An empty role means the swarm default.
 
         is_polling: a background read, for which a denial need not trigger an immediate re-login.
-        Errors:  a subclass of VaultError; InvalidSpec for the swarm's settings.
+        Errors:  a subclass of VaultError; InvalidSpec if the swarm's Vault settings are invalid.
         """
         ...
 
@@ -46,5 +46,5 @@ def to_reading(response: VaultResponse, epoch_s: float) -> VaultReading:
     """Return the reading for a response without a lease."""
     reread_s = find_rotation_s(response, epoch_s)
     if reread_s is None and (lifetime_s := find_lifetime_s(response, (), epoch_s) or 0) > 0:
-        reread_s = max(lifetime_s * _USED_SHARE_OF_LIFETIME, _MIN_REREAD_S)
+        reread_s = max(lifetime_s * _REREAD_LIFETIME_FRACTION, _MIN_REREAD_S)
     return VaultReading(read_fields(response), is_stored(response), reread_s or math.inf)
