@@ -57,7 +57,7 @@ class _ServiceState:
 
 
 class AutoscaleLoop:
-    """Evaluates each autoscaled service every `PERIOD_S`. Without such services, it only waits."""
+    """Evaluates each autoscaled service every `PERIOD_S`. It is idle if there are none."""
 
     def __init__(
         self,
@@ -147,7 +147,7 @@ class AutoscaleLoop:
         state: _ServiceState,
         get_gateways: Callable[[], Gateways],
     ) -> Iterator[Callable[[Transaction], None]]:
-        """Evaluate a service, and yield the change of its count if it needs one."""
+        """Evaluate a service, and yield a store update if its replica count must change."""
         service = view.services.get(service_id)
         if service is None or not can_store_decisions(view):
             return

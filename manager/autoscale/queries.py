@@ -69,7 +69,7 @@ class QueryPoller:
                 reading = await self._query(service_id, policy)
             except SkepError as error:
                 reading = _build_failure(policy, error.message)
-            except Exception as error:  # the fallback applies, and the poll goes on
+            except Exception as error:  # keep polling; the fallback count applies meanwhile
                 log.exception("autoscale.query_failed", service_id=service_id)
                 reading = _build_failure(policy, f"internal error: {type(error).__name__}")
             self._polls[service_id].reading = reading

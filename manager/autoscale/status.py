@@ -38,7 +38,7 @@ class NotAutoscaled(NotFound):
 
 
 def list_autoscalers(env: AutoscaleEnv) -> list[AutoscalerStatus]:
-    """Return all autoscaled services, by name. Only the leader has their readings."""
+    """Return all autoscaled services, sorted by name. Only the leader has their readings."""
     view, evaluations = env.store.view(), env.scaling_evaluations() or {}
     services = (
         service for service in view.services.by(label=AUTOSCALE_MAX.name) if not service.is_removed

@@ -27,7 +27,7 @@ from skep.api.types.swarm import CAConfig
 def create_root_ca(issuer: Issuer, config: CAConfig) -> RootCA:
     """Return the root CA of a new cluster: the root in `config`, or else a generated root.
 
-    Without a SigningCACert, the CACert of the first external CA that has one is the root.
+    If SigningCACert is unset, the first CACert among the external CAs becomes the root.
     Errors:  InvalidSpec, including for a root that has neither a key nor an external CA.
     """
     config = normalise_ca_config(issuer, config)

@@ -78,7 +78,7 @@ class LocalIssuer:
             raise InvalidSpec("CA certificate expires too soon: it must last for a year at least")
         if key and _load_signing_key(key).public_key() != root.public_key():
             raise InvalidSpec("the signing CA key is not that of the signing CA certificate")
-        if weakness := describe_weak_key(root):  # earlier releases accept it
+        if weakness := describe_weak_key(root):  # only warn, since earlier releases accept it
             log.warning("ca.weak_root", key=weakness, remedy="docker swarm ca --rotate")
         return RootKeyPair(to_pem(root).decode(), key)
 

@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 # Changes are batched for this long, since every node is updated during a rotation.
 _DEBOUNCE_S = 0.1
 _CACHE_SIZE = 20_000
-# A check may verify a signature for each node.
+# Nodes are checked in batches, since each may need a signature verification.
 _NODES_PER_CHECK = 50
 
 
@@ -137,7 +137,7 @@ def _is_relevant(event: StoreEvent) -> bool:
     old, new = event.old, event.object
     if isinstance(new, Cluster):
         return old is None or old.root != new.root
-    # A new node is checked when it registers. It then reports its issuer, which saves verifying it.
+    # A new node is checked when it registers. It then reports its issuer, saving a signature check.
     return event.action is Action.REMOVE or (
         old is not None
         and (old.certificate != new.certificate or old.description != new.description)

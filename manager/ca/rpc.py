@@ -76,7 +76,7 @@ class CAService:
         response = GetSourceAddressResponse(source=context.connection.peer_host)
         view = self._env.store.view()
         if is_withheld(view, JOINS_BEHIND_NAT):
-            return response  # without direct addresses, the caller cannot detect NAT, so it joins
+            return response  # omit the direct addresses, which disables the caller's NAT check
         node = view.nodes.get(self._env.node_id)
         if node is not None and node.manager is not None and has_engine(node.description):
             addresses = [node.manager.address]

@@ -14,11 +14,11 @@ from manager.state.replicated_store import ReplicatedStore
 
 _PROBE_INTERVAL_S: Final = 1.0
 _MAX_CONCURRENT_PROBES: Final = 100
-_VERSION_CHECK_INTERVAL_S: Final = 5.0  # the check visits all nodes
+_VERSION_CHECK_INTERVAL_S: Final = 5.0  # rate-limited, since the check scans all nodes
 
 
 class AbsentNodes:
-    """Probe results for the nodes whose tasks get traffic although their daemons do not respond.
+    """Probe results for nodes whose daemons are unresponsive, but whose tasks still get traffic.
 
     now_s:        returns the time of the `NodeClock`.
     on_host_up:   called with the id of each node whose host answers a probe.

@@ -56,7 +56,7 @@ log = structlog.get_logger(__name__)
 
 # How long a node has to retry after its registration was refused or slow.
 _REREGISTER_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
-# After a registration this slow, an agent of release 0.2 may give up before it has the response.
+# After a registration this slow, an agent of release 0.2 may time out before the response.
 _SLOW_REGISTRATION_S = 2.0
 # Maximum queue time for agents of 0.3.0 or later, whose own timeout is a minute. Queueing costs
 # nothing, whereas refusing them may leave the leader idle while they back off.
@@ -111,7 +111,7 @@ class AgentSessions:
         self._reconnect_window_s = 0.0
         self._update_intervals()
         self._is_closed = False
-        # By node: the callbacks for the end of its session, and the feed of its session messages.
+        # Keyed by node id: the session-end callbacks, and the session message feeds.
         self._on_end: dict[str, list[Callable[[SkepError], None]]] = {}
         self._feeds: dict[str, _SessionFeed] = {}
         self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
@@ -155,18 +155,18 @@ class AgentSessions:
         """
         self._store.view().nodes.require(node_id)
         self._table.excuse(node_id, math.inf)
-        started_s, may_have_left = self._clock.now_s(), True
-        is_patient = supported_version(registration.description) > 1
+        started_s, may_have_given_up = self._clock.now_s(), True
+        has_long_timeout = supported_version(registration.description) > 1
         try:
-            await self.load.registrations.enter(_MAX_QUEUE_WAIT_S if is_patient else None)
+            await self.load.registrations.enter(_MAX_QUEUE_WAIT_S if has_long_timeout else None)
             try:
                 session_id = await self.register(node_id, registration)
             finally:
                 self.load.registrations.leave()
-            may_have_left = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
+            may_have_given_up = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
             return session_id
         finally:
-            if may_have_left:
+            if may_have_given_up:
                 self._table.excuse(node_id, self._detector.now_s() + _REREGISTER_TIMEOUT_S)
 
     async def register(self, node_id: str, registration: Registration) -> str:
@@ -181,7 +181,7 @@ class AgentSessions:
         self._end_streams(node_id)
         self._detector.register(node_id, session_id)
         self._on_end[node_id] = []
-        # The agent cannot send heartbeats before it knows the session.
+        # Suspend the timeout: the agent cannot send heartbeats until it has the session id.
         self._table.excuse(node_id, math.inf)
         try:
             # Write even if the node looks ready: a change that marks it down may be in flight.
@@ -218,7 +218,7 @@ class AgentSessions:
         self.stats.record(self._store.view(), node_id, report, now_s)
 
     def list_peer_hostnames(self, node_id: str) -> dict[str, str]:
-        """Return the names of the nodes that a node cannot reach, by their ids."""
+        """Return the names of the peers that a node cannot reach, keyed by node id."""
         report, nodes = self.health.latest.get(node_id), self._store.view().nodes
         peers = (nodes.get(path.node_id) for path in (report.broken_paths if report else ()))
         return {peer.id: peer.display_name for peer in peers if peer is not None}
@@ -277,7 +277,7 @@ class AgentSessions:
         return feed
 
     def build_session_info(self, node_id: str, session_id: str) -> SessionInfo:
-        """Return the present content of a node's session messages. Errors: NoSession."""
+        """Return the current content of a node's session messages. Errors: NoSession."""
         view = self._store.view()
         node = view.nodes.get(node_id)
         if node is None:
@@ -340,8 +340,8 @@ class AgentSessions:
                     async for events in changes:
                         for event in events:
                             self._on_event(event)
-                        has_moved = self._host_networks.note_changes(events)
-                        if has_moved or self._concerns_all_sessions(events):
+                        have_blocks_changed = self._host_networks.note_changes(events)
+                        if have_blocks_changed or self._concerns_all_sessions(events):
                             await self._refresh_sessions()
             except LaggedBehind:
                 log.warning("sessions.lagged")

@@ -41,7 +41,7 @@ _NODES_PER_CHANGE = 50
 
 
 class FailureDetector:
-    """Holds the table of one term's sessions, and enforces its deadlines."""
+    """Holds the session table of one leadership term, and enforces its deadlines."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class FailureDetector:
         return self._node_clock.read_s(self._clock.now_s())
 
     def register(self, node_id: str, session_id: str) -> None:
-        """Start the deadline of a new session. A lost node keeps its tasks."""
+        """Start the deadline of a new session. This cancels a pending eviction."""
         self._discard_absence(node_id)
         self.table.register(node_id, session_id, self.now_s())
 
@@ -113,7 +113,7 @@ class FailureDetector:
             await self._sleep()
 
     def _list_nodes_to_probe(self) -> dict[str, float]:
-        """Return the silent nodes whose tasks still get traffic, and since when they are absent."""
+        """Return the silent nodes whose tasks still get traffic, and when each became absent."""
         now_s, nodes = self.now_s(), self._store.view().nodes
         self._expired_ids = {id_ for id_ in self._expired_ids if may_get_traffic(nodes.get(id_))}
         silent = dict.fromkeys([*self.table.list_overdue(now_s), *self._expired_ids], now_s)
@@ -125,7 +125,7 @@ class FailureDetector:
         absent_since, nodes = self.table.absent_since, self._store.view().nodes
         is_mass_failure = self.table.is_mass_failure(absent_since)
         if is_mass_failure and (self._meter.is_behind or self._meter.is_congested):
-            return  # the agents have given up on this manager, and writes would slow it further
+            return  # this manager's overload is the likely cause, and writes would add to it
         cutoff_s = self.now_s() - _REREGISTRATION_S
         disconnected = [
             node.id
@@ -146,7 +146,7 @@ class FailureDetector:
         await self._update_absent_nodes(unreachable, mark_unreachable)
 
     async def _evict(self, expired: Sequence[str]) -> None:
-        """Mark lost nodes as down, as fast as the rate limit allows; the others wait as unknown."""
+        """Mark lost nodes as down, subject to the rate limit; queued nodes are marked unknown."""
         for node_id in expired:
             self._on_expired(node_id)
             self._evictions.add(node_id)

@@ -26,7 +26,7 @@ _IDS_PER_MESSAGE = _IDS_PER_ITEM * _ITEMS_PER_MESSAGE
 
 
 class _Part:
-    """As much of a network's update as fits into one message."""
+    """A piece of a network update that fits into one message."""
 
     def __init__(self, change: NetworkUpdate) -> None:
         self._change = change

@@ -56,7 +56,7 @@ class OutboxEnv:
 
 
 class Outbox(Feed[OverlayUpdate]):
-    """The state of one stream. It holds each of its rounds until the node has confirmed it."""
+    """The state of one stream. It keeps each round open until the node has confirmed it."""
 
     __slots__ = (
         "_assignments",

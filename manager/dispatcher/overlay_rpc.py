@@ -110,7 +110,7 @@ class OverlayRpcService:
 
         Errors:  NoSession, NotLeader.
         """
-        # Refuse late calls of a closed session: their list is older than the current addresses.
+        # Refuse late calls of a closed session: their attachment list may be stale.
         self._require_loop().check_session(caller().node_id, request.session_id)
         in_use = {
             (attachment.container_id, attachment.network_id) for attachment in request.attachments

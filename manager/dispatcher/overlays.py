@@ -116,7 +116,7 @@ class OverlayLoop:
         )
 
     def resync(self, view: View) -> None:
-        """Let the next round read everything, since changes may have been missed."""
+        """Make the next round a full resync, since changes may have been missed."""
         ingress_ids = (network.id for network in view.networks.scan() if network.spec.Ingress)
         self._ingress_id = next(ingress_ids, "")
         for node_ids in (self._nodes_without_stream, self._awaited_nodes, self._serving_down_nodes):
@@ -147,7 +147,7 @@ class OverlayLoop:
                 self._record_node(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
             case Cluster() as cluster if _has_new_level(cluster, event.old):
-                self._open_round().is_resync = True  # the level decides the routes' retries
+                self._open_round().is_resync = True  # the compatibility level affects retries
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._open_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
@@ -283,7 +283,7 @@ class OverlayLoop:
         has_stream = node_id in self._outboxes
         if not has_stream:
             self._nodes_without_stream.add(node_id)
-        # A node that is paused for its full disk still confirms its updates.
+        # A node that is paused because its disk is full still confirms its updates.
         if has_stream and is_paused(node):
             return
         if is_awaited(node):
@@ -365,7 +365,7 @@ def _list_scopes(settings: AccessSettings | None) -> list[AccessScope]:
 
 
 class _Round:
-    """The changes for one round: dirty objects by network id, and the nodes that they are on."""
+    """The changes for one round: dirty objects by network id, and the affected nodes."""
 
     def __init__(self, number: int) -> None:
         self.number = number

@@ -1,6 +1,6 @@
 """ACME client (RFC 8555) built on Certbot's `acme` library.
 
-The library is large, so the methods import it. They all run in threads.
+The library is large, so it is imported lazily inside the methods, which all run in threads.
 """
 
 # ruff: noqa: PLC0415
@@ -68,7 +68,8 @@ class AcmeClient:
             try:
                 return self._create_order(_build_renewal_order(identifiers, replaces))
             except AcmeError as error:
-                # An earlier order may have named this certificate, or another account owns it.
+                # Fall back to a plain order if the CA refuses: an earlier order may already have
+                # replaced this certificate, or another account may own it.
                 if not error.is_refusal:
                     raise
         return self._create_order(messages.NewOrder(identifiers=identifiers))
@@ -107,7 +108,7 @@ class AcmeClient:
         with self._translate_errors():
             response = self._post(url)
             if is_foreign(received := _to_outbound(response), has_own_format=not received.is_html):
-                raise AcmeError(self._describe_foreign(received))
+                raise AcmeError(self._describe_non_acme_response(received))
             return response.content
 
     def fetch_renewal_info(self, pem: bytes) -> RenewalInfo:
@@ -217,7 +218,9 @@ class AcmeClient:
         response, retry_after_s = _to_outbound(self._last_response), self._parse_retry_after_s()
         problem = _parse_problem(response.body)
         if problem is None or is_foreign(response, has_own_format=True):
-            return AcmeError(self._describe_foreign(response), retry_after_s=retry_after_s)
+            return AcmeError(
+                self._describe_non_acme_response(response), retry_after_s=retry_after_s
+            )
         is_refusal = (
             400 <= response.status < 500
             and response.status != 429
@@ -227,7 +230,7 @@ class AcmeClient:
             _describe_error(problem), is_refusal=is_refusal, retry_after_s=retry_after_s
         )
 
-    def _describe_foreign(self, response: OutboundResponse) -> str:
+    def _describe_non_acme_response(self, response: OutboundResponse) -> str:
         return f"{self._settings.directory} gave no ACME response: {describe_foreign(response)}"
 
 

@@ -16,7 +16,7 @@ _POLL_S: Final = 0.05
 class DrainTracker:
     """Tracks the tasks that are draining in this leader's term. A new leader restarts the timers.
 
-    count_gateways: returns how many gateways list a task, or its marker, as draining.
+    count_gateways: returns how many gateways report a task (or its streams marker) as draining.
     """
 
     def __init__(

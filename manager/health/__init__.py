@@ -6,5 +6,5 @@ untrusted, and a node may lie: `core/reports.py` truncates and sanitizes each re
     core/reports ──► core/findings ──────────────► findings of `skep status`
                  └─► loop, core/cut_off ─────────► the scheduler and updates
 
-`core/graph.py` decides for both which end of a broken path is at fault.
+`core/graph.py` decides which end of a broken path is at fault, for both consumers.
 """

@@ -16,7 +16,7 @@ log = structlog.get_logger(__name__)
 
 _INTERVAL_S: Final = 0.5
 _PAUSE_PER_STEP_S: Final = 50e-6  # about 25 times the cost of checking one path or node
-_MAX_STEPS_ON_LOOP: Final = 2000
+_MAX_INLINE_STEPS: Final = 2000
 
 
 async def track_cut_off_nodes(
@@ -35,7 +35,7 @@ async def track_cut_off_nodes(
             view, latest = store.view(), dict(reports.latest)
             path_count = sum(len(report.broken_paths) for report in latest.values())
             steps = path_count and path_count + len(view.nodes)
-            if steps > _MAX_STEPS_ON_LOOP:
+            if steps > _MAX_INLINE_STEPS:
                 present = await asyncio.to_thread(find_cut_off, view, latest)
             else:
                 present = find_cut_off(view, latest)

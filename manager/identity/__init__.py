@@ -8,7 +8,7 @@
 Invariants:
 - A key is published before it signs, and until its last token has expired.
 - The schedule never activates a key that the cluster's Vault rejects.
-- A node gets tokens only for its own tasks that should run. Only the leader uses `SYNC_AUDIENCE`.
+- A node gets tokens only for its own live tasks. Only the leader uses `SYNC_AUDIENCE`.
 - Tokens are not stored.
 
 Source:  RFC 7517 and 7519; OpenID Connect Discovery 1.0.

@@ -41,7 +41,7 @@ async def list_keys(store: Store) -> list[SigningKeyStatus]:
 
 
 async def rotate_key(store: Store, *, is_now: bool, is_revoking: bool) -> list[SigningKeyStatus]:
-    """Publish the next key, or with a flag activate it; return the keys. Errors: Conflict."""
+    """Publish the next key, and optionally activate it; return all keys. Errors: Conflict."""
     new_key = await generate_key()
     await store.update(lambda tx: rotate_keys(tx, new_key, is_now=is_now, is_revoking=is_revoking))
     return describe_keys(store.view())

@@ -32,7 +32,7 @@ class IdentityService:
 
         Errors:  TokenRefused, InvalidArgument, FeatureUnavailable, Unavailable.
         """
-        # A manager that is cut off must not sign for a task that has ended since.
+        # A partitioned manager must not use stale state to sign for a task that has ended.
         await self._read_barrier()
         view = self._store.view()
         granted = authorize_token(
@@ -42,7 +42,7 @@ class IdentityService:
         is_for_leases = request.audience == VAULT_AUDIENCE and has_leased_secret(view, task)
         try:
             settings = msgspec.msgpack.encode(load_settings(view)) if is_for_leases else b""
-        except InvalidSpec as error:  # the task's error needs no prefix for the Docker CLI
+        except InvalidSpec as error:  # drop the Docker CLI prefix from the task's error
             raise InvalidArgument(error.reason) from error
         return IssueTokenResponse(
             token=await issue_token(self._store, granted),

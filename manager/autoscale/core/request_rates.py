@@ -1,4 +1,4 @@
-"""Read a service's request rate from the running totals that the nodes' gateways report."""
+"""Read a service's request rate from the cumulative counters that the nodes' gateways report."""
 
 from __future__ import annotations
 
@@ -66,12 +66,12 @@ class RequestMeter:
         if previous is not None and previous.instance == instance:
             count = requests.started - previous.requests.started
             if count > 0:
-                # Spread over the whole interval, so that a delayed report is not taken for a burst.
+                # Spread over the whole interval, so that a delayed report is not seen as a burst.
                 self._increases.append(_Increase(previous.time_s, now_s, count))
         self._expire(now_s)
 
     def may_have_requests(self) -> bool:
-        """Return whether a request has arrived lately, or was open at a node's last report."""
+        """Return whether a request arrived recently, or was open at a node's last report."""
         return bool(self._increases) or any(total.requests.open for total in self._totals.values())
 
     def read(self, target: float, gateways: Gateways, now_s: float) -> Reading:

@@ -21,7 +21,7 @@ from skep.api.types.autoscale import Metric
 from skep.api.types.resources import Limit, ResourceObject
 from skep.api.types.tasks import TaskSpec
 
-# Tasks that use this much of their CPU limit are saturated: their demand is unknown, and higher.
+# Tasks that use this much of their CPU limit are saturated: real demand may be much higher.
 _SATURATED: Final = 0.95
 SATURATION_FACTOR: Final = 3
 
@@ -61,10 +61,10 @@ def collect_usage(
         side = []
         for task in tasks:
             sample = stats.get_task(task.id, now_s)
-            warm_s = now_s - (now_ns - task.running_ns) / 1e9 + warm_up_s
-            if sample is None and now_s >= max(warm_s, stats.started_s) + stats.extra_wait_s:
+            warm_up_end_s = now_s - (now_ns - task.running_ns) / 1e9 + warm_up_s
+            if sample is None and now_s >= max(warm_up_end_s, stats.started_s) + stats.extra_wait_s:
                 unreported += 1
-            elif sample is None or sample.time_s < warm_s:
+            elif sample is None or sample.time_s < warm_up_end_s:
                 warming_up += 1
             else:
                 usage, limit = sample.usage, get_limit(task.spec, Metric.CPU)
@@ -113,7 +113,7 @@ def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Rea
     high = low + target.value * (usage.warming_up + usage.unreported)
     notes = ["the tasks are at their CPU limit" if low > total else "", _describe_unmeasured(usage)]
     if max(means) <= target.value:
-        # The idle usage of an update's extra tasks adds up, although no task is overloaded.
+        # No task is overloaded, so do not scale up for the idle usage of an update's extra tasks.
         low = min(low, target.value * replicas)
     note = "; ".join(filter(None, notes))
     return Reading(metric=metric, target=target.value, total=total, low=low, high=high, note=note)

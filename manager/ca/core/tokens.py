@@ -1,8 +1,8 @@
 """Verify the join tokens of `docker swarm join`, and let them expire.
 
 Tokens expire only if the swarm has the label `skep.join-token.ttl`.
-A token is replaced halfway through its life, and stays valid to its end. So a token that
-`docker swarm join-token` has just printed is good for at least half the lifetime.
+A token is replaced halfway through its life, but stays valid until it expires. So a token that
+`docker swarm join-token` has just printed is valid for at least half the lifetime.
 """
 
 from __future__ import annotations

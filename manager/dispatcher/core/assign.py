@@ -100,9 +100,7 @@ class NodeAssignments:
             new = None
             if task is not None:
                 task, missing_ids = self._driver_values.resolve(task, view)
-                if _may_hold_back(old, task) and (
-                    missing_ids or _is_service_removed(task, services)
-                ):
+                if _may_defer(old, task) and (missing_ids or _is_service_removed(task, services)):
                     continue
                 new = _to_sent_task(task, missing_ids)
             if old is not None:
@@ -129,7 +127,7 @@ class NodeAssignments:
         if task is None or task.node_id != self._node_id or not (task.service_id or task.pull_for):
             return None  # a task without a service is a standalone container's attachment
         if _get_required_version(task.spec, task.service_labels) > self._wire_version:
-            return None  # the agent would ignore a label, or fail to decode this and later messages
+            return None  # the agent is too old: it would ignore a label, or fail to decode it
         return task if task.status.State >= TaskState.ASSIGNED else None
 
     def _count_dependencies(
@@ -173,7 +171,7 @@ def _is_service_removed(task: Task, services: Rows[Service]) -> bool:
     return service is not None and service.is_removed
 
 
-def _may_hold_back(sent: _SentTask | None, task: Task) -> bool:
+def _may_defer(sent: _SentTask | None, task: Task) -> bool:
     """Return whether a task may be deferred, because its node has yet to write its secrets.
 
     A task that the node already has is always sent to a new session, or the node would remove it.
@@ -205,7 +203,7 @@ def _intern(sent: _SentTask) -> _SentTask:
 
 
 def _get_required_version(spec: TaskSpec, labels: dict[str, str]) -> int:
-    """Return the oldest wire version for a task, computed once for the tasks of a service."""
+    """Return the minimum wire version that a task requires. The result is cached per service."""
     key = id(spec), id(labels)
     if (cached := _required_versions.get(key)) is None:
         cached = _required_versions.intern(key, (required_task_version(spec, labels), spec, labels))

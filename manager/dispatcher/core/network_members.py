@@ -2,7 +2,7 @@
 
 A *member* is a task, node or HTTP gateway with an address on a network. A *target* is a task that
 its service's load balancer may send connections to (`state/queries/targets.py`). With
-`skep.dns.early`, starting tasks stand in while a service has no target.
+`skep.dns.early`, starting tasks serve as targets while a service has no healthy task.
 
 This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
 target's weight (see `rollouts/core/traffic.py`) into `OverlayService.targets`, and the weights for

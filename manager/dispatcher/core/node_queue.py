@@ -25,7 +25,7 @@ _HIGH_LOAD_NODE_COUNT = 32
 # because a large deploy has longer gaps.
 _MIN_PAUSE_S = 0.2
 _PAUSE_PER_NODE_S = 0.0004
-# While reports wait this long, more assignments would only lengthen their queue.
+# Throttle while status reports queue for this long: more assignments would add to the backlog.
 _MAX_REPORT_WAIT_S = 0.5
 _CONGESTED_NODES_PER_S = 10
 _PACED_TURN_S = 0.02
@@ -58,7 +58,7 @@ class NodeQueue:
         return self._bulk.is_loaded
 
     def add(self, node_id: str, *, is_urgent: bool = False) -> None:
-        """Record that a node has a change. An urgent change also sends its other changes."""
+        """Record that a node has a change. An urgent change also promotes its bulk changes."""
         lane = self._urgent if is_urgent or node_id in self._urgent.waiting else self._bulk
         count = self._bulk.waiting.pop(node_id, 0) if is_urgent else 0
         lane.add(node_id, count + 1)
@@ -71,7 +71,7 @@ class NodeQueue:
     def take(self, now_s: float, report_wait_s: float = 0.0) -> tuple[list[str], float]:
         """Return the nodes to serve now, and the seconds until the next call, or `inf`.
 
-        report_wait_s: how long the nodes' status reports wait for the manager.
+        report_wait_s: the current queueing delay of the nodes' status reports.
         """
         urgent, bulk = self._urgent, self._bulk
         is_congested = bulk.is_loaded and report_wait_s > _MAX_REPORT_WAIT_S

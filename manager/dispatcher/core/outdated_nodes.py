@@ -1,4 +1,4 @@
-"""Keep tasks and addresses valid for an *outdated* node, which serves but receives no updates.
+"""Keep tasks and addresses valid for an *outdated* node, which routes traffic but gets no updates.
 
 Without its daemon or its session, a node keeps sending connections to the tasks that it last knew.
 So stopping these tasks is delayed (manager/dispatcher/overlays.py), and their addresses stay
@@ -24,7 +24,7 @@ LINGER_S: Final = 60.0
 def may_route_to(view: View, node: Node, task: Task) -> bool:
     """Return whether an outdated node may send connections to a task."""
     if task.meta.created_ns > node.meta.updated_ns:
-        return False  # the node was absent already
+        return False  # the task was created after the node lost its session
     network_ids = {network.network_id for network in task.networks if network.addresses}
     own_tasks = view.tasks.by(node=node.id)
     attachments = [*node.networks, *node.gateway_networks]
@@ -49,7 +49,7 @@ def may_linger(view: View, task: Task, now_ns: int) -> bool:
 
 
 def _allows_lingering(tasks: list[Task]) -> bool:
-    """Return whether a service still wants tasks, and none of them waits for another's stop."""
+    """Return whether a service still wants tasks, and none is waiting for an old task to stop."""
     wanted = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
     return bool(wanted) and not any(
         other.desired_state < TaskState.RUNNING or is_refused_by_scheduler(other)

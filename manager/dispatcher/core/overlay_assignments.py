@@ -14,9 +14,9 @@ from skep.api.types.overlay import Member, NetworkUpdate, OverlayKey
 
 @dataclass(slots=True)
 class _Position:
-    """The versions of a network's feeds that a node has; None for a feed that it has not read.
+    """A node's read position in a network's feeds. A version is None until that feed is read.
 
-    own_members: the node's own node members, as long as it does not read all of them.
+    own_members: the node's own sandbox and gateway, sent separately until it reads the node feed.
     partners:    its probe partners.
     """
 

@@ -1,6 +1,6 @@
-"""Part of an overlay network's state, kept once for all nodes, with a history of its changes.
+"""A versioned part of an overlay network's state, shared by all nodes, with a change history.
 
-A reader remembers only the version that it has. Readers at the same version get the same update
+A reader tracks only its last-read version. Readers at the same version get the same update
 object, so that it is computed and encoded once.
 """
 
@@ -25,7 +25,7 @@ _MIN_HISTORY_ITEMS: Final = 1024
 class CurrentValues:
     """The values of objects that may have changed; None, or the weight 0, for a removed object.
 
-    `targets` maps the ids of services that are not in `services` to the weights of some tasks.
+    `targets` maps the ids of services that are not in `services` to their updated task weights.
     """
 
     members: dict[str, Member | None] = field(default_factory=dict)
@@ -43,14 +43,14 @@ class Feed:
         self.members: dict[str, Member] = {}
         self.services: dict[str, OverlayService] = {}  # without targets
         self.targets: dict[str, dict[str, int]] = {}
-        # The ids that each of the latest versions changed, and their total number.
+        # The changed ids of each recent version, and the total id count.
         self._history: deque[DirtySet] = deque()
         self._history_items = 0
-        # The results of `read`, until the next change.
+        # Cached results of `read`, cleared on each change.
         self._updates: dict[tuple[int | None, bool], NetworkUpdate] = {}
 
     def commit(self, current: CurrentValues) -> bool:
-        """Store the values; return whether any has changed, which makes a new version."""
+        """Store the values; return whether any has changed, which creates a new version."""
         changed = DirtySet()
         for member_id, member in current.members.items():
             if self._put_member(member_id, member):
@@ -80,9 +80,9 @@ class Feed:
         return self.version - version <= len(self._history)
 
     def read(self, since: int | None, *, supports_target_deltas: bool = True) -> NetworkUpdate:
-        """Return the changes since a version; everything for None.
+        """Return the changes since a version, or the full state if `since` is None.
 
-        The changes of several versions may remove an object that the reader never had.
+        An update that spans several versions may remove an object that the reader never saw.
         """
         key = since, supports_target_deltas or since is None
         if key not in self._updates:

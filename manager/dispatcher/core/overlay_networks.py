@@ -6,7 +6,7 @@ tasks, so a node needs the node members of other nodes only once it has a task o
 The exception is its few probe partners.
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
-reads the whole service with its canary and stable sides, because all weights may change together.
+rebuilds the service with its canary and stable sides, because all weights may change together.
 
 The *probe partners* of a node are the nodes that it probes even without tasks.
 A tunnel carries frames only between members that both nodes know. So partners get each other's
@@ -112,13 +112,13 @@ class OverlayNetworks:
         self._node_readers: defaultdict[str, set[str]] = defaultdict(set)
 
     def get_subscriptions(self, node_id: str) -> Mapping[str, bool]:
-        """Return the ids of a node's networks, each with whether it reads all node members."""
+        """Map the id of each of a node's networks to whether the node reads all node members."""
         return self._subscriptions.get(node_id, {})
 
     def subscribe(self, node_id: str, view: View) -> None:
         """Subscribe a node to its own networks and those of its tasks, and to no others.
 
-        It keeps the node members after its last task, so that a restart does not resend them.
+        The node-member subscription outlives the last task, so a task restart causes no resend.
         """
         before = self.get_subscriptions(node_id)
         self.unsubscribe(node_id)
@@ -161,14 +161,14 @@ class OverlayNetworks:
             feeds = NetworkFeeds(network)
             dirty.add(DirtySet() if old is None else old.list_ids())
         if is_node_local(network.spec):
-            dirty = DirtySet()  # its empty feed only tells a node to keep its instance
+            dirty = DirtySet()  # an empty feed just tells nodes to keep their local network
         tasks, nodes = CurrentValues(), CurrentValues()
-        with_new_partners: set[str] = set()
+        nodes_with_new_partners: set[str] = set()
         for _ in chain(
             _read_services(view, network, feeds.tasks, dirty, tasks),
             _read_members(view, network, dirty.members, tasks),
             _read_members(view, network, dirty.node_members, nodes),
-            _read_partners(view, feeds, nodes, with_new_partners),
+            _read_partners(view, feeds, nodes, nodes_with_new_partners),
         ):
             yield ()
         have_tasks_changed, have_nodes_changed = (
@@ -180,8 +180,8 @@ class OverlayNetworks:
             yield self._task_readers.get(network_id, ())
         elif have_nodes_changed:
             yield self._node_readers.get(network_id, ())
-        if with_new_partners:
-            yield with_new_partners
+        if nodes_with_new_partners:
+            yield nodes_with_new_partners
 
 
 def _read_members(
@@ -207,12 +207,12 @@ def _read_services(
 ) -> Iterator[None]:
     """Reread dirty services in full; for other services, reread only the dirty targets.
 
-    New targets become dirty members: the view may have tasks whose events are yet to come.
+    New targets become dirty members: the view may contain tasks whose events are still queued.
     """
-    whole_ids = dirty.services | {id_ for id_ in dirty.targets if id_ not in feed.services}
+    full_reread_ids = dirty.services | {id_ for id_ in dirty.targets if id_ not in feed.services}
     for service_id in {*dirty.services, *dirty.targets}:
-        whole_ids |= _list_rollout_ids_to_resend(feed, view, service_id)
-    for service_id in dirty.targets.keys() - whole_ids:
+        full_reread_ids |= _list_rollout_ids_to_resend(feed, view, service_id)
+    for service_id in dirty.targets.keys() - full_reread_ids:
         weights = {}
         for task_id in dirty.targets[service_id]:
             task = view.tasks.get(task_id)
@@ -224,14 +224,14 @@ def _read_services(
         if has_early_targets(view.services.get(service_id), network) and not _keeps_target(
             view, network, service_id, feed.targets[service_id]
         ):
-            whole_ids.add(service_id)  # starting tasks may begin or cease to stand in
+            full_reread_ids.add(service_id)  # early targets may have to be added or removed
         elif not has_targets and not feed.services[service_id].addresses:
-            whole_ids.add(service_id)  # it may have to be removed
+            full_reread_ids.add(service_id)  # with no targets or VIPs, the service may be removed
         else:
             current.targets[service_id] = weights
             dirty.members.update(id_ for id_ in weights if id_ not in feed.members)
-    targets: dict[str, list[Task]] = {}  # a service shares them with its sides
-    for endpoint_id in whole_ids:
+    targets: dict[str, list[Task]] = {}  # shared by a service and its canary and stable sides
+    for endpoint_id in full_reread_ids:
         service_id, _ = split_side_id(endpoint_id)
         if service_id not in targets:
             targets[service_id] = []

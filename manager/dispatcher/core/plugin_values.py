@@ -1,4 +1,4 @@
-"""The values that secret drivers have returned, and the tasks that still wait for one.
+"""The values that secret drivers have returned, and the tasks that are waiting for a value.
 
 Each value is sent under a synthetic id, `<secret id>.<task id>`, and the assigned task's spec is
 rewritten to refer to that id. The node sees a plain secret, so nodes of all releases can use it.
@@ -61,11 +61,11 @@ class DriverValues:
         return self._states.keys()
 
     def get(self, assigned_id: str) -> AssignedSecret | None:
-        """Return a value by the id under which its node gets it."""
+        """Return a value by its synthetic id."""
         return self._values.get(assigned_id)
 
     def resolve(self, task: Task, view: View) -> tuple[Task, Sequence[str]]:
-        """Return a task as its node gets it, and the ids of the values that are still missing."""
+        """Return the task rewritten to use synthetic ids, and the ids that still lack a value."""
         ids = {s.id: _format_id(s.id, task.id) for s in _list_plugin_secrets(task, view)}
         if not ids:
             return task, ()
@@ -91,7 +91,7 @@ class DriverValues:
         return [*self._states[scope].waiting] if scope in self._states else []
 
     def postpone(self, scope: ReuseScope, task_id: str) -> None:
-        """Move a task to the end of the queue, so that its refusal does not block other tasks."""
+        """Move a task to the end of the queue, so that a driver error does not block others."""
         if task_id in self.list_waiting(scope):
             waiting = self._states[scope].waiting
             waiting[task_id] = waiting.pop(task_id)
@@ -164,7 +164,7 @@ def _find_scopes(task: Task, view: View) -> dict[ReuseScope, Secret]:
 
 
 def _needs_values(task: Task) -> bool:
-    """Return whether a task's node may still build its files.
+    """Return whether a task's node may still need to write its secret files.
 
     A new leader does not refetch values for other tasks: each call may create credentials.
     """

@@ -21,7 +21,7 @@ WITHDRAWAL_DELAY_S: Final = 3.5
 """How long a node must be unreachable before the leader withdraws its tasks from traffic."""
 
 # A withdrawal lasts until the daemon is back, since a machine that answers again may have rebooted.
-# So a machine that is up without its daemon also gets time to recover from a network fault.
+# So a host that has answered a probe gets this longer delay to recover from a network fault.
 _HOST_UP_WITHDRAWAL_DELAY_S: Final = 30.0
 # In a large cluster, not every peer probes every node. If a host does not answer the leader's
 # probe, this many peer reports are enough to consider it unreachable.
@@ -32,13 +32,13 @@ _FIRST_PROBING_VERSION: Final = 3
 class Absence:
     """The evidence about one node since its session was lost.
 
-    is_reachable:  the last result; None before the first.
+    is_reachable:  the latest probe result; None until the first probe.
     """
 
     def __init__(self, since_s: float) -> None:
         self.is_reachable: bool | None = None
         self._has_host_answered = False
-        self._doubted_since_s = since_s
+        self._suspected_since_s = since_s
 
     def record(self, now_s: float, *, is_host_up: bool, is_reachable: bool) -> None:
         """Record the result of a probe."""
@@ -46,13 +46,13 @@ class Absence:
         self.is_reachable = is_reachable
         # Peer reports lag, so a lack of reports resets the timer only if the host has answered.
         if is_reachable and self._has_host_answered:
-            self._doubted_since_s = now_s
+            self._suspected_since_s = now_s
 
     def is_withdrawal_due(self, now_s: float, *, has_older_nodes: bool) -> bool:
         """Return whether the node has been unreachable long enough to withdraw its tasks."""
-        is_patient = self._has_host_answered and not has_older_nodes
-        delay_s = _HOST_UP_WITHDRAWAL_DELAY_S if is_patient else WITHDRAWAL_DELAY_S
-        return self.is_reachable is False and now_s - self._doubted_since_s >= delay_s
+        uses_long_delay = self._has_host_answered and not has_older_nodes
+        delay_s = _HOST_UP_WITHDRAWAL_DELAY_S if uses_long_delay else WITHDRAWAL_DELAY_S
+        return self.is_reachable is False and now_s - self._suspected_since_s >= delay_s
 
 
 def has_nodes_without_probes(view: View) -> bool:
@@ -76,7 +76,7 @@ def is_within_reach(
 ) -> bool:
     """Return whether any node may still reach a node's tasks.
 
-    paths_to:  the broken paths to the node, by the reporting node.
+    paths_to:  the broken paths to the node, keyed by the id of the reporting node.
     """
     reporters = {id_ for id_, path in paths_to.items() if path.fault.is_closed}
     if not is_host_up and (has_older_nodes or len(reporters) >= _CONCLUSIVE_REPORTS):

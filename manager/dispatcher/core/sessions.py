@@ -10,9 +10,9 @@ MAX_MISSED_HEARTBEATS = 3
 # 12.5 s after the last contact. That survives a 10 s network outage, yet expires before Docker
 # would have replaced a task.
 _MIN_TOLERANT_PERIOD_S = 5.0
-_LEAD_S = 2.5
-# How long it takes to notice that the host at the other end of a connection has fallen silent.
-_NOTICE_S = 2.0
+_LEAD_S = 2.5  # how much earlier than the heartbeat timeout a broken connection expires
+# How long it takes to detect that a connection's peer has stopped responding.
+_DETECTION_DELAY_S = 2.0
 # If more than this number and this fraction of connections are broken, the fault is probably in
 # this manager or the network. Nodes are then marked down only by the heartbeat timeout, because
 # rescheduling all their tasks at once would only add load.
@@ -21,7 +21,7 @@ MASS_FAILURE_FRACTION = 0.25
 # Number of heartbeat periods after which a heartbeat is overdue.
 OVERDUE_PERIODS = 2
 # If a new leader awaits more nodes than this, some may be queued behind the others, or may have
-# backed off. They then have `CROWD_TIMEOUTS` heartbeat timeouts after each registration.
+# backed off. Each registration then extends their deadline by `CROWD_TIMEOUTS` heartbeat timeouts.
 MASS_REGISTRATION_COUNT = 10
 CROWD_TIMEOUTS = 2
 # Number of heartbeat timeouts after which a node expires despite congestion. The extension is
@@ -32,7 +32,11 @@ CONGESTED_TIMEOUTS = 10
 def compute_lost_grace_s(period_s: float) -> float:
     """Return how long a node keeps its tasks after its connection has timed out."""
     timeout_s = period_s * MAX_MISSED_HEARTBEATS
-    return timeout_s - _LEAD_S - _NOTICE_S if period_s >= _MIN_TOLERANT_PERIOD_S else timeout_s
+    return (
+        timeout_s - _LEAD_S - _DETECTION_DELAY_S
+        if period_s >= _MIN_TOLERANT_PERIOD_S
+        else timeout_s
+    )
 
 
 class SessionTable:
@@ -40,11 +44,12 @@ class SessionTable:
 
     A session expires `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `lost_grace_s`
     after its connection broke, whichever comes first. Unless the period is short, the break counts
-    as a heartbeat, so that the outage that a node survives does not depend on its last heartbeat.
-    If the host still responds, the break was noticed at once, and the node has `_NOTICE_S` more.
+    as a heartbeat, so that the tolerated outage does not depend on when the last heartbeat came.
+    If the host still responds, the break was detected immediately, so the grace period is extended
+    by the usual detection delay (`_DETECTION_DELAY_S`).
 
     The grace period does not apply if the agent has announced a restart, if many connections broke
-    at once, or if this manager is behind, so that agents may have given up on it.
+    at once, or if this manager is lagging, since agents may then have timed out.
     If many heartbeats are overdue on open connections, this manager is too slow to process them,
     and they count as received.
 
@@ -55,11 +60,11 @@ class SessionTable:
     one that registers restarts the timeout of the others, which may be queued behind it.
 
     A node is *excused*, and does not expire, while this manager keeps it from registering. The
-    manager cannot tell which nodes its slow handshakes keep out. So while it is *congested*, and
+    manager cannot tell which nodes are stuck in slow handshakes. So while it is *congested*, and
     for one heartbeat timeout afterwards, the timeout is multiplied by `CONGESTED_TIMEOUTS` for all
     nodes that are not suspected.
 
-    Units:   now_s is seconds of the `NodeClock`, which leaves out this manager's own delays.
+    Units:   now_s is seconds of the `NodeClock`, which excludes this manager's own stalls.
     """
 
     def __init__(self, period_s: float, lost_grace_s: float) -> None:
@@ -69,7 +74,7 @@ class SessionTable:
         # By node, oldest heartbeat first: each event moves its node to the end.
         self._last_heartbeat: dict[str, float] = {}
         self._disconnected_since: dict[str, float] = {}
-        self._noticed_at_once: set[str] = set()
+        self._detected_immediately: set[str] = set()
         # Like `_disconnected_since`, but includes paused nodes, and is never reset.
         self._absent_since: dict[str, float] = {}
         self._paused: set[str] = set()
@@ -143,7 +148,7 @@ class SessionTable:
     def mark_host_alive(self, node_id: str) -> None:
         """Record that a node's host responds, although the session's connection broke."""
         if node_id in self._disconnected_since:
-            self._noticed_at_once.add(node_id)
+            self._detected_immediately.add(node_id)
 
     def excuse(self, node_id: str, until_s: float) -> None:
         """Keep a node from expiring before this time, or until it has a new session."""
@@ -174,7 +179,7 @@ class SessionTable:
             self._absent_since.setdefault(node_id, now_s)
             if node_id not in self._paused:
                 self._disconnected_since[node_id] = self._awaited_since[node_id]
-                self._noticed_at_once.add(node_id)
+                self._detected_immediately.add(node_id)
 
     def change_period(self, period_s: float) -> None:
         """Change the heartbeat period.
@@ -224,7 +229,7 @@ class SessionTable:
         )
 
     def _get_grace_end_s(self, node_id: str) -> float:
-        extra_s = _NOTICE_S if node_id in self._noticed_at_once else 0
+        extra_s = _DETECTION_DELAY_S if node_id in self._detected_immediately else 0
         return self._disconnected_since[node_id] + self.lost_grace_s + extra_s
 
     def _restart_timeout(self, node_id: str, now_s: float) -> None:
@@ -234,7 +239,7 @@ class SessionTable:
     def _forget_absence(self, node_id: str) -> None:
         self._absent_since.pop(node_id, None)
         self._disconnected_since.pop(node_id, None)
-        self._noticed_at_once.discard(node_id)
+        self._detected_immediately.discard(node_id)
 
     def _extend_on_mass_disconnect(self, now_s: float, *, is_behind: bool) -> None:
         """Restart the grace time of broken connections while this manager may be the cause."""

@@ -30,7 +30,7 @@ _AGENT_STATES = frozenset(
 )
 """States that agents report; only managers set the others."""
 
-# Tasks that were assigned together have the same timestamp.
+# Cached, because tasks that were assigned together have the same timestamp.
 _parse_stored_time = lru_cache(maxsize=1024)(from_api_time)
 
 

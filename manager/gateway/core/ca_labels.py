@@ -26,7 +26,7 @@ def get_swarm_labels(state: View | Transaction) -> Mapping[str, str]:
 
 
 def load_root_cas(state: View | Transaction, label: Label[str], name: str) -> str:
-    """Return the certificates in a secret or config as PEM; "" for no name. Errors: InvalidSpec."""
+    """Return the certificates in a secret or config as PEM; "" if unset. Errors: InvalidSpec."""
     if not name:
         return ""
     state = state.unfiltered

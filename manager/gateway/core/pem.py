@@ -57,7 +57,7 @@ class CertificateBundle(Struct, frozen=True, kw_only=True):
     """A certificate chain (leaf first) and its private key in PEM.
 
     The other fields are the subject names and the validity period of the leaf certificate.
-    unused_pairs: the number of further private keys with a certificate, which are left out.
+    unused_pairs: the number of additional key and certificate pairs, which are ignored.
     """
 
     pem: bytes

@@ -161,13 +161,13 @@ def _iter_node_problems(view: View, reports: Mapping[str, GatewayReport]) -> Ite
     for node in view.nodes:
         report = reports.get(node.id)
         # A node that no longer needs a gateway stops reporting, so ignore its last report.
-        problem = "" if report is None else _select_listed(view, report.problem)
+        problem = "" if report is None else _filter_hidden_services(view, report.problem)
         if problem and is_live(node) and node.gateway_networks:
             yield f"node {node.display_name}: {problem}"
 
 
-def _select_listed(view: View, problem: str) -> str:
-    """Return a node's problem without the parts about services that a filtered view omits."""
+def _filter_hidden_services(view: View, problem: str) -> str:
+    """Remove from a node's problem report the parts about services that the caller cannot see."""
 
     def select(part: re.Match[str]) -> str:
         is_omitted = part[1] in view.unfiltered.services and part[1] not in view.services

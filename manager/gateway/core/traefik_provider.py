@@ -2,7 +2,7 @@
 
 A swarm service `web` becomes these Traefik services:
 
-    web          all tasks; during a rollout, a weighted service over the next two
+    web          all tasks; during a rollout, a weighted service over the two below
     web.stable   the stable (old) tasks
     web.canary   the canary (new) tasks; also the target of routers that match a header or cookie
 

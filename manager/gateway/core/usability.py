@@ -1,6 +1,7 @@
 """Find the reasons why TLS clients would reject a certificate that the nodes can serve.
 
-A *defect* fails with every client that verifies. A *caveat* fails with some.
+A *defect* makes every verifying client reject the certificate. A *caveat* affects only some.
+Reasons are phrases such as "expired at …", to which callers prepend the certificate's name.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _CLOCK_SKEW_NS: Final = 5 * MINUTE_NS
 
 
 def list_defects(bundle: CertificateBundle, now_ns: int) -> list[str]:
-    """Return why no client accepts a certificate, as predicates such as "expired at …"."""
+    """Return the reasons why all clients reject a certificate."""
     is_about_to_start = now_ns < bundle.not_before_ns <= now_ns + _CLOCK_SKEW_NS
     validity_error = "" if is_about_to_start else describe_validity_error(bundle, now_ns)
     chain = _parse_chain(bundle.pem)
@@ -35,7 +36,7 @@ def list_defects(bundle: CertificateBundle, now_ns: int) -> list[str]:
 
 
 def list_caveats(bundle: CertificateBundle) -> list[str]:
-    """Return why some clients reject a certificate, as predicates."""
+    """Return the reasons why some clients reject a certificate."""
     return list(_iter_caveats(bundle, _parse_chain(bundle.pem)))
 
 
@@ -49,13 +50,13 @@ def find_regression(old: CertificateBundle, new: CertificateBundle, now_ns: int)
     intermediates = [c.subject for c in old_chain[1:] if not _is_self_issued(c)]
     if intermediates and _lacks_issuer(new_chain):
         leaf = new_chain[0]
-        if leaf.issuer in intermediates or _names_issuer_url(leaf):
+        if leaf.issuer in intermediates or _has_issuer_url(leaf):
             return "lacks the intermediate certificate (use the full chain)"
     return ""
 
 
 def list_downgrades(old: CertificateBundle, new: CertificateBundle) -> list[str]:
-    """Return the ways in which `new` may be worse than `old`, as predicates."""
+    """Return the ways in which `new` may be worse than `old`."""
     old_chain, new_chain = _parse_chain(old.pem), _parse_chain(new.pem)
     downgrades = []
     if _is_self_issued(new_chain[0]) and not _is_self_issued(old_chain[0]):
@@ -93,7 +94,7 @@ def _check_issuer(chain: Sequence[x509.Certificate], now_ns: int) -> str:
         leaf.verify_directly_issued_by(issuer)
     except InvalidSignature:
         return "is not signed by the intermediate certificate in its chain"
-    except (ValueError, TypeError, UnsupportedAlgorithm):  # the library cannot tell
+    except (ValueError, TypeError, UnsupportedAlgorithm):  # the signature cannot be checked
         pass
     if now_ns >= (not_after_ns := _to_ns(issuer.not_valid_after_utc)):
         return f"has an intermediate certificate that expired at {format_time(not_after_ns)}"
@@ -115,7 +116,7 @@ def _iter_caveats(bundle: CertificateBundle, chain: Sequence[x509.Certificate]) 
     usage = _find_extension(leaf, x509.KeyUsage)
     if usage and not usage.digital_signature and not _check_usage(leaf):
         yield "lacks the key usage digitalSignature, which browsers require"
-    if _lacks_issuer(chain) and _names_issuer_url(leaf):
+    if _lacks_issuer(chain) and _has_issuer_url(leaf):
         yield "has no intermediate certificate: unless a root signed it, use the full chain"
 
 
@@ -127,7 +128,7 @@ def _is_self_issued(certificate: x509.Certificate) -> bool:
     return certificate.issuer == certificate.subject
 
 
-def _names_issuer_url(leaf: x509.Certificate) -> bool:
+def _has_issuer_url(leaf: x509.Certificate) -> bool:
     """Return whether a leaf has a CA Issuers URL (AIA), as certificates from public CAs do."""
     access = _find_extension(leaf, x509.AuthorityInformationAccess) or ()
     return any(item.access_method == AuthorityInformationAccessOID.CA_ISSUERS for item in access)

@@ -1,6 +1,6 @@
 """Findings about broken paths, and about nodes' self-reported problems.
 
-Many nodes' reports of broken paths become one finding about the node at fault.
+Broken-path reports from many nodes are merged into one finding about the node at fault.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _LEADERS_CLOCK: Final = NodeProblem(
 
 
 def check_paths(view: View, reports: Mapping[str, HealthReport]) -> Iterator[Finding]:
-    """Report the nodes that cannot reach each other. A node that is gone has its own finding."""
+    """Report the nodes that cannot reach each other. Down nodes are reported separately."""
     if not any(report.broken_paths for report in reports.values()):
         return
     view = view.unfiltered
@@ -83,7 +83,7 @@ def _report_group(
 
 
 def _choose_path(paths: Collection[BrokenPath]) -> BrokenPath:
-    """Return the path whose fault is the most basic, since its remedy comes first."""
+    """Return the path with the most fundamental fault, which must be fixed first."""
     return min(paths, key=lambda path: (path.is_encrypted, _FAULTS.index(path.fault)))
 
 

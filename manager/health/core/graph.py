@@ -2,7 +2,7 @@
 
 A broken path has two ends, and neither can tell whose firewall drops the packets. The node with
 the most broken paths is blamed first, and then the next, until no broken path is left. So the
-nodes that remain reach each other, and some always remain.
+remaining nodes can all reach each other, and at least one node is never blamed.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, fr
 
 
 def _rank(view: View, node_id: str, broken_count: int, node_count: int) -> tuple[bool, bool]:
-    """Break a tie: the lower rank is blamed.
+    """Return a node's tie-breaking rank. The node with the lower rank is blamed.
 
     Nodes probe only the peers that they send to. So a node is probably healthy if it has tasks and
     no other node reports it. For a node without tasks, the lack of reports proves nothing.

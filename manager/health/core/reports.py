@@ -36,7 +36,7 @@ class LinkMtus:
 class HealthReports:
     """The latest report of each node that has a session and a fault.
 
-    latest:     the reports by node id. A healthy node, or one of release 0.3.0, has none.
+    latest:     the reports by node id. Healthy nodes and release 0.3.0 nodes have no entry.
     listeners:  each is called with a node's id after its report has changed.
     """
 

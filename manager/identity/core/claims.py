@@ -80,7 +80,7 @@ def has_leased_secret(view: View, task: Task) -> bool:
 
 
 def _is_live(task: Task) -> bool:
-    """Return whether a task should run. A node cannot prolong that by withholding its status."""
+    """Return whether a task should run. Withholding its status does not keep it live."""
     return (
         bool(task.service_id)
         and task.desired_state <= TaskState.COMPLETE

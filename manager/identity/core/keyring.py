@@ -64,7 +64,7 @@ def find_key(state: View | Transaction, key_state: State) -> SigningKey | None:
 
 
 def iter_steps(state: View | Transaction) -> Iterator[KeyStep]:
-    """Yield the scheduled steps, in no order."""
+    """Yield the scheduled steps, in no particular order."""
     cluster = next(iter(state.clusters), None)
     if cluster is None:
         return

@@ -54,7 +54,7 @@ def find_inventory(state: View | Transaction, node_id: str) -> VolumeInventory |
 def plan_changes(
     view: View, node_id: str, report: InventoryReport
 ) -> Iterator[Callable[[Transaction], None]]:
-    """Yield the changes that store a report. Until the last one, the inventory is incomplete."""
+    """Yield the changes that store a report. The inventory is incomplete until all are applied."""
     stored = {volume.id: volume for volume in view.node_volumes.by(node=node_id)}
     writes: list[tuple[str, NodeVolume | None]] = []
     for reported in report.Volumes or ():

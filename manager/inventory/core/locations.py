@@ -1,4 +1,4 @@
-"""Find the nodes that have a named volume, and which a new task therefore prefers.
+"""Find the nodes that hold a named volume, so that the scheduler can prefer them.
 
 These functions read the volumes of all scopes. Pass only names that the caller may mount.
 """
@@ -31,7 +31,7 @@ _MAX_SEARCHED_COPIES: Final = 32
 class VolumeCopy(Struct, frozen=True, kw_only=True):
     """A volume on one node.
 
-    is_reported:  false if it is only known that a task has mounted it there.
+    is_reported:  False if the copy is only inferred from a task that mounted it.
     used_ns:      when the last of the given tasks started with it; 0 if none did.
     """
 
@@ -70,7 +70,7 @@ def locate_volume(
 def locate_used_copies(
     state: View | Transaction, name: str, tasks: Iterable[Task]
 ) -> list[VolumeCopy]:
-    """Return only the copies of `locate_volume` that these tasks have mounted."""
+    """Return the copies of a volume that these tasks have mounted, most recently used first."""
     state = state.unfiltered
     copies: dict[str, VolumeCopy] = {}
     for task in tasks:
