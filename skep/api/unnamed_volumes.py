@@ -16,9 +16,9 @@ from skep.api.mount_targets import clean_target, is_runtime_target
 from skep.api.types.containers import Mount
 
 MAX_UNNAMED_VOLUMES: Final = 32
-"""The number of an image's volumes that a slot keeps."""
+"""The maximum number of image-declared volumes that a slot keeps."""
 
-# Many images declare these only to make them writable.
+# Not kept across tasks: many images declare these as volumes only to make them writable.
 _SCRATCH_DIRECTORIES: Final = frozenset(
     {"/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm"}  # noqa: S108 - in the container
 )

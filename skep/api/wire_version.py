@@ -33,7 +33,7 @@ ADDED_FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
 }
 """The fields added after version 1, by Struct, with the oldest version that may receive them.
 
-That is 1 for the fields of access control: older nodes enforce no policy, and ignore them.
+Access control fields have version 1, since older nodes enforce no policy and safely ignore them.
 A node reports `UnnamedVolumes` only if a manager has asked for them.
 """
 

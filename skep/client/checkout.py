@@ -1,4 +1,4 @@
-"""Find the commit of a Git checkout, and whether its files have changed. Git may be missing."""
+"""Find a Git checkout's commit and whether it is dirty, even if Git is not installed."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def describe_checkout(directory: Path) -> str:
 
 def _run_git(root: Path, *arguments: str) -> str | None:
     """Return git's output; None if git is missing, or refuses the checkout of another user."""
-    # A hook's variables would point git at another repository.
+    # Drop GIT_* variables: inside a Git hook, they would point git at another repository.
     environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
     try:
         return (

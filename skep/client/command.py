@@ -27,4 +27,4 @@ class Command(Struct, frozen=True, kw_only=True):
     parses_own_arguments: bool = False
     """`run` gets the unparsed command line as `arguments`, including any --help."""
     error_exit_code: int | None = None
-    """The code for all errors of a command that passes on the exit code of another program."""
+    """The exit code for Skep's own errors, if the command forwards another program's exit code."""

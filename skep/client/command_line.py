@@ -22,7 +22,7 @@ class CommandParser(argparse.ArgumentParser):
     """The parser of one command."""
 
     def __init__(self, entry: Entry, command: Command) -> None:
-        # With a width, argparse does not import shutil to measure the terminal.
+        # A fixed width stops argparse from importing shutil to measure the terminal.
         formatter = partial(argparse.HelpFormatter, width=100)
         super().__init__(prog=f"skep {entry.name}", add_help=False, formatter_class=formatter)
         self.command = command
@@ -42,7 +42,8 @@ class CommandParser(argparse.ArgumentParser):
         """Parse the command's words. As for docker, flags and arguments may be interleaved."""
         args, unknown = self.parse_known_args(words)
         if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
-            self.error(f"unrecognized arguments: {' '.join(unknown)}")  # it cannot be intermixed
+            # Intermixed parsing does not support REMAINDER arguments.
+            self.error(f"unrecognized arguments: {' '.join(unknown)}")
         # Intermixed parsing is only a fallback: it formats the usage text, and in some Python
         # versions it ignores `--`.
         return self.parse_intermixed_args(words) if unknown else args

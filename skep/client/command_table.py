@@ -29,7 +29,7 @@ class Entry(Struct, frozen=True):
 
     @property
     def needs_linux(self) -> bool:
-        """Whether the command is part of the node."""
+        """Whether the command imports node code, which runs only on Linux."""
         return not self.target.startswith("skep.client.") and bool(self.target)
 
 
@@ -216,13 +216,13 @@ def load_command(entry: Entry) -> Command:
 
 
 def import_node_module(name: str, feature: str) -> ModuleType:
-    """Import a module of the node for a feature. Errors: Unsupported on other systems."""
+    """Import a Linux-only node module. Errors: Unsupported, naming `feature`, on other systems."""
     if sys.platform != "linux":
         raise Unsupported(
             f"{feature} needs Linux: run it on a node. The commands that use the API work here; "
             "see `skep help`"
         )
-    # The user's project may be on the path, with its own `agent`, `engine` or `manager`.
+    # Put Skep first on sys.path: the user's project could shadow `agent`, `engine` or `manager`.
     if sys.path[0] != _INSTALLATION:
         sys.path.insert(0, _INSTALLATION)
     return importlib.import_module(name)

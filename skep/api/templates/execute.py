@@ -37,8 +37,8 @@ from skep.api.templates.values import (
 
 # The truth value of an argument at which each function stops evaluating.
 _SHORT_CIRCUIT_ON = {"and": False, "or": True}
-# The functions that only test a value, and so may get a `Missing` one.
-_TESTS = frozenset({"not", "eq", "ne", "len"})
+# The functions that only test a value, and so accept a `Missing` argument.
+_TEST_FUNCTIONS = frozenset({"not", "eq", "ne", "len"})
 _NAME_BYTES_PER_STEP = 4096
 # The fixed cost per template, which matters when a spec has thousands of short templates.
 _TOKENS_PER_TEMPLATE = 5
@@ -58,7 +58,7 @@ def render(
     """Return the output of a template for `data`. `name` appears in errors.
 
     is_secret:  errors name the line, but quote nothing from the source.
-    missing:  the value of a key that a map lacks. None prints as `<no value>`, as in Go.
+    missing:  the result of looking up a missing map key. None prints as `<no value>`, as in Go.
     Errors:  TemplateError; its subclasses CallError and LimitError.
     """
     functions = {**PREDEFINED, **functions}
@@ -94,7 +94,7 @@ def _parse(
 
 
 def _describe_without_source(error: TemplateError) -> str:
-    """Return an error's reason. Only the errors of functions and limits never quote the source."""
+    """Return an error's message, or a generic reason if the message could quote the source."""
     return error.message if isinstance(error, CallError | LimitError) else _HIDDEN_REASON
 
 
@@ -330,7 +330,7 @@ class _Execution:
             raise TemplateError(
                 f"wrong number of args for {name}: want {at_least}{len(parameters)} got {count}"
             )
-        if name in _TESTS:
+        if name in _TEST_FUNCTIONS:
             values = [value.plain if isinstance(value, Missing) else value for value in values]
         for position, value in enumerate(values):
             if isinstance(value, Missing) and (name, position) != ("index", 0):

@@ -9,7 +9,7 @@ STEP_LIMIT = 20_000
 TEXT_LIMIT_BYTES = 8 << 20
 DEPTH_LIMIT = 100
 
-# A call with its arguments costs more than one step for each token.
+# Extra steps granted per token of a stored template, since calls cost more than one step per token.
 _STEPS_PER_STORED_TOKEN = 4
 
 

@@ -25,8 +25,8 @@ class Byte(int):
 class Missing(Struct, frozen=True):
     """A value that a template may test, but not use: it must not become part of a secret.
 
-    plain:  the value that stands in for it in comparisons and in JSON.
-    may_be_skipped:  `with` and `range` need no `else` for it.
+    plain:  the substitute value used in comparisons and in JSON.
+    may_be_skipped:  `with` and `range` accept it even without an `else` branch.
     """
 
     plain: bytes | None = None

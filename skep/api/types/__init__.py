@@ -1,1 +1,1 @@
-"""The API's objects as msgspec Structs: the one model of the API."""
+"""The API's data model, defined once as msgspec Structs."""

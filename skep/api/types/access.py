@@ -1,4 +1,4 @@
-"""The access policy, with its scopes, roles and grants; users; and the responses about them."""
+"""The access policy, with its scopes, roles and grants; users; and related API responses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from skep.api.types.providers import Provider
 
 
 class Entitlement(StrEnum):
-    """The permission to use a group of fields that can give root on a node."""
+    """The permission to use a group of fields that can grant root access to a node."""
 
     HOST_PATHS = "host-paths"
     PRIVILEGED = "privileged"
@@ -45,7 +45,7 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     HostPaths:   exact sources of bind mounts; `PATH:ro` allows only reading.
     Images:      repositories that it may tag, build and remove, besides those named after its
                  stacks.
-    Networks, Secrets, Configs, Volumes: the names of objects without an owner that it may use.
+    Networks, Secrets, Configs, Volumes: the names of unowned objects that the scope may use.
     """
 
     Name: str
@@ -65,7 +65,7 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def stacks(self) -> list[str]:
-        """The names of its stacks. The first owns new objects that name no stack."""
+        """The scope's stack names. New objects that specify no stack belong to the first stack."""
         return self.Stacks or [self.Name]
 
 
@@ -105,7 +105,7 @@ class AccessPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class User(Struct, frozen=True, kw_only=True):
     """A person or a program that can log in.
 
-    ID:      random, so that a later user with the same name has none of this user's credentials.
+    ID:      random, so that a later user with the same name does not inherit the credentials.
     Name:    `NAME` if an administrator created the user, else `PROVIDER:NAME`.
     Groups:  as an administrator set them, or as the provider reported them at the last login.
     Issuer, Subject: identify a provider's user.
@@ -145,7 +145,7 @@ class Credential(Struct, frozen=True, kw_only=True):
 
 
 class AccessChange(Struct, frozen=True, kw_only=True):
-    """The result of a change of the policy.
+    """The result of a policy change.
 
     Changes: a line for each scope, role, grant or provider: `+` added, `-` removed, `~` changed.
     """

@@ -16,7 +16,7 @@ from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus, VolumeAttachme
 
 
 class Confinement(StrEnum):
-    """For a service outside all policy scopes, how far its restricted authors' rights extend.
+    """What a service may access if a restricted user wrote it and it is in no policy scope.
 
     STACK applies to services written through a limited socket in a cluster without a policy.
     """

@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 FORMAT_VERSION: Final = 1
 MAX_RECORDS: Final = 1000
-"""The most records in one response."""
+"""The maximum number of records in one response."""
 
 RESULTS: Final = ("succeeded", "started", "refused", "revoked", "failed", "cancelled", "unknown")
 
@@ -48,7 +48,7 @@ class AuditRecord(Struct, frozen=True, kw_only=True):
 class AuditPage(Struct, frozen=True, kw_only=True):
     """The newest records that match a search, newest first.
 
-    HasMore:   older records match too; search again until the time of the last one.
+    HasMore:   older records match too; repeat the search with `until` set to the last Time.
     Warnings:  the reasons why records may be missing, such as a node that did not respond.
     """
 

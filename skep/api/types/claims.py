@@ -11,17 +11,17 @@ from msgspec import Struct, field
 from skep.api.types.containers import Mount
 
 CLAIMED_VOLUMES_LABEL: Final = "internal.skep.claimed-volumes"
-"""A label of tasks with claims: the sources that must already exist, separated by commas."""
+"""A task label: the comma-separated claimed mount sources, which must already exist."""
 
 CLAIMS_LABEL: Final = "internal.skep.claims"
-"""A label of tasks: `CLAIM=SOURCE` for each claimed source. Without it, the slot has the claim."""
+"""A task label: `CLAIM=SOURCE` for each claimed mount. If absent, the slot's claim applies."""
 
 KEEPS_UNNAMED_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
-"""A label of tasks whose unnamed volumes carry over to the next task of their slot."""
+"""Marks a task whose anonymous volumes carry over to the next task in its slot."""
 
 
 WARNING_HEADER: Final = "Skep-Warning"
-"""A header of the empty response to a move or a release: percent-encoded, one warning a line."""
+"""The response header with the warnings of a claim move or release: percent-encoded lines."""
 
 
 class VolumeUse(StrEnum):
@@ -36,7 +36,7 @@ class VolumeUse(StrEnum):
 
 
 class ClaimState(StrEnum):
-    """Whether a claim's slot runs, should run but does not, or is not part of any service."""
+    """Whether a claim's task is running or waiting to run, or no service uses the claim."""
 
     RUNNING = "running"
     WAITING = "waiting"
@@ -67,11 +67,11 @@ def list_claimable_volumes(mounts: Iterable[Mount]) -> list[str]:
 
 
 def format_claim_names(names: Mapping[str, str]) -> str:
-    """Return the value of `CLAIMS_LABEL` for the claims' names by source."""
+    """Encode a map from mount source to claim name as the value of `CLAIMS_LABEL`."""
     return ",".join(f"{name}={source}" for source, name in names.items())
 
 
 def parse_claim_names(text: str) -> dict[str, str]:
-    """Return the claims' names by source, from the value of `CLAIMS_LABEL`."""
+    """Decode the value of `CLAIMS_LABEL` into a map from mount source to claim name."""
     pairs = (item.partition("=") for item in text.split(",") if item)
     return {source: name for name, _, source in pairs}

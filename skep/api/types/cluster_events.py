@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from skep.api.types.events import EventMessage
 
 KEEPALIVE_S: Final = 5.0
-"""Keepalive interval of both streams."""
+"""Keepalive interval of the cluster event stream and of each node's batch stream."""
 
 GAP: Final = "gap"
 """The type of an event that reports missing events. It passes every filter."""
@@ -41,7 +41,7 @@ class ClusterEvent(Struct, frozen=True, kw_only=True):
 class ContainerEventBatch(Struct, frozen=True, kw_only=True):
     """A node's container events since the previous batch, up to the time Until on its clock.
 
-    Unless LostUntil is 0, the node no longer has the events up to that time.
+    A nonzero LostUntil means that the node has dropped its events up to that time.
     """
 
     Events: list[EventMessage]

@@ -18,7 +18,7 @@ MAX_HOST_NETWORKS: Final = 64
 
 
 class PublishMode(StrEnum):
-    """Whether all nodes publish a port, or only those with a task."""
+    """Whether all nodes publish a port, or only the nodes that run a task."""
 
     INGRESS = "ingress"
     HOST = "host"

@@ -83,7 +83,7 @@ StatsT = TypeVar("StatsT", bound=ObjectStats)
 
 
 class StatsPage(Struct, Generic[StatsT], frozen=True, kw_only=True):
-    """One page of the `Total` objects that match. The leader has samples since `CollectedSince`."""
+    """One page of the `Total` objects that match. Samples go back to `CollectedSince`."""
 
     Items: list[StatsT]
     Total: int

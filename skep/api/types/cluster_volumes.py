@@ -108,7 +108,7 @@ class ClusterVolumeUpdateRequest(Struct, frozen=True, kw_only=True):
 
 
 class PublishState(StrEnum):
-    """The states of a volume on a node, in their order."""
+    """The states of a volume on a node, in lifecycle order."""
 
     PENDING_PUBLISH = "pending-publish"
     PUBLISHED = "published"
@@ -141,7 +141,7 @@ class AssignedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class VolumeReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A node's report on a publication. ReleasedTaskIDs do not run, and will not start."""
+    """A node's status for a published volume. Released tasks are not running and will not start."""
 
     ID: str
     VolumeID: str

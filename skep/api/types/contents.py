@@ -33,7 +33,7 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
 class RotateResponse(Struct, frozen=True, kw_only=True):
     """The id and number of the newest version, and the services that are updated to it.
 
-    RestoredVersion: after a rollback, the number that the content had before.
+    RestoredVersion: after a rollback, the previous version number of the restored content.
     Jobs: the job services among Services, which use the new version from their next task on.
     Unchanged: the newest version already had this content.
     """
@@ -48,7 +48,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
 
 
 class RollbackRequest(Struct, frozen=True, kw_only=True):
-    """The number of the version to return to; 0 for the one before the current version."""
+    """The number of the version to return to; 0 for the previous version."""
 
     To: int = 0
 
@@ -59,7 +59,7 @@ class UpdateAction(StrEnum):
     RESTART = "restart"
     SIGNAL = "signal"
     SWITCH = "switch"
-    """The files change, and the tasks get no signal."""
+    """The files are replaced in place, without signalling the tasks."""
     NEXT_RUN = "next run"
     """The service is a job."""
     REREAD = "reread"
@@ -76,7 +76,7 @@ class PlannedUpdate(Struct, frozen=True, kw_only=True):
 
 
 class RotationPlan(Struct, frozen=True, kw_only=True):
-    """The result of a dry run. Version is the number that the content would have."""
+    """The result of a dry run. Version is the number that the new version would get."""
 
     Version: int
     Unchanged: bool
@@ -92,13 +92,13 @@ class RotationState(StrEnum):
     PAUSED = "paused"
     """A rollout waits at a manual step, or a user has paused it."""
     HALTED = "halted"
-    """A failure or an obstacle has stopped the update."""
+    """The update has failed or is blocked."""
     ROLLING_BACK = "rolling back"
     ROLLED_BACK = "rolled back"
 
 
 class ServiceRotation(Struct, frozen=True, kw_only=True):
-    """The progress of a version in one service.
+    """The progress of one service's update to a new version.
 
     IsPending: some tasks still use another version, or the update that replaces them has not ended.
     """
@@ -110,7 +110,7 @@ class ServiceRotation(Struct, frozen=True, kw_only=True):
 
 
 class RotationStatus(Struct, frozen=True, kw_only=True):
-    """The progress of a version in the services that use its name, other than jobs."""
+    """A rotation's progress in each service that uses the secret or config, excluding jobs."""
 
     IsCurrent: bool
     Services: list[ServiceRotation]
@@ -119,7 +119,7 @@ class RotationStatus(Struct, frozen=True, kw_only=True):
 class HistoryEntry(Struct, frozen=True, kw_only=True):
     """One version of a secret or config. A rollback gives an earlier ID a new number.
 
-    RestoredVersion: the number that the ID had before.
+    RestoredVersion: the ID's version number before the rollback.
     UsedBy: the services that use this version now.
     KeptFor: the services and stacks whose rollbacks need it.
     SyncProblem: why the current version is out of sync with Vault.

@@ -15,20 +15,20 @@ class DrainAction(StrEnum):
     START_FIRST = "start-first"
     STOP_FIRST = "stop-first"
     WAIT = "wait"
-    """It stops, and its slot waits for the node that has its data."""
+    """The task stops, and its slot waits for the node that holds its data."""
     NO_NODE = "no-node"
-    """It stops, and no node can take its replacement."""
+    """The task stops, and its replacement cannot be scheduled on any node."""
     FINISH = "finish"
-    """It belongs to a job, and may complete."""
+    """The task belongs to a job, and is allowed to finish."""
     STOP = "stop"
-    """It stops, and needs no replacement."""
+    """The task stops, and needs no replacement."""
     UNKNOWN = "unknown"
 
 
 class DrainMove(Struct, frozen=True, kw_only=True):
     """A task that leaves a node.
 
-    Step:      from 1; tasks with the same number stop together.
+    Step:      the 1-based batch number; tasks in the same batch stop together.
     To:        the node of its replacement, if there is one.
     Action:    a `DrainAction`, typed as a string so that clients accept actions of later releases.
     IsForced:  the task keeps running until the deadline stops it.
@@ -45,7 +45,7 @@ class DrainMove(Struct, frozen=True, kw_only=True):
 
 
 class DrainPlan(Struct, frozen=True, kw_only=True):
-    """The effects of a drain if all new tasks start: its hazards, and its moves in their order."""
+    """A drain's hazards and ordered task moves, assuming that all replacement tasks start."""
 
     Hazards: list[Hazard]
     Moves: list[DrainMove]

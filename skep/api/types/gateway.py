@@ -21,7 +21,7 @@ MAX_PEM_BYTES: Final = 24 * 1024
 """Maximum size of a chain plus its key: a command and its payload must fit HAProxy's buffer."""
 MAX_HOSTS_PER_LABEL: Final = 100
 MAX_CERTIFICATE_NAMES: Final = 2 * MAX_HOSTS_PER_LABEL
-"""A certificate serves a service's host names, and those of its previews."""
+"""Twice the limit per label, since a certificate covers both regular and preview host names."""
 
 LATENCY_BOUNDS_MS: Final = (
     *(1, 2, 3, 5, 7, 10, 15, 20, 30, 50, 75, 100, 150, 200, 250, 300, 400, 500, 750),
@@ -116,10 +116,10 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     certificates:    plain requests for a name with a certificate are redirected to HTTPS.
     acme_thumbprint: the gateway answers HTTP challenges for the hosts with this account key.
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
-    is_counted:      the gateway reports the service's requests, also outside a rollout.
+    is_counted:      the gateway reports the service's request counts even outside a rollout.
     waits_for_task:  requests wait while there is no target, since the service scales to zero.
-    repeats_requests: an idempotent request whose task is lost is sent to another task. Nodes of
-                     release 0.3.0 never do that.
+    repeats_requests: retry an idempotent request on another task if its task is lost. Nodes of
+                     release 0.3.0 never retry.
     """
 
     port: int

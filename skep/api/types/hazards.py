@@ -19,7 +19,7 @@ class HazardKind(StrEnum):
     NODE = "node"
     """A task needs something that its node may lack, such as the source of a bind mount."""
     FILE = "file"
-    """The files are read by rules that their author may not expect."""
+    """The stack files are interpreted in a way that their author may not expect."""
 
 
 class Hazard(Struct, frozen=True, kw_only=True):

@@ -19,7 +19,7 @@ class SigningKeyStatus(Struct, frozen=True, kw_only=True):
     """The public part of a signing key.
 
     Until:       when the key is due to leave its state; "" if never.
-    HoldReason:  why a pending key that is due does not sign yet.
+    HoldReason:  why the activation of a pending key is being delayed.
     """
 
     ID: str

@@ -130,7 +130,7 @@ class ImageMetadata(Struct, frozen=True):
 
 
 class ImageInspect(Struct, frozen=True, kw_only=True):
-    """GET /images/{name}/json. `Parent` to `ContainerConfig` are for older versions only."""
+    """GET /images/{name}/json. The fields `Parent` through `ContainerConfig` are legacy."""
 
     Id: str
     RepoTags: list[str]

@@ -57,7 +57,7 @@ class IdTokenSessionRequest(Struct, frozen=True, kw_only=True):
     """A request for a session, with a person's ID token as the proof of identity.
 
     IDToken:  its nonce must be the SHA-256 of `session:` and `Secret`, in hex.
-    Secret:   a random text that the client has chosen for this login.
+    Secret:   a random string that the client generated for this login.
     AccessToken:  as in `IdTokenLoginRequest`.
     """
 
@@ -87,7 +87,7 @@ class UserSpec(Struct, frozen=True, kw_only=True):
 
 
 class GroupChange(Struct, frozen=True, kw_only=True):
-    """The groups that a user joins and leaves."""
+    """The groups to add a user to, and to remove the user from."""
 
     Add: list[str] = field(default_factory=list)
     Remove: list[str] = field(default_factory=list)
@@ -143,6 +143,6 @@ class CredentialStatus(Struct, frozen=True, kw_only=True):
 
 
 class AccessChangeResponse(Struct, frozen=True, kw_only=True):
-    """The result of a change. The warnings name the nodes that it has not reached."""
+    """The result of a change. Warnings list the nodes that have not received it."""
 
     Warnings: list[str] = field(default_factory=list)

@@ -32,7 +32,7 @@ class PathFault(StrEnum):
     SILENT = "silent"  # neither the tunnel nor the peer's machine answers
     BLOCKED = "blocked"  # the machine answers, but the tunnel does not
     LOSES_LARGE_PACKETS = "loses-large-packets"
-    LOSSY = "lossy"  # a quarter of the round trips fail, or more
+    LOSSY = "lossy"  # at least 25% of round trips fail
 
     @property
     def is_closed(self) -> bool:
@@ -62,7 +62,7 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
     """A fault of the node itself.
 
     reason:  a stable, machine-readable code, such as "disk-full".
-    message: the problem and its remedy. It contains no constantly changing number.
+    message: the problem and its remedy. It omits volatile numbers, so the report stays stable.
     """
 
     reason: str
@@ -71,7 +71,7 @@ class NodeProblem(Struct, frozen=True, kw_only=True):
 
 
 class HealthReport(Struct, frozen=True, kw_only=True):
-    """All of a node's current faults. `has_more_paths`: too many are broken to list them all.
+    """All of a node's current faults. `has_more_paths` is set if `broken_paths` is truncated.
 
     link_mtu_bytes is not a fault: it is the node's lowest link MTU if below 1500 bytes, else 0.
     """
@@ -83,7 +83,7 @@ class HealthReport(Struct, frozen=True, kw_only=True):
 
 
 def limit_report(report: HealthReport) -> HealthReport:
-    """Return a report of limited size, in a fixed order, whose text is safe for a terminal."""
+    """Sort and truncate a report, and sanitize its text for display in a terminal."""
     paths = sorted(report.broken_paths, key=lambda path: (path.node_id, path.is_encrypted))
     problems = sorted(set(report.problems), key=lambda p: (not p.is_error, p.reason, p.message))
     if len(problems) > _MAX_PROBLEMS:

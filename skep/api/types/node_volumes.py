@@ -62,13 +62,13 @@ class InventoryReply(Struct, frozen=True, kw_only=True):
 
 
 def build_report(volumes: Sequence[ReportedVolume], limit: int) -> InventoryReport:
-    """Return the report of the first `limit` volumes, independent of their order."""
+    """Return a report of the first `limit` volumes, sorted by name so that its digest is stable."""
     reported = sorted(volumes[:limit], key=lambda volume: volume.Name)
     return InventoryReport(Volumes=reported, IsComplete=len(volumes) <= limit)
 
 
 def compute_digest(report: InventoryReport) -> str:
-    """Return the digest by which a node knows that the managers have its report."""
+    """Return a report's digest, which a node uses to check that the managers' copy is current."""
     return sha256(msgpack.encode(report)).hexdigest()[:16]
 
 

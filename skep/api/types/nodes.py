@@ -159,9 +159,10 @@ class DrainTask(Struct, frozen=True, kw_only=True):
 class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A node's last drain. State is a DrainState, or "" if the node is not drained.
 
-    Tasks are still on the node. PendingTasks replace stopped tasks, but find no node. ForcedTasks
-    are the names of up to 100 tasks that the deadline stopped. WaitingServices are down until the
-    node returns, because it is the home of their volumes.
+    Tasks: the tasks that are still on the node.
+    PendingTasks: replacements for stopped tasks that cannot be scheduled.
+    ForcedTasks: the names of up to 100 tasks that were stopped at the deadline.
+    WaitingServices: services that are down until the node returns, since it holds their volumes.
     """
 
     State: str = ""

@@ -19,7 +19,7 @@ def probe_partner_id(node_id: str) -> str:
 
 
 def canary_side_id(service_id: str) -> str:
-    """Return the id of the service that lists a rollout's canary tasks."""
+    """Return the id of the overlay service whose targets are a rollout's canary tasks."""
     return f"{service_id}+new"
 
 
@@ -43,7 +43,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     addresses:     its VIPs, without prefix length. If empty, the names use DNS round robin.
     targets:       the weight of each member that may receive traffic.
     ports:         the ports published on all nodes; set only on the ingress network.
-    port_subnets:  by (protocol, port), the subnets of ports that are not open on all addresses.
+    port_subnets:  maps each address-restricted (protocol, port) to the subnets it listens on.
     is_local_only: a node forwards its clients only to targets on the same node.
     health_port:   the port on which each node reports its number of local targets; 0 for none.
     http:          a route that the gateway serves; nodes without a gateway use the weights.

@@ -23,7 +23,7 @@ class FindingLevel(StrEnum):
     WAITING = "waiting"
     """A change waits for a person's decision."""
     PROGRESS = "progress"
-    """A change proceeds by itself."""
+    """A change is in progress and needs no action."""
 
 
 class Finding(Struct, frozen=True, kw_only=True):

@@ -49,7 +49,7 @@ class PluginInterface(Struct, frozen=True, kw_only=True):
 
 
 class PluginUser(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user. As in Docker, it is only shown: plugins run as root."""
+    """A user. As in Docker, it is informational only: plugins run as root."""
 
     UID: int = 0
     GID: int = 0
@@ -97,7 +97,7 @@ class PluginConfig(Struct, frozen=True, kw_only=True):
 
 
 class PluginSettings(Struct, frozen=True, kw_only=True):
-    """The options of a configuration, with the user's values."""
+    """A plugin's effective settings, including the user's overrides."""
 
     Mounts: list[PluginMount]
     Env: list[str]

@@ -1,4 +1,4 @@
-"""One-off tasks, and runs of jobs on request: the types of `skep run`. Not in Docker's API."""
+"""Types for `skep run`: one-off tasks and on-demand job runs. Not in Docker's API."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ ONE_OFF_LABEL: Final = "internal.skep.one-off"
 """A label of one-off tasks: the initial terminal size as `ROWS,COLUMNS`, or ""."""
 
 LEASE_S: Final = 20.0
-"""The managers remove a one-off task that no client has renewed for this long."""
+"""The managers remove a one-off task if no client renews its lease within this time."""
 
 
 class OneOffRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The differences between a one-off task and the tasks of its service.
+    """The settings of a one-off task that override its service's task spec.
 
     Slot:         the slot or the node whose volumes the task gets.
-    Entrypoint:   replaces the service's; [""] removes it.
+    Entrypoint:   overrides the service's entrypoint; [""] clears it.
     Env:          `NAME=VALUE`, without placeholders.
     ConsoleSize:  the terminal's rows and columns.
     """

@@ -17,7 +17,7 @@ NAMESPACE_LABEL = "com.docker.stack.namespace"
 """The label with which Docker marks the objects of a stack."""
 
 IMAGE_LABEL = "com.docker.stack.image"
-"""The label of a service with its image as the stack file names it, without a resolved digest."""
+"""The service label that holds the image as written in the stack file, before digest pinning."""
 
 DEFAULT_DEADLINE_NS = 10 * MINUTE_NS
 """How long a deploy may go without progress, unless its request sets another time."""
@@ -38,7 +38,7 @@ class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     Dialect: `compose` or `stack`: the program whose rules apply to the files.
     Directory: the directory on the nodes against which relative bind mount sources are resolved.
-    Folders: the sources, relative to it, that the nodes create and that tasks write to.
+    Folders: writable bind mount sources, relative to Directory, that the nodes create.
     """
 
     Dialect: str = ""
@@ -47,7 +47,7 @@ class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StackDefaults(StrEnum):
-    """The release whose defaults a stack has. A stack keeps its initial defaults."""
+    """The release whose default behaviour a stack uses. A stack keeps its initial defaults."""
 
     V0_3 = "0.3.0"
     """Swarm's behaviour. It also applies to stacks created by `docker stack deploy`."""
@@ -82,14 +82,14 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Deadline: nanoseconds without progress after which the deploy is rolled back.
     Replace: end a deploy in progress, and undo it too if this deploy fails.
     SkipCanary: update services without their rollouts.
-    Message, Commit: notes for the history. CheckoutCommit stands in for an empty Commit, unless the
-    stack has the defaults 0.3.0.
+    Message, Commit: notes for the history. An empty Commit falls back to CheckoutCommit, unless
+    the stack uses the 0.3.0 defaults.
     PlanID: deploy only if the changes are still those of this plan.
-    Defaults: switch the stack to these defaults. Without it, a new stack gets the newest.
+    Defaults: switch the stack to these defaults. If unset, a new stack gets the newest defaults.
     RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
     it, the stack's defaults decide. If false, even a failed deploy keeps its new values.
     DeniedServices: the services whose registry has refused the client for lack of a login.
-    Project: the settings with which later clients read the files; null keeps the stored one.
+    Project: the settings that later clients use to load the files; null keeps the stored settings.
     """
 
     Spec: StackSpec
@@ -109,7 +109,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StackSettings(Struct, frozen=True, kw_only=True):
-    """The settings that a client needs to read a stack's files, even if the stack IsNew."""
+    """The settings that a client needs to read a stack's files, even for a new stack."""
 
     Defaults: StackDefaults = StackDefaults.V0_3
     IsNew: bool = False
@@ -141,7 +141,7 @@ class FieldChange(Struct, frozen=True):
 class TaskForecast(Struct, frozen=True, kw_only=True):
     """The effect of a change on a service's tasks.
 
-    Unplaced: the number of tasks that would find no node, by the scheduler's reason.
+    Unplaced: the number of unschedulable tasks, keyed by the scheduler's reason.
     """
 
     Started: int = 0
@@ -166,20 +166,20 @@ class StackChange(Struct, frozen=True, kw_only=True):
 
 
 class DeployPhase(StrEnum):
-    """A part of a deploy. With a chain of jobs, `dependencies` and `jobs` come several times."""
+    """A phase of a deploy. `dependencies` and `jobs` repeat if jobs depend on other jobs."""
 
     IMAGES = "images"
     """The nodes pull the new images, and nothing has changed yet."""
     DEPENDENCIES = "dependencies"
     """The services that the next jobs depend on are created or updated."""
     JOBS = "jobs"
-    """Jobs that other services depend on run, while the old release serves."""
+    """Prerequisite jobs run, while the old release still serves traffic."""
     SERVICES = "services"
     """All other changes are made."""
 
 
 class PlannedPhase(Struct, frozen=True, kw_only=True):
-    """A phase of a deploy, with its services, the Jobs among them that run, and Images to pull."""
+    """A deploy phase: its services, the jobs to run among them, and the images to pull."""
 
     Phase: DeployPhase
     Services: list[str]
@@ -217,9 +217,9 @@ class StackRollbackPlan(Struct, frozen=True, kw_only=True):
 
 
 class StackDeployResponse(Struct, frozen=True, kw_only=True):
-    """The revision that has started, or the current one if the stack IsUnchanged.
+    """The revision that has started, or the current revision if IsUnchanged is set.
 
-    IsAborted: the request has made the deploy of this revision roll back.
+    IsAborted: the request aborted this revision's deploy, which is rolled back.
     """
 
     Revision: int
@@ -275,7 +275,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Summary: the changed objects, or the revision that a rollback restored.
     Errors: the errors of the tasks that made the deploy fail.
     Commit: for a rollback, the commit of the restored revision.
-    Images: by service; none if the deploy has failed.
+    Images: each service's image; empty if the deploy failed.
     Phase: the phase that the deploy is in, or ended in; null if it has only one.
     """
 
@@ -297,7 +297,7 @@ class FailedTask(Struct, frozen=True, kw_only=True):
     """A task that made a deploy fail, as it was just before the rollback.
 
     Log: its last log lines, truncated, with secret values masked.
-    HealthOutput: the same for its last health check, if that has failed.
+    HealthOutput: the output of its last health check if it failed, also truncated and masked.
     Note: why output is missing.
     """
 

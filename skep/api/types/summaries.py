@@ -1,7 +1,7 @@
-"""The responses under /cluster/summary: short rows for tables, searched and paged by a manager.
+"""The responses under /cluster/summary: compact table rows that a manager filters and paginates.
 
 In each row, `Stack` is the stack that owns the object, and so decides who may change it.
-The `RunningTasks` of a stack and of the cluster count at most each service's desired tasks.
+In stack and cluster totals, each service's `RunningTasks` is capped at its desired task count.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class NodeSummary(Struct, frozen=True, kw_only=True):
 
 
 class SecretSummary(Struct, frozen=True, kw_only=True):
-    """The current version of a secret's name.
+    """A secret, described by its current version.
 
     Source:    `generated`, `vault`, `lease` or `driver`; "" if users supply the value.
     Services:  the number of services that use any version.

@@ -47,7 +47,7 @@ class TaskState(Enum):
     def __init__(self, _name: str) -> None:
         self.rank = len(type(self).__members__)
 
-    __hash__ = object.__hash__  # `Enum` hashes in Python, which is several times slower
+    __hash__ = object.__hash__  # `Enum.__hash__` is pure Python and several times slower
 
     def __lt__(self, other: TaskState) -> bool:
         return self.rank < other.rank
@@ -179,7 +179,7 @@ CREDENTIALS_EXPIRED = "the credentials have expired"
 """Substring of the error of a running task whose leased secret no longer works."""
 
 PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
-"""A label of canaries and moved tasks: how long the node waits for the task's ports to open."""
+"""A label on canary and relocated tasks: how long the node waits for the task's ports to open."""
 
 READY_PORT_LABEL = "internal.skep.ready-port"
 """A label with the port to which a proxy sends requests as soon as the task is running."""
@@ -191,7 +191,7 @@ NODE_RESTARTED = "the container ended while its node's daemon was down"
 class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The last in-place reload of a running task's secrets or configs; a Skep extension.
 
-    Without Err, the task has been notified. IsHealthy is set once it has stayed healthy afterwards.
+    An empty Err means that the task was notified. IsHealthy is set once it has stayed healthy.
     """
 
     Number: int = 0

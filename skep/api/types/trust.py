@@ -84,7 +84,7 @@ class TrustMode(StrEnum):
 
 
 class TrustRule(Struct, frozen=True, kw_only=True):
-    """The signers of some repositories; a signature of any one suffices.
+    """The trusted signers for a set of repositories; one signature from any of them suffices.
 
     Repositories: names, prefixes that end with `*`, `*.DOMAIN/*`, or `*` for all others.
     Signers: names of the policy's signers.
@@ -120,7 +120,7 @@ class ImageVerdict(Struct, frozen=True, kw_only=True):
     Rule: the pattern that matches the repository; "" if none does.
     Signers: the signers that the rule accepts.
     Digest, SignedBy, Identity: set if a signature was accepted.
-    Problem: the reason why none was accepted.
+    Problem: why no signature was accepted.
     """
 
     Image: str

@@ -20,7 +20,7 @@ _SCOPE_HEADINGS = ("NAME", "STACKS", "TASKS", "CPUS", "MEMORY", "NODES", "PORTS"
 
 
 def format_grant(grant: Grant) -> tuple[str, ...]:
-    """Return a grant's cells, for `GRANT_HEADINGS`."""
+    """Return a grant's table row, in the order of `GRANT_HEADINGS`."""
     entitlements = ",".join(grant.Entitlements) or "-"
     return grant.User or "-", grant.Group or "-", grant.Role, grant.Scope, entitlements
 
@@ -149,9 +149,9 @@ def _format_scope(status: ScopeStatus) -> tuple[str, ...]:
     return (
         scope.Name,
         ",".join(scope.stacks),
-        _format_use(str(status.Tasks), quota.Tasks),
-        _format_use(f"{status.NanoCPUs / 1e9:g}", quota.CPUs and f"{quota.CPUs:g}"),
-        _format_use(_format_memory(status.MemoryBytes), quota.Memory),
+        _format_usage(str(status.Tasks), quota.Tasks),
+        _format_usage(f"{status.NanoCPUs / 1e9:g}", quota.CPUs and f"{quota.CPUs:g}"),
+        _format_usage(_format_memory(status.MemoryBytes), quota.Memory),
         ",".join(["all" if scope.Managers else "workers", *scope.Nodes]),
         ",".join(scope.Ports) or "-",
         ",".join(scope.Hosts) or "-",
@@ -166,7 +166,7 @@ def _format_memory(size_bytes: int) -> str:
     return str(size_bytes)
 
 
-def _format_use(used: str, limit: object) -> str:
+def _format_usage(used: str, limit: object) -> str:
     return used if limit is None else f"{used}/{limit}"
 
 

@@ -16,7 +16,7 @@ _PREFIX = "SKEPBACKUP-1-"
 def add_key_file_flag(
     parser: argparse.ArgumentParser, help_text: str = "read the backup's key from this file"
 ) -> None:
-    """Add the flag."""
+    """Add the `--key-file` flag to a parser."""
     parser.add_argument("--key-file", type=Path, metavar="FILE", help=help_text)
 
 

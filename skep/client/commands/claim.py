@@ -57,7 +57,7 @@ def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
 def _move(args: argparse.Namespace) -> int:
     api = connect(args)
     for name in args.claims:
-        _change(api, "POST", api_path("cluster", "claims", name, "move"), node=args.node)
+        _send_claim_change(api, "POST", api_path("cluster", "claims", name, "move"), node=args.node)
         print_lines([name])
     return ExitCode.OK
 
@@ -69,12 +69,12 @@ def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
 def _release(args: argparse.Namespace) -> int:
     api = connect(args)
     for name in args.claims:
-        _change(api, "DELETE", api_path("cluster", "claims", name))
+        _send_claim_change(api, "DELETE", api_path("cluster", "claims", name))
         print_lines([name])
     return ExitCode.OK
 
 
-def _change(api: ApiClient, method: str, path: str, **query: str) -> None:
+def _send_claim_change(api: ApiClient, method: str, path: str, **query: str) -> None:
     with api.open(method, path, query=query) as response:
         response.read()
         print_warnings(unquote(response.getheader(WARNING_HEADER, "")).splitlines())

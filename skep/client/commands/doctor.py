@@ -92,7 +92,7 @@ def _diagnose(api: ApiClient) -> list[str]:
             problems += _probe("managers", _diagnose_cluster, api)
     problems += _probe("network", _diagnose_networks, api)
     try:
-        return _add_health(api, problems)
+        return _merge_daemon_problems(api, problems)
     except (SkepError, OSError) as error:
         return [*problems, f"node: the check failed: {error}"]
 
@@ -129,7 +129,7 @@ def _diagnose_gateway(api: ApiClient) -> list[str]:
     try:
         problems = api.get("/cluster/gateway", GatewayStatus).Problems
     except ErrorResponse as error:
-        # A leader of an older version has no gateway.
+        # Ignore a 404: older leaders have no gateway endpoint.
         problems = [] if error.http_status == 404 else [error.message]
     return [f"gateway: {problem}" for problem in problems]
 
@@ -138,7 +138,7 @@ def _diagnose_secrets(api: ApiClient) -> list[str]:
     try:
         problems = diagnose_secrets(api.get("/cluster/overview", Overview))
     except ErrorResponse as error:
-        # A manager of an older version has no overview.
+        # Ignore a 404: older managers have no overview endpoint.
         return [] if error.http_status == 404 else [f"secrets: {error.message}"]
     if problems and is_withheld(api, DOCTOR_EXPIRY):
         print_warnings(problems)
@@ -156,9 +156,9 @@ def _diagnose_networks(api: ApiClient) -> list[str]:
         return []
 
 
-def _add_health(api: ApiClient, problems: Sequence[str]) -> list[str]:
+def _merge_daemon_problems(api: ApiClient, problems: Sequence[str]) -> list[str]:
     """Add the errors that the daemon reports to the problems, without duplicates."""
-    findings = _fetch_permitted_problems(api)
+    findings = _fetch_problems_if_permitted(api)
     known = [explain_disk_problem(problem, findings) for problem in problems]
     findings = [finding for finding in findings if not is_known(finding, known)]
     for finding in findings:
@@ -167,7 +167,7 @@ def _add_health(api: ApiClient, problems: Sequence[str]) -> list[str]:
     return known + [format_node_problem(f) for f in findings if f.Level is FindingLevel.ERROR]
 
 
-def _fetch_permitted_problems(api: ApiClient) -> list[Finding]:
+def _fetch_problems_if_permitted(api: ApiClient) -> list[Finding]:
     try:
         return fetch_node_problems(api, probes_paths=True)
     except ErrorResponse as error:
@@ -178,7 +178,7 @@ def _fetch_permitted_problems(api: ApiClient) -> list[Finding]:
 
 
 def _diagnose_paths(api: ApiClient) -> list[str]:
-    return [f.Message for f in _fetch_permitted_problems(api) if is_about_path(f)]
+    return [f.Message for f in _fetch_problems_if_permitted(api) if is_about_path(f)]
 
 
 def _get_network_differences(api: ApiClient) -> list[str]:

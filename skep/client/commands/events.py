@@ -19,7 +19,7 @@ from skep.client.times import parse_since
 from skep.client.waiting import is_transient, parse_seconds
 
 _PATH = "/cluster/event-stream"
-_SILENCE_TIMEOUT_S = 6 * KEEPALIVE_S
+_IDLE_TIMEOUT_S = 6 * KEEPALIVE_S
 _RECONNECT_DELAY_S = 0.5
 # A container's other attributes are its labels, which only --format shows.
 _CONTAINER_ATTRIBUTES = ("image", "exitCode", "signal", "error", "oldName")
@@ -62,7 +62,7 @@ def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEv
         try:
             position: Mapping[str, object] = {"cursor": cursor} if cursor else start
             for event in api.stream(
-                _PATH, ClusterEvent, query={**query, **position}, timeout_s=_SILENCE_TIMEOUT_S
+                _PATH, ClusterEvent, query={**query, **position}, timeout_s=_IDLE_TIMEOUT_S
             ):
                 cursor, deadline_s = event.Cursor, None
                 if event.Type != BOOKMARK:
@@ -82,8 +82,8 @@ def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEv
 
 
 def _format_event(event: ClusterEvent) -> str:
-    moment = datetime.fromtimestamp(event.TimeNano / 1e9).astimezone()
-    head = f"{moment.isoformat(timespec='milliseconds')} {event.Node or '-'} {event.Type}"
+    event_time = datetime.fromtimestamp(event.TimeNano / 1e9).astimezone()
+    head = f"{event_time.isoformat(timespec='milliseconds')} {event.Node or '-'} {event.Type}"
     attributes = dict(event.Attributes)
     if event.Type == GAP:
         return f"{head} {event.Action}: {attributes['message']}"

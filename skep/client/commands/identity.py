@@ -24,7 +24,7 @@ def _add_keys_arguments(parser: argparse.ArgumentParser) -> None:
 def _show_keys(args: argparse.Namespace) -> int:
     keys = connect(args).get("/cluster/identity/keys", list[SigningKeyStatus])
     if args.format == "pem":
-        # Vault splits its list at commas; other readers of PEM skip text between the blocks.
+        # Separate the keys with commas for Vault; other PEM parsers ignore text between blocks.
         print_lines(",\n".join(key.PEM for key in keys).splitlines())
     elif args.format == "jwks":
         print_lines([json.dumps({"keys": [key.JWK for key in keys]})])
