@@ -18,7 +18,7 @@ async def store_report(store: Store, node_id: str, report: InventoryReport) -> I
 
     Errors:  InvalidArgument, NoSuchNode; those of the store.
     """
-    view = store.view()  # current, since the node's registration was a write of this leader
+    view = store.view()  # up to date, since this leader committed the node's registration
     reply = build_reply(view, node_id)
     if report.Volumes is None or not reply.MaxVolumes:
         return reply

@@ -57,7 +57,7 @@ async def run_leader_loops(
         finally:
             term.close()
             log.info("leader.stepped_down", term=term_number)
-        del term  # its caches are as large as the cluster
+        del term  # free the loops' caches, which grow with the cluster
 
 
 async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> None:

@@ -62,7 +62,7 @@ class LeaderEnv:
 
     unreachable_managers:  returns the nodes whose Raft members do not respond to the leader.
     is_host_up:            probes whether a host is up, even if its daemon is not running.
-    keep_verifier_ready:   keeps the verifier of keyless signatures running, until cancelled.
+    keep_verifier_ready:   keeps the keyless signature verifier running, until cancelled.
     """
 
     node_id: str

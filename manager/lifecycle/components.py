@@ -175,7 +175,7 @@ class ManagerComponents:
 
     async def _wait_for_cluster_object(self) -> None:
         while not len(self.store.view().clusters):
-            # The watch lags if the state arrives as a snapshot.
+            # The watch raises LaggedBehind if the state arrives as a snapshot; check again then.
             with suppress(LaggedBehind), self.store.watch(WatchFilter(CLUSTERS)) as changes:
                 await anext(changes)
 

@@ -1,7 +1,7 @@
 """Tune the garbage collector so that it scans the store's objects at most once.
 
-They have no cycles, and a full collection of a million objects would pause the process for a
-second.
+These objects have no reference cycles, and a full collection of a million objects would pause the
+process for a second.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def tuned_gc(store: ReplicatedStore) -> Iterator[None]:
             yield
             return
         unfrozen_count = 0
-        gc.collect(1)  # frozen garbage is never collected
+        gc.collect(1)  # collect first, since frozen garbage is never collected
         yield
         gc.freeze()
 

@@ -59,8 +59,8 @@ async def run_process(
 ) -> None:
     """Run a manager until `stop` is set; call `on_ready` once its socket accepts requests.
 
-    If the manager is still locked then, `on_unlock_attempt` gets the reason for each failure of
-    `auto_unlock`, and finally "".
+    If the manager is still locked at that point, `on_unlock_attempt` is called with the error of
+    each failed `auto_unlock` attempt, and with "" once the manager is unlocked and serving.
     Errors:  SkepError if it cannot start, after removing everything it created; LogFailed and
              others if it cannot continue; RemovedFromCluster.
     """

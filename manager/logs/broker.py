@@ -201,7 +201,7 @@ class LogBroker:
     def _send_subscription(
         self, subscription: Subscription, node_id: str, task_ids: Sequence[str]
     ) -> None:
-        # An old node sends a message's tasks in any order, so each task needs a stream of its own.
+        # Older releases do not merge the logs of several tasks, so request one stream per task.
         is_old = self._nodes.is_old_release(node_id)
         options = replace(subscription.options, timestamps=True)
         for group in [(id_,) for id_ in task_ids] if is_old else [tuple(task_ids)]:

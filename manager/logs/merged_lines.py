@@ -1,4 +1,4 @@
-"""The merged log of a stack or a service, as JSON lines that name their task."""
+"""The merged log of a stack or a service, as JSON lines that identify their task."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def _parse_line(
         return replace(previous, Text=_decode(data))
     ids = match.groups()[1:]
     if ids not in origins:
-        origins[ids] = _name_origin(view, *map(bytes.decode, ids))
+        origins[ids] = _build_line_template(view, *map(bytes.decode, ids))
     return replace(
         origins[ids],
         Time=match[1].decode().rstrip(),
@@ -108,8 +108,8 @@ def _parse_line(
     )
 
 
-def _name_origin(view: View, node_id: str, service_id: str, task_id: str) -> StackLogLine:
-    """Return a line without text. Ids stand in for the names of deleted objects."""
+def _build_line_template(view: View, node_id: str, service_id: str, task_id: str) -> StackLogLine:
+    """Return a line template with service, task and node names, or ids for deleted objects."""
     node, service = view.nodes.get(node_id), view.services.get(service_id)
     task = view.tasks.get(task_id)
     name = service_id if service is None else service.spec.Name

@@ -61,7 +61,7 @@ async def get_task_logs(request: Request, ref: str, query: Query, env: Env) -> R
     ),
 )
 async def get_stack_logs(name: str, query: Query, env: Env) -> Response:
-    """Stream the lines of a stack's services in order of time."""
+    """Stream the log lines of a stack's services in chronological order."""
     options, search = _parse_options(query), query.text("search")
     lines = read_stack_logs(env, name, query.texts("service"), options, search)
     return StreamResponse(lines, media_type=_JSON_LINES)
@@ -76,7 +76,7 @@ async def get_stack_logs(name: str, query: Query, env: Env) -> Response:
     ),
 )
 async def get_service_log_lines(ref: str, query: Query, env: Env) -> Response:
-    """Stream the lines of a service's tasks in order of time."""
+    """Stream the log lines of a service's tasks in chronological order."""
     options, search = _parse_options(query), query.text("search")
     lines = read_service_lines(env, ref, query.text("task"), options, search)
     return StreamResponse(lines, media_type=_JSON_LINES)

@@ -29,7 +29,7 @@ class ReaderStalled(Exception):
 
 @dataclass(frozen=True, slots=True)
 class LogChunk:
-    """The next output for a reader, with the positions in the tasks' logs."""
+    """A chunk of output for a reader, with each task's log position after the chunk."""
 
     data: bytes
     positions: Mapping[str, LogPosition] = field(default_factory=dict)
@@ -109,7 +109,7 @@ class Subscription:
         return self._unclaimed[node_id].pop(0)
 
     async def wait_for_room(self, source: Source) -> bool:
-        """Wait until a source may write; return False if it is no longer wanted.
+        """Wait until a source may write; return False if the source has been closed.
 
         Errors:  ReaderStalled.
         """
@@ -178,7 +178,7 @@ class Subscription:
         self._splitters.pop(task.id, None)
 
     def on_node_unavailable(self, node_id: str) -> None:
-        """Record that a node is not connected; in follow mode its lines come when it returns."""
+        """Record that a node is not connected; follow mode resumes when it reconnects."""
         self.add_problem(f"node {node_id} is not available")
 
     def on_node_lost(self, node_id: str) -> None:

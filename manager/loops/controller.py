@@ -136,7 +136,7 @@ async def _wait_for_events(changes: StoreWatch, clock: Clock, delay_s: float) ->
     """Return the next changes; [] if there are none within the delay."""
     if delay_s == NEVER:
         return await anext(changes)
-    # `wait_first` cancels the pending read before it returns, so that no event is lost to it.
+    # `wait_first` cancels the pending read before it returns, so that no event is lost.
     return await wait_first(_next_events(changes), _sleep_without_events(clock, delay_s))
 
 

@@ -109,7 +109,7 @@ def _count_tasks(view: View, service: Service) -> tuple[float, ...]:
 
 
 def _is_waiting(view: View, task: Task) -> bool:
-    """Return whether a task has yet to start, unless its node is down."""
+    """Return whether a task is waiting to start; False if its node is down."""
     return (
         task.status.State < TaskState.RUNNING
         and task.desired_state <= TaskState.COMPLETE
@@ -158,7 +158,7 @@ def build_down_node_gauge(view: View) -> Gauge:
 
 
 def build_ca_gauges(view: View, now_ns: int) -> list[Gauge]:
-    """Return the root's expiry, and the node whose certificate has used most of its lifetime."""
+    """Return gauges for the root CA's expiry and the node certificate furthest into its life."""
     roots = [
         ((), period.end_s)
         for cluster in view.clusters

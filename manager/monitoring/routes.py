@@ -26,7 +26,7 @@ Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 router = APIRouter()
 
 HEALTH_PORT_KEY: Final = "is_on_health_port"
-"""Set in a scope's state if the request arrived on the health port."""
+"""Set in the ASGI scope's state if the request arrived on the health port."""
 
 
 @router.get("/health/live", openapi_extra=describe(dict[str, str]))

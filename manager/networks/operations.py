@@ -179,7 +179,7 @@ def delete_network(tx: Transaction, network: Network) -> None:
 
 def _needs_network(task: Task, tx: Transaction) -> bool:
     """Return whether a task still needs the network; tasks of removed services do not."""
-    if task.one_off is not None:  # it must not block a prune, and is stopped instead
+    if task.one_off is not None:  # a one-off task is stopped rather than blocking a prune
         return False
     if task.status.State > TaskState.RUNNING or task.desired_state > TaskState.COMPLETE:
         return False

@@ -39,7 +39,7 @@ from skep.api.types.networks import (
 from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
-_MAX_INLINE_ADDRESSES = 200  # about 5 ms; a network with more is described in a thread
+_MAX_INLINE_ADDRESSES = 200  # takes about 5 ms; larger networks are inspected in a thread
 
 
 async def inspect_network(env: ClusterEnv, ref: str, *, is_verbose: bool) -> Network:

@@ -60,7 +60,7 @@ async def delete_network(ref: str, env: Cluster, request: Request) -> EmptyRespo
 def _authorize(request: Request, ref: str) -> str:
     """Check the user's right on a network, and return its id. Errors: NotFound, MissingRight.
 
-    The operations table cannot declare this check, because daemons apply the same entries, and
+    The check cannot be declared in the operations table, because daemons use the same table, and
     they do not know who owns a swarm network.
     """
     checked = get_access_request(request.scope)

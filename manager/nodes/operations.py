@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.inventory.core.changes import forget_node
 from manager.nodes.core.validate import check_node_spec
-from manager.orchestrator.drain.core.lifecycle import follow_availability
+from manager.orchestrator.drain.core.lifecycle import apply_availability_change
 from manager.raft.core.managers import RaftMember, can_remove_member
 from manager.routing.env import ClusterEnv
 from manager.state.core.additions import FIELDS
@@ -33,7 +33,7 @@ from skep.api.labels.row import LabelScope
 from skep.api.types.nodes import NodeAvailability, NodeRole, NodeSpec, NodeState, has_engine
 from skep.process.times import HOUR_NS
 
-# Allowance for a certificate that was just issued by a manager whose clock is ahead.
+# Extra lifetime to assume for a certificate just issued by a manager whose clock is ahead.
 _CLOCK_SKEW_NS = HOUR_NS
 
 
@@ -61,7 +61,11 @@ async def update_node(env: ClusterEnv, ref: str, version: int, spec: NodeSpec) -
         allow_stale_version = 0 < version < current_version and _changes_only_role(node.spec, spec)
         base_version = effective_version(env.store, NODES, node, version, attrgetter("spec"))
         can_store_drain = tx.schema >= FIELDS[Node]["drain"]
-        drain = follow_availability(node, spec.Availability, tx.now_ns) if can_store_drain else None
+        drain = (
+            apply_availability_change(node, spec.Availability, tx.now_ns)
+            if can_store_drain
+            else None
+        )
         updated = tx.nodes.update(
             replace(node, spec=spec, drain=drain),
             version=current_version if allow_stale_version else base_version,

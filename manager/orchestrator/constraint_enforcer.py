@@ -29,7 +29,7 @@ from skep.process.time_slice import TimeSlice
 log = structlog.get_logger(__name__)
 
 # A new leader checks all tasks. Throttle that check so that it does not delay reconnecting agents.
-_UNPACED_TASKS = 5000
+_UNTHROTTLED_TASKS = 5000
 _TASKS_PER_S = 5000
 
 
@@ -49,11 +49,13 @@ class ConstraintEnforcerLoop:
 
     def resync(self, view: View) -> None:
         """Enqueue all nodes, most recently changed first. Large clusters are throttled."""
-        tasks, paced_count = view.tasks, -_UNPACED_TASKS
+        tasks, throttled_count = view.tasks, -_UNTHROTTLED_TASKS
         start_s = self._clock.now_s() + get_reconnect_grace_s(len(view.nodes))
         for node in sorted(view.nodes.scan(), key=lambda node: (-node.meta.updated_ns, node.id)):
-            self._queue.add(node.id, start_s + paced_count / _TASKS_PER_S if paced_count > 0 else 0)
-            paced_count += tasks.count(node=node.id)
+            self._queue.add(
+                node.id, start_s + throttled_count / _TASKS_PER_S if throttled_count > 0 else 0
+            )
+            throttled_count += tasks.count(node=node.id)
 
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue a node that was down, or whose spec, role or description has changed."""
@@ -75,7 +77,7 @@ class ConstraintEnforcerLoop:
                 break
         if node_ids:
             counts = await self._store.batch(map(_build_enforce_change, node_ids))
-            self._postponed_ids.update(node_ids)  # a node may have become unknown before the commit
+            self._postponed_ids.update(node_ids)  # recheck: a node may be UNKNOWN by the commit
             for node_id, count in zip(node_ids, counts, strict=True):
                 if count:
                     log.info("node.no_longer_fits", node_id=node_id, tasks=count)

@@ -135,10 +135,10 @@ class OrchestrateLoop:
                 self._enqueue((service.id, *self._dependents.find(service.spec.Name)))
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
-            case Claim() as claim:  # moving or releasing it may have emptied its slot
+            case Claim() as claim:  # moving or releasing a claim may have stopped its tasks
                 for service in list_claim_services(self._store.view(), claim):
                     self._queue.add(service.id)
-            case AccessSettings():  # a scope may have other nodes now
+            case AccessSettings():  # a scope's set of nodes may have changed
                 self._enqueue(self._node_dependent_ids)
             case Cluster() as cluster:
                 policy = REBALANCE.read(cluster.spec.Labels)
@@ -157,7 +157,7 @@ class OrchestrateLoop:
                 planned_ids.append(service_id)
             if time_slice.is_over():
                 break
-        self._triggers = None  # it would keep an old version of the store in memory
+        self._triggers = None  # release its reference to an old version of the store
         if changes:
             await self._commit(changes, planned_ids)
         return self._queue.delay_s(self._clock.now_s())
@@ -168,7 +168,7 @@ class OrchestrateLoop:
             await self._store.batch(changes)
         except Unavailable:
             raise
-        except Exception:  # the faulty service fails again, and is logged then
+        except Exception:  # not logged here: the faulty service fails again below, and is logged
             for service_id in service_ids:
                 self._forget(service_id)  # its index has not seen the changes that were committed
                 with isolate("service", service_id, self._retry):
@@ -184,7 +184,7 @@ class OrchestrateLoop:
         self._backlogs.pop(service_id, None)
 
     def _take_changes(self, service_id: str) -> list[_Change]:
-        """Return a service's next changes. A large plan takes turns with other services."""
+        """Return a service's next batch of changes. Large plans are interleaved for fairness."""
         if (changes := self._backlogs.pop(service_id, None)) is not None:
             self._queue.add(service_id)  # it may have changed since it was planned
         elif is_scaled_to_zero(self._store.view(), service_id):
@@ -230,7 +230,7 @@ class OrchestrateLoop:
         return size > _SMALL_SERVICE_SIZE
 
     def _plan(self, view: ServiceView, started_s: float) -> list[_Change]:
-        """Return the changes that are due for a service, whose turn began at `started_s`."""
+        """Plan a service's changes. `started_s` is when work on it began, for the cooldown."""
         service_id = view.service.id
         self._track_nodes(view)
         stored = self._store.view().services.get(service_id)

@@ -1,4 +1,4 @@
-"""Mark tasks as ORPHANED when their node was removed, or has been out of reach for 24 hours."""
+"""Mark tasks as ORPHANED when their node was removed, or has been unreachable for 24 hours."""
 
 from __future__ import annotations
 

@@ -66,8 +66,8 @@ def build_service_view(
     has_dependencies = DEPENDS_ON.is_set(service.spec.Labels) and not service.is_removed
     wait = find_wait(view, service)
     held_versions = list_unstarted_versions(view, service) if wait.has_unmet_conditions else ()
-    is_of_new_stack = has_new_defaults(view, service.spec)
-    is_guarded = is_of_new_stack or is_rolling_back_immediately(service)
+    uses_new_defaults = has_new_defaults(view, service.spec)
+    uses_safe_updates = uses_new_defaults or is_rolling_back_immediately(service)
     ports = service.spec.EndpointSpec.Ports if service.spec.EndpointSpec else ()
     return ServiceView(
         service=service,
@@ -88,9 +88,9 @@ def build_service_view(
         may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
         drains_stop_first=is_withheld(view, DRAIN_ORDER),
         may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
-        has_new_defaults=is_of_new_stack,
-        overlaps_by_default=is_guarded and starts_first_by_default(view, service),
-        waits_for_ports=is_guarded and any(port.Protocol in ("", "tcp") for port in ports),
+        has_new_defaults=uses_new_defaults,
+        overlaps_by_default=uses_safe_updates and starts_first_by_default(view, service),
+        waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service),
         anchored_task_ids=frozenset(find_anchors(view, tasks)),

@@ -42,7 +42,7 @@ class ReapLoop:
         self._store = store
         self._clock = clock
         self._queue = DelayQueue()
-        # The slots to check in each enqueued service, and the services to search for such slots.
+        # The slots to check in each enqueued service, and the services that need a full scan.
         self._slots: dict[str, set[SlotKey]] = {}
         self._unsearched_ids: set[str] = set()
         self._history_limit = 0

@@ -33,7 +33,7 @@ class TaskTriggers:
     def is_relevant(self, event: StoreEvent, *, is_being_drained: bool) -> bool:
         """Return whether a task's change may require work on its service.
 
-        is_being_drained: tasks of the service may wait for their turn to leave a node.
+        is_being_drained: the service has tasks on a node that is being drained.
         """
         old, task = event.old, event.object
         if event.action is StoreAction.REMOVE:

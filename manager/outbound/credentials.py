@@ -95,7 +95,7 @@ def parse_credentials(data: bytes, *, may_have_url: bool = False) -> HttpCredent
 
 
 def _decode(data: bytes) -> str:
-    is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))  # as PowerShell writes files
+    is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))  # PowerShell writes UTF-16 files
     try:
         return data.decode("utf-16" if is_utf16 else "utf-8-sig")
     except UnicodeDecodeError:

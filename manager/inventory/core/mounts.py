@@ -13,7 +13,7 @@ from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.tasks import TaskSpec
 
-_STORAGES_ON_NODES = (VolumeStorage.LOCAL, VolumeStorage.PLUGIN)
+_NODE_LOCAL_STORAGE_TYPES = (VolumeStorage.LOCAL, VolumeStorage.PLUGIN)
 
 
 class VolumeMount(Struct, frozen=True):
@@ -48,14 +48,16 @@ def list_task_mounts(task: Task) -> list[VolumeMount]:
 def list_data_volumes(task: Task) -> list[str]:
     """Return the volumes that a task writes to, unless its spec puts them on shared storage."""
     mounts = list_task_mounts(task)
-    names = (m.name for m in mounts if m.is_writable and m.storage in _STORAGES_ON_NODES)
+    names = (m.name for m in mounts if m.is_writable and m.storage in _NODE_LOCAL_STORAGE_TYPES)
     return [*dict.fromkeys(names)]
 
 
 def has_data_on_node(task: Task) -> bool:
-    """Return whether a move could lose some of a task's data. A cache does not count."""
+    """Return whether moving a task could lose data. Cache volumes are ignored."""
     mounts = list_task_mounts(task)
-    return any(m.is_writable and m.storage in _STORAGES_ON_NODES and not m.is_cache for m in mounts)
+    return any(
+        m.is_writable and m.storage in _NODE_LOCAL_STORAGE_TYPES and not m.is_cache for m in mounts
+    )
 
 
 def _list_volumes(template: TaskSpec, expander: SourceExpander, slot: int) -> list[VolumeMount]:

@@ -1,7 +1,7 @@
 """Split a task's rendered log into lines, and read their timestamps.
 
 Nodes send frames (`api.frames`), or raw text for a task with a terminal. Each line starts with a
-timestamp; the later parts of a partial line have none.
+timestamp; continuations of a partial line have no timestamp.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _RAW_LINE: Final = re.compile(rb"[^\n]*\n|[^\n]+")
 
 
 class LineSplitter:
-    """Splits the chunks of one task's log, and removes the timestamps unless they are wanted."""
+    """Splits the chunks of one task's log, and optionally strips the timestamps."""
 
     def __init__(self, *, keeps_timestamps: bool) -> None:
         self._keeps_timestamps = keeps_timestamps
@@ -54,7 +54,7 @@ class LineSplitter:
         return [(time_ns, b"".join(parts)) for time_ns, parts in runs]
 
     def _read_timestamp(self, line: bytes) -> bool:
-        """Advance the time to a line's timestamp; return whether it has one."""
+        """Update the current time from a line's timestamp; return False if it has none."""
         if self._timestamp and line.startswith(self._timestamp):
             return True
         if (match := TIMESTAMP.match(line)) is None:

@@ -2,9 +2,9 @@
 
 A *source* is one stream from a node. Its *watermark* promises that it will send no older line. A
 line is released once all watermarks have reached its time. When the buffer is full, only the
-sources that hold up the oldest line may add more, which is about one chunk for each task.
+sources whose watermarks block the oldest line may add more, about one chunk per task.
 
-The merge stops waiting for a source that is silent for too long, and its lines arrive out of order.
+The merge stops waiting for a source that times out, whose lines may then appear out of order.
 Live output has no watermarks, so in follow mode each line waits for a short window, in which older
 lines can arrive.
 """
@@ -34,7 +34,7 @@ class Source:
     timeout_s:   how long the merge waits for the source's next chunk.
     heard_s:     when its last chunk arrived, or when the stream was requested.
     is_old:      the node sends no watermarks, so it was asked for one task only.
-    is_blocked:  it has a chunk that waits for room in the buffer.
+    is_blocked:  the source is waiting for buffer space.
     """
 
     node_id: str
@@ -59,7 +59,7 @@ class LogMerge:
         self._heap: list[tuple[int, int, bytes, str, LogPosition | None]] = []
         self._sequence = count()
         self._size_bytes = 0
-        # For each chunk in its window: the end of the window, and the time of its newest line.
+        # One entry per delayed chunk: when its delay ends, and its newest line's timestamp.
         self._windows: deque[tuple[float, int]] = deque()
         self._due_ns = -1
 
@@ -83,8 +83,8 @@ class LogMerge:
     ) -> None:
         """Buffer a chunk split by `LineSplitter`. `position` is the log position at its end."""
         for number, (time_ns, data) in enumerate(runs, start=1):
-            is_inside = position is not None and number < len(runs)
-            after = LogPosition(time_ns + 1, 0) if is_inside else position
+            is_mid_chunk = position is not None and number < len(runs)
+            after = LogPosition(time_ns + 1, 0) if is_mid_chunk else position
             heapq.heappush(self._heap, (time_ns, next(self._sequence), data, task_id, after))
             self._size_bytes += len(data)
         if runs and self._follow:

@@ -4,6 +4,6 @@
     node ══tunnel══► node_source────────┼──► stream: merge by time, add cursors ──► reader
     node ══tunnel══► node_source────────┘
 
-Nothing runs and nothing is stored without a reader: the sources replay the histories that the store
-and each engine keep anyway.
+The stream costs nothing until a client reads it: the sources replay the event histories that the
+store and each engine already keep.
 """

@@ -48,7 +48,7 @@ async def follow_log(
 ) -> AsyncGenerator[list[Update], None]:
     """Yield batches of events from a position on, and then wait for new ones.
 
-    The first batch comes immediately. Each ends with the next position, even if it has no events.
+    The first batch is yielded immediately. Every batch, even without events, ends with a position.
     """
     while True:  # after a slow reader has missed changes, start again with a gap
         updates = []
@@ -85,7 +85,7 @@ def _read_entries(
 
 
 def _build_gap(store: ReplicatedStore) -> Update:
-    """Return a gap, which moves the reader to the oldest entry that the history still has."""
+    """Return a gap event that advances the reader to the oldest entry in the history."""
     oldest = next(_read_history(store), None)
     message = (
         "earlier events of objects and tasks are lost: "

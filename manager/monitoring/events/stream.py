@@ -33,7 +33,7 @@ _LOG = "log"  # the Raft log's source name; node sources are named by node id
 _MAX_QUEUED_BATCHES = 16
 _MAX_MERGED_UPDATES = 20_000
 _EVENTS_PER_CHUNK = 50
-# How long a followed stream waits for the nodes' histories, to deliver them chronologically.
+# How long a stream in follow mode waits for the nodes' histories, to merge them chronologically.
 _HISTORY_TIMEOUT_S = 2.0
 _TICK_S = 1.0
 # How far a cursor's shared time lags behind now. Every responsive node has reported a later time,
@@ -155,7 +155,7 @@ class ClusterEventStream:
         )
 
     async def _check_leader(self) -> None:
-        """Fail once this manager's state may be stale, which would look like a quiet cluster."""
+        """Raise if the leader is unreachable, so that a stale stream does not merely look idle."""
         while True:
             await self._env.clock.sleep(KEEPALIVE_S)
             await self._env.read_barrier()

@@ -1,4 +1,4 @@
-"""Gather the facts for the cluster's overview."""
+"""Collect the data for the cluster overview."""
 
 from __future__ import annotations
 
@@ -42,7 +42,9 @@ async def inspect_cluster(
             return await explain_cut_off(manager)
         return ""
 
-    if is_stale:  # both wait for the silent managers, and the user has already waited for a leader
+    # Both calls wait for unresponsive managers. If the user has already waited for a leader, run
+    # them concurrently to limit the delay.
+    if is_stale:
         status, cut_off = await asyncio.gather(
             get_cluster_status(manager), explain_missing_leader()
         )

@@ -10,6 +10,7 @@ Invariants:
 - All times are on the leader's monotonic clock. Nodes report durations only.
 - A node can report only on itself and on its own tasks.
 - Queries start from the cluster's objects, so a removed object is hidden even before it is pruned.
-- The leader asks for at most `MAX_SAMPLES_PER_S`: in a large cluster, most heartbeats carry none.
-- Work on all tasks is done in batches, between which the event loop runs.
+- The leader requests at most `MAX_SAMPLES_PER_S`, so in a large cluster most heartbeats carry no
+  samples.
+- Scans of all tasks run in batches, and yield to the event loop between batches.
 """

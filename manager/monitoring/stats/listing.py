@@ -59,7 +59,7 @@ async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[Ser
 
 
 async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskStats]:
-    """Yield the statistics of the running tasks that match, and of ended ones in the history.
+    """Yield the statistics of matching tasks: running, or ended within the requested history.
 
     Errors:  InvalidFilter, NoSuchService, NoSuchNode, AmbiguousRef.
     """
@@ -92,7 +92,7 @@ async def build_page(
 
 
 async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> TaskSum:
-    """Return the sums over the running tasks that match `keys`, which are as in `Rows.by`."""
+    """Return the totals of the running tasks that match the index `keys` (see `Rows.by`)."""
     rows, total = view.cluster.tasks, TaskSum()
     tasks = map(rows.require, rows.list_ids(**keys))
     while step := list(islice(tasks, _TASKS_PER_STEP)):

@@ -19,7 +19,7 @@ _TASKS_PER_BATCH = 500
 
 
 class StatsLoop:
-    """Maintains the store of one term. Tasks report at different times, so sums are periodic."""
+    """Maintains one term's `StatsStore`. Sums are periodic, as tasks report at different times."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, stats: StatsStore) -> None:
         self._store = store

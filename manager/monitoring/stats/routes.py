@@ -33,7 +33,7 @@ Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 
-# A forwarded response is one gRPC message, which also holds the headers.
+# A forwarded response must fit in one gRPC message; reserve space for the headers.
 _MAX_FORWARDED_BYTES = MESSAGE_LIMIT_BYTES - 4096
 
 

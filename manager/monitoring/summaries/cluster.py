@@ -1,4 +1,4 @@
-"""Add up the cluster's nodes, tasks and resources."""
+"""Compute the cluster's node, task and resource totals."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ async def summarize_stacks(
 
 
 def find_services(view: View, ref: str, stack: str) -> Iterable[Service]:
-    """Return the services that match a reference and a stack, each of which may be empty."""
+    """Return the services that match `ref` and `stack`. An empty filter matches all services."""
     if ref:
         service = resolve_service(view.services, ref)
         return [service] if stack in ("", service.spec.Labels.get(NAMESPACE_LABEL)) else []

@@ -48,10 +48,14 @@ async def summarize_tasks(
     env: ClusterEnv, indexes: TaskIndexCache, query: SummaryQuery, criteria: TaskCriteria
 ) -> SummaryPage[TaskSummary]:
     """Return a page of the tasks of services. Errors: a NotFound subclass, AmbiguousRef."""
-    async with indexes.open(env.store) as (view, whole):
-        versions = _number_versions(view, criteria.secret)
+    async with indexes.open(env.store) as (view, full_index):
+        versions = _get_version_numbers(view, criteria.secret)
         ids = _find_ids(view, query.ref, criteria.node, versions)
-        index = whole if ids is None or len(ids) > _MAX_REGROUPED_TASKS else whole.regroup(ids)
+        index = (
+            full_index
+            if ids is None or len(ids) > _MAX_REGROUPED_TASKS
+            else full_index.regroup(ids)
+        )
         services = await select_by_name(
             find_services(view, criteria.service, criteria.stack),
             lambda service: bool(index.get(service.id).select(criteria.state)),
@@ -71,7 +75,7 @@ async def summarize_tasks(
     return await render_page(tasks, total, partial(_render, view, get_sides, versions))
 
 
-def _number_versions(view: View, secret: str) -> dict[str, int]:
+def _get_version_numbers(view: View, secret: str) -> dict[str, int]:
     versions = resolve_versions(view.unfiltered, SECRET, secret) if secret else []
     return {version.id: version.records[-1].number for version in versions}
 
@@ -113,7 +117,7 @@ def _render(
 ) -> TaskSummary:
     status, node = get_displayed_status(task, view), view.nodes.get(task.node_id)
     sides = get_sides(task.service_id)
-    # During a reload, the spec already has the version that the task is yet to get.
+    # During a reload the spec already names the new version, so check the delivered ids first.
     content_ids = (*list_notified_ids(task), *secret_and_config_ids(task.spec)) if versions else ()
     return TaskSummary(
         ID=task.id,

@@ -60,7 +60,7 @@ def _check_node_local(spec: NetworkSpec) -> None:
     driver, ipam = spec.DriverConfiguration or Driver(), spec.IPAMOptions or IPAMOptions()
     if driver.Name in {"host", "null"}:
         raise InvalidSpec(f'only one instance of "{driver.Name}" network is allowed')
-    # A request with a scope comes from a daemon, which has looked for the plugin.
+    # A request that sets the scope comes from a daemon, which has checked that the plugin exists.
     if driver.Name not in NODE_LOCAL_DRIVERS and spec.Scope != "swarm":
         raise InvalidSpec(
             f"plugin {driver.Name} not supported here: run `docker network create --scope swarm` "

@@ -1,18 +1,18 @@
 """Data locality: a claim binds a volume, a host directory or a stateful slot to its *home* node.
 
     core/mounts.py       lists the mounts that hold data; core/labels.py reads `skep.stateful`
-    core/homes.py        finds a slot's claims, and its sharers; `has_home` says if data is safe
-    core/choice.py       chooses the first home of data
+    core/homes.py        finds a slot's claims, and the services that share its data
+    core/choice.py       chooses the initial home node for new data
     core/binding.py      creates and completes claims, in the transactions that change their tasks
     core/placement.py    pins a pending task to its home, and explains a wait
     core/admission.py    checks the labels, refuses a database's second replica, and warns
     core/hazards.py      predicts data left behind, for plans
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/homes.py
-    scheduler_hooks.py   gives the scheduler the steps of placement.py and binding.py
+    scheduler_hooks.py   plugs placement.py and binding.py into the scheduler
     operations.py        lists, moves and releases claims
 
-A service makes claims if it is stateful, or if its stack has the defaults of 0.4.0. Every service
-follows the claim of a volume, so nothing about a home is written into a spec.
+A service creates claims if it is stateful, or if its stack uses the 0.4.0 defaults. A claim applies
+to every service that mounts the volume, so the home node is never written into a spec.
 
 Invariants:
 - A claim is written in the transaction that first assigns a task with its data to a node, so no

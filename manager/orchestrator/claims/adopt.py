@@ -42,7 +42,7 @@ from skep.api.types.tasks import TaskState
 async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimStatus]:
     """Create claims for a service's data, or for one volume, and return them.
 
-    Without a node, each volume must have only one copy. Tasks that use another copy are replaced.
+    If no node is given, each volume needs a single copy. Tasks that use another copy are replaced.
     Errors:  NotFound, InvalidArgument, Conflict, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
@@ -77,15 +77,15 @@ def _list_data(
         stack = max(copy.owner for copy in copies)
         user = VolumeUser(spec=ServiceSpec(), stack=stack, has_homes=False, slot=0, mounts=[mount])
         return [(user, mount)]
-    whole = get_service_user(tx, service)
-    if whole is None:
+    service_user = get_service_user(tx, service)
+    if service_user is None:
         raise InvalidArgument(
             f"service {name} is global or has the label skep.stateful=false, so it uses the data "
             "of whichever node it runs on"
         )
     data = [
         (user, mount)
-        for user in list_slots(tx, whole)
+        for user in list_slots(tx, service_user)
         for mount in user.mounts
         if (mount.is_per_slot or user.slot <= 1)
         and mount.is_written
@@ -154,7 +154,7 @@ def _claim(tx: Transaction, user: VolumeUser, mount: DataMount, node: Node) -> l
 
 
 def _stop_tasks_elsewhere(tx: Transaction, claim: Claim) -> None:
-    """Stop the tasks that run on another copy. Their replacements follow the claim."""
+    """Stop tasks that use a copy on another node. Their replacements run on the claim's node."""
     for service in list_claim_services(tx, claim):
         for task in filter(is_member, tx.tasks.by(service=service.id)):
             is_following = any(other.id == claim.id for other in list_task_claims(tx, task))

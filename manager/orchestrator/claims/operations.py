@@ -98,7 +98,7 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
             )
             if other.node_id == claim.node_id and other.id not in moved and not is_sibling:
                 queue.append(moved.setdefault(other.id, other))
-    warnings = [warning for claim in moved.values() for warning in _vacate(tx, claim)]
+    warnings = [warning for claim in moved.values() for warning in _stop_claim_tasks(tx, claim)]
     for claim in moved.values():
         tx.claims.update(replace(claim, node_id=node.id, hostname=node.description.Hostname))
     return warnings
@@ -113,7 +113,7 @@ async def release_claim(env: ClusterEnv, name: str) -> list[str]:
 
     def change(tx: Transaction) -> list[str]:
         claims = _resolve_or_claim(tx, name)
-        warnings = [warning for claim in claims for warning in _vacate(tx, claim)]
+        warnings = [warning for claim in claims for warning in _stop_claim_tasks(tx, claim)]
         for claim in claims:
             tx.claims.remove(claim.id)
         for claim in claims:
@@ -239,10 +239,10 @@ def _describe_tasks(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
     return ClaimState.WAITING, next(errors, "its task is not running yet")
 
 
-def _vacate(tx: Transaction, claim: Claim) -> list[str]:
+def _stop_claim_tasks(tx: Transaction, claim: Claim) -> list[str]:
     """Shut down the tasks that a claim has placed, and return warnings. Errors: ClaimInUse.
 
-    Otherwise a task on a down node would continue there later, without its claim.
+    Without this, a task on a down node would keep running unclaimed when the node reconnects.
     """
     one_offs = (
         task

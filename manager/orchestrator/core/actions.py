@@ -23,7 +23,7 @@ class SetDesiredState(Struct, frozen=True):
 
 
 class ReloadTask(Struct, frozen=True):
-    """Give a running task a spec with other versions of its secrets and configs."""
+    """Switch a running task to a spec with different secret and config versions."""
 
     task_id: str
     spec: TaskSpec
@@ -52,7 +52,7 @@ class DeleteTask(Struct, frozen=True):
 
 
 class DeleteService(Struct, frozen=True):
-    """Delete a removed service after its last task."""
+    """Delete a removed service once its last task is gone."""
 
     service_id: str
 

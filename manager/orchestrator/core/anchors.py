@@ -1,8 +1,9 @@
 """Find the tasks that must stay on a down node, because a task pinned to it depends on them.
 
-Without its daemon, a node learns no new addresses, so its containers cannot answer a replacement on
-another node. An *anchor* is a task that has its data there, or fits no other node. The tasks that
-share a network with it, directly or through one another, are not replaced while the node serves.
+While its daemon is down, a node learns no new overlay addresses, so its containers cannot respond
+to a replacement task on another node. An *anchor* is a task that cannot leave such a node, because
+its data is there or no other node is eligible. Tasks that share a network with an anchor, directly
+or transitively, are not replaced while the node still serves traffic.
 Updates of the other services on that network wait for the same reason.
 """
 
@@ -33,7 +34,7 @@ from skep.api.types.nodes import NodeAvailability
 
 
 def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
-    """Return the anchor that keeps each of these tasks on its node, by task id, if it has one."""
+    """Map the id of each anchored task on these tasks' nodes to its anchor."""
     anchors: dict[str, Task] = {}
     for node in filter(None, map(view.nodes.get, {task.node_id for task in tasks})):
         if is_down_but_serving(node) and is_temporarily_down(node):

@@ -53,7 +53,7 @@ def apply_actions(tx: Transaction, actions: Iterable[Action]) -> None:
 
 
 def _get_template_fields(action: Action) -> object:
-    """Return a key of the inputs for preparing a new task; None for other actions."""
+    """Return a key that groups new tasks with the same template; None for other actions."""
     return _TEMPLATE_FIELDS(action.task) if isinstance(action, CreateTask) else None
 
 
@@ -84,7 +84,7 @@ def apply_action(tx: Transaction, action: Action) -> None:
 
 
 def _create_tasks(tx: Transaction, tasks: list[Task]) -> None:
-    """Create tasks with equal template fields: as PENDING, if they need no addresses."""
+    """Create tasks that share a template. They start as PENDING if they need no addresses."""
     service, rows = tx.services.get(tasks[0].service_id), tx.tasks
     if service is None:
         return

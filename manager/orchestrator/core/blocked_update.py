@@ -65,7 +65,7 @@ def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
 def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
     """Return why an update must not count as complete yet; "" if it may.
 
-    The scheduler learns of a broken path only once a task uses it, which can be too late. The
+    The scheduler detects a network partition only once a task is affected, possibly too late. The
     update is not delayed if the old tasks were cut off as well.
     """
     if not draft.view.cut_off or draft.view.omitted is not None:
@@ -82,9 +82,7 @@ def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
     )
     if not has_left_reachable_node:
         return ""
-    draft.wake_at(
-        draft.now_ns + SECOND_NS
-    )  # broken paths are not in the store, so they cause no event
+    draft.wake_at(draft.now_ns + SECOND_NS)  # poll, since network partitions cause no store event
     return STRANDED_REASON
 
 
@@ -124,7 +122,7 @@ def _find_conflict(view: View | Transaction, service: Service, sample: Task) -> 
 
 
 def _find_outdated_tasks(view: View | Transaction, service: Service) -> dict[str, Task]:
-    """Return an outdated task of each node; {} while any replacement is making progress."""
+    """Return one outdated task per node; {} while any replacement is making progress."""
     outdated: list[Task] = []
     updated_slots = set()
     for task in filter(is_active_on_node, view.tasks.by(service=service.id)):

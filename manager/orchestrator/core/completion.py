@@ -18,7 +18,7 @@ _FIRST_REPORTS_NS: Final = 30 * SECOND_NS
 
 
 def has_completed(task: Task) -> bool:
-    """Return whether a task has done its work, so that its exit does not count as a failure."""
+    """Return whether a task has completed as intended, so its exit is not a failure."""
     policy = task.spec.RestartPolicy
     return (
         task.status.State is TaskState.COMPLETE
@@ -31,7 +31,7 @@ def has_completed(task: Task) -> bool:
 def correct_completion(
     task: Task, status: TaskStatus, node: Node | None, *, connected_ns: int, now_ns: int
 ) -> TaskStatus:
-    """Return an older node's report as a failure, if a shutdown may have ended the task.
+    """Change an older node's COMPLETE status to FAILED if a node shutdown may have caused it.
 
     A server exits with 0 when its node shuts down, but must be restarted. Nodes up to release 0.3.0
     do not report the cause, so an exit reported just after reconnecting is treated as a shutdown.

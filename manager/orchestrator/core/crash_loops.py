@@ -18,7 +18,7 @@ STABLE_NS: Final = 10 * MINUTE_NS
 """How long a slot must run without a crash until its earlier crashes are forgotten."""
 
 MAX_CRASHES: Final = 3
-"""A slot whose tasks have failed this often in a row is crashing."""
+"""The number of consecutive crashes that counts as a slow crash loop."""
 
 CRASH_LOOP_EXITS: Final = 2
 """The number of consecutive early exits that counts as a crash loop."""
@@ -34,7 +34,9 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
     if task.spec != spec:
         return None
     ended_ns = task.ended_ns or now_ns
-    earlier = task.crashes if task.crashes and ended_ns < _get_end_ns(task, task.crashes) else None
+    earlier = (
+        task.crashes if task.crashes and ended_ns < _get_expiry_ns(task, task.crashes) else None
+    )
     if task.status.State is not TaskState.FAILED or task.status.Err.endswith(NODE_RESTARTED):
         return earlier
     run_ns = ended_ns - task.running_ns if task.running_ns else 0
@@ -67,7 +69,7 @@ def is_in_slow_loop(task: Task) -> bool:
 def find_slow_loop(task: Task, now_ns: int) -> CrashCount | None:
     """Return the crashes of a task's slow loop, unless the slot has been stable since."""
     crashes = task.crashes
-    is_recent = crashes is not None and now_ns < _get_end_ns(task, crashes)
+    is_recent = crashes is not None and now_ns < _get_expiry_ns(task, crashes)
     return crashes if is_recent and is_in_slow_loop(task) else None
 
 
@@ -77,7 +79,7 @@ def has_outlasted(task: Task, crashes: CrashCount, now_ns: int) -> bool:
     return run_ns > _OUTLAST_FACTOR * crashes.longest_run_ns
 
 
-def _get_end_ns(task: Task, crashes: CrashCount) -> int:
+def _get_expiry_ns(task: Task, crashes: CrashCount) -> int:
     return crashes.last_ns + restart_policy(task.spec).delay_ns + STABLE_NS
 
 

@@ -121,7 +121,7 @@ def parse_cron(label: str, text: str) -> str:
     try:
         cron = normalize_cron(text)
         first = next(CronSim(cron, datetime(2000, 1, 1, tzinfo=UTC)), None)
-    except (CronSimError, ValueError, TypeError) as error:  # TypeError: cronsim, for `5L/2`
+    except (CronSimError, ValueError, TypeError) as error:  # TypeError is raised on `5L/2`
         raise InvalidSpec(
             f"label {label}: {error}: {text[:_MAX_QUOTED_LENGTH]!r}; "
             "write minute, hour, day, month, weekday: 0 3 * * *"
@@ -169,7 +169,7 @@ def find_schedule(service: Service) -> CronSchedule | None:
     """Return a job's schedule; None without a valid one."""
     try:
         return parse_schedule(service.spec)
-    except InvalidSpec:  # an older release stored it; the job's update status has the reason
+    except InvalidSpec:  # stored by an older release; reported in the job's update status
         return None
 
 
@@ -222,7 +222,7 @@ def apply_overlap_policy(
 def normalize_cron(text: str) -> str:
     """Return an expression in upper case, with macros, long names and wrapping ranges replaced.
 
-    An expression that needs none of this only changes its case and whitespace.
+    Any other expression changes only in case and whitespace.
     Errors:  ValueError, with the reason.
     """
     if len(text) > MAX_EXPRESSION_LENGTH:

@@ -1,7 +1,7 @@
 """Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`.
 
 The label delays only releases that have not run yet.
-A *release* is a task template, apart from its placement, its forced updates and the versions of its
+A *release* is a task template, ignoring its placement, its `ForceUpdate` and the versions of its
 secrets and configs. A release has run if one of its tasks has. Tasks are eventually deleted, so a
 service with dependencies also stores the digests of its last releases that ran.
 """
@@ -134,7 +134,7 @@ def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
     """Return the dependencies, or else the node, that a service's new tasks wait for.
 
     Dependencies order deploys and updates. A release that has run never waits for them again.
-    Any update also waits for a node whose tasks could not answer new ones.
+    Any update also waits for a down node whose tasks could not reach the new tasks (anchors.py).
     """
     unmet = "" if service.is_removed else describe_unmet_conditions(view, service)
     if unmet and not has_started(view, service):

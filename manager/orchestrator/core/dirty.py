@@ -45,7 +45,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         and task.status.State > TaskState.NEW
         and needs_ingress_for_gateway(service.spec)
     ):
-        return True  # the gateway cannot reach it
+        return True  # the task has no network, so the gateway cannot reach it
     task_spec, template = task.spec, service.spec.TaskTemplate
     if task_spec is template or task_spec == template:
         return False
@@ -63,7 +63,7 @@ def is_stale(service: Service, task: Task, node: Node | None) -> bool:
 def needs_update(service: Service, task: Task, node: Node | None) -> bool:
     """Return whether a rolling update replaces a task: it is stale, or bound to other addresses.
 
-    The addresses of host-mode ports come from a label, so they play no part in a rollout.
+    The addresses of host-mode ports come from a label, so rollouts ignore them.
     """
     if is_stale(service, task, node):
         return True

@@ -158,7 +158,7 @@ class ServiceDraft:
         return self._slot_ids[1][key]
 
     def get_stop_request_ns(self, task: Task) -> int:
-        """Return a time by which the task's node had been told to stop it."""
+        """Return an upper bound on the time at which the task was told to stop."""
         stored = self._original_tasks.get(task.id)
         return self.now_ns if stored is None or self.is_runnable(stored) else task.meta.updated_ns
 
@@ -196,7 +196,7 @@ class ServiceDraft:
         return spec_version in self.view.held_versions
 
     def successor_for(self, task: Task) -> Service:
-        """Return the version of the service that restarts a task, or moves it to another node.
+        """Return the service version to use when a task is restarted or rescheduled.
 
         While an update waits for dependencies, the task keeps its own version, so that the old
         release keeps serving.

@@ -38,16 +38,16 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         for group in (*draft.split_by_side(clean), *draft.split_by_side(dirty)):
             ranked = sorted(group, key=_keep_order)
             for task in ranked[1:]:
-                is_needless = _is_waiting_copy(task, ranked[0])
+                is_redundant = _is_waiting_copy(task, ranked[0])
                 draft.set_desired_state(
-                    task, TaskState.REMOVE if is_needless else TaskState.SHUTDOWN
+                    task, TaskState.REMOVE if is_redundant else TaskState.SHUTDOWN
                 )
 
 
 def _is_waiting_copy(task: Task, kept: Task) -> bool:
     """Return whether a task is an unstarted replacement for a task whose node has reconnected.
 
-    If kept, it would be the slot's newest task, and would still report waiting for that node.
+    Such a task is deleted: as the slot's newest task, it would keep showing a stale wait reason.
     """
     is_copy = task.replaced_task_id == kept.id and task.spec_version == kept.spec_version
     return is_copy and task.desired_state is TaskState.READY

@@ -1,6 +1,6 @@
-"""Replace tasks whose leased secrets are about to expire, by the service's update policy.
+"""Replace tasks whose leased secrets are about to expire, using the service's update policy.
 
-A node reports `LEASE_ENDING` for a task that cannot take new credentials while it runs. The
+A node reports `LEASE_ENDING` for a task that cannot reload its credentials at runtime. The
 replacement has the same spec. It blocks the batch until it runs, so if Vault fails, the remaining
 tasks keep running. Nothing here counts as an update of the service.
 """
@@ -70,7 +70,7 @@ def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> 
     if not draft.is_runnable(newest):
         until_ns = newest.ended_ns + RETRY_DELAY_NS
     elif newest.status.State is TaskState.RUNNING:
-        monitor_ns = policy.monitor_ns if newest.attempt else 0  # it may be between two crashes
+        monitor_ns = policy.monitor_ns if newest.attempt else 0  # it may crash again soon
         until_ns = newest.running_ns + max(policy.delay_ns, monitor_ns)
     else:
         return True

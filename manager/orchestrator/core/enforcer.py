@@ -50,7 +50,7 @@ def enforce_constraints(
             rejected.append(RejectTask(task.id, PRIVILEGES_WITHDRAWN))
             continue
         service = get_service(task.service_id)
-        # A replacement may have been given the resources that its old task still has.
+        # A waiting replacement may reuse its old task's reservation, so do not count it twice.
         is_waiting = task.replaced_task_id and task.desired_state is TaskState.READY
         reservation = NO_RESERVATION if is_waiting else get_reservation(task.spec)
         if _meets_constraints(node, task, service) and available.can_fit(reservation):

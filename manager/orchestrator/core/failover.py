@@ -1,7 +1,7 @@
 """Replace the tasks of a node that is down, but whose containers other nodes still reach.
 
     node down ──► create the replacement ──► it is healthy ──► stop the old task
-                    the old task *stands in*, and keeps its traffic
+                    meanwhile, the old task keeps serving traffic
 
 A task with data cannot overlap with its replacement, which waits for the data as in any stop-first
 handover. If the node returns first, the replacement is a duplicate, and the old task stays. A task
@@ -22,7 +22,7 @@ from skep.api.types.tasks import RestartCondition, TaskState
 
 
 def may_serve_until_replaced(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task of a down node keeps running until a replacement does."""
+    """Return whether a task on a down node keeps serving until its replacement is running."""
     node = draft.nodes.get(task.node_id)
     if node is None or is_up(node) or not (node.is_serving or _may_await_node(draft, task)):
         return False
@@ -32,7 +32,7 @@ def may_serve_until_replaced(draft: ServiceDraft, task: Task) -> bool:
 
 
 def may_overlap(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task's replacement may start beside it: they share no data."""
+    """Return whether a task and its replacement share no data, and so may run concurrently."""
     return not has_claim(draft, task) and not list_cluster_mounts(task.spec)
 
 

@@ -73,14 +73,14 @@ def fall_back_to_stop_first(
 
 
 def list_handovers(draft: ServiceDraft, tasks: list[Task]) -> list[tuple[Task, Task]]:
-    """Return each task that still runs beside its stop-first replacement, with the replacement."""
+    """Return (old, new) pairs in which the old task runs while its stop-first replacement waits."""
     return [(old, new) for new in tasks if (old := draft.find_replaced_task(new)) is not None]
 
 
 def hand_over(draft: ServiceDraft) -> None:
-    """Stop the tasks whose replacements can start, within the budget. Drains are excluded.
+    """Stop old tasks whose replacements are ready, within the budget. Drains are excluded.
 
-    A down node cannot stop its task, which therefore serves until the replacement does.
+    A task on a down node cannot be stopped, so it keeps serving until its replacement is healthy.
     """
     for old, new in list_handovers(draft, draft.tasks):
         if (
@@ -106,7 +106,7 @@ def hand_over(draft: ServiceDraft) -> None:
 
 
 def can_start(draft: ServiceDraft, old: Task, new: Task) -> bool:
-    """Return whether only the old task keeps its replacement from starting."""
+    """Return whether a replacement is ready to start as soon as the old task stops."""
     if draft.is_held(new.spec_version):
         return False
     if _waits_for_cluster_volume(old, new):

@@ -22,7 +22,7 @@ def is_rolling_back_immediately(service: Service) -> bool:
 
 
 def make_immediate(service: Service) -> Service:
-    """Return a service whose running rollback is immediate; the same object if it has none."""
+    """Mark a service's running rollback as immediate; without one, return the service unchanged."""
     status = service.update_status
     if status is None or status.State != UpdateState.ROLLBACK_STARTED or is_immediate(service):
         return service

@@ -1,6 +1,6 @@
 """Keep a service's current secrets in a rollback. Configs count as code, and are rolled back.
 
-This applies to the services of stacks with the defaults 0.4.0. Other services revert to the
+This applies to the services of stacks that use the 0.4.0 defaults. Other services revert to the
 secret versions in their earlier spec, as in Docker, and get a warning.
 """
 
@@ -35,18 +35,18 @@ def with_current_secrets(
 
     Versions that an unfinished update has introduced are rolled back: they may be why it fails.
     """
-    present = _index_by_name(view, service.spec)
+    current_ids = _index_by_name(view, service.spec)
     status = service.update_status
     if status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED):
-        present |= {
+        current_ids |= {
             name: version_id
             for name, version_id in _index_by_name(view, service.previous_spec).items()
-            if name in present
+            if name in current_ids
         }
     new_ids = {}
     for name, old_id in _index_by_name(view, target).items():
         current = view.secrets.find(name=name)
-        new_ids[old_id] = present.get(name, old_id if current is None else current.id)
+        new_ids[old_id] = current_ids.get(name, old_id if current is None else current.id)
     return _with_ids(target, new_ids)
 
 
@@ -64,9 +64,9 @@ def with_rotations_of(
     view: View | Transaction, canary: ServiceSpec, stable: ServiceSpec
 ) -> ServiceSpec:
     """Return a rollout's stable spec with the canary's secret versions, if nothing else differs."""
-    present = _index_by_name(view, canary)
+    current_ids = _index_by_name(view, canary)
     old_ids = _index_by_name(view, stable)
-    rotated = _with_ids(stable, {id_: present.get(name, id_) for name, id_ in old_ids.items()})
+    rotated = _with_ids(stable, {id_: current_ids.get(name, id_) for name, id_ in old_ids.items()})
     return rotated if has_same_tasks(rotated, canary) else stable
 
 

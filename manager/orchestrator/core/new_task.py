@@ -24,7 +24,7 @@ from skep.vault.core.sources import is_leased
 NO_ENDPOINT = EndpointSpec()
 
 _SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {is_leased: 2}
-"""Maps a predicate for each kind of secret that older nodes cannot use to its wire version."""
+"""Minimum wire version for each kind of secret that older nodes cannot use, keyed by predicate."""
 _NODE_LOCAL_NETWORK_VERSION: Final = 2
 
 

@@ -19,9 +19,9 @@ class OmittedSlots:
 
     load:      returns the stored tasks of a slot.
     included:  the slots that are not omitted.
-    filled:    the slots with one runnable task, each with the task's node; "" until it runs.
+    filled:    maps each slot with one runnable task to the task's node id ("" until it runs).
     starting:  the filled slots whose task does not run yet.
-    outdated:  the filled slots that wait for their turn in an update.
+    outdated:  the filled slots that the update has not replaced yet.
     updated:   the filled slots that the current update has finished replacing.
     canaries:  the filled slots that have a runnable canary task, usually beside a stable task.
     missing:   the eligible nodes that have no task of a global service.

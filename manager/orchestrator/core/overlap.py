@@ -49,7 +49,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
-"""Not treated as data, since Compose files often omit `ro` for them. Devices, for example, are."""
+"""Time zone files do not count as writable data, since Compose files often omit `ro` for them."""
 
 
 def with_safe_order(state: State, service: Service) -> Service:
@@ -70,7 +70,7 @@ def with_safe_order(state: State, service: Service) -> Service:
 
 
 def starts_first_by_default(state: State, service: Service) -> bool:
-    """Return `overlaps_by_default`, unless the service's data allows only one writer."""
+    """Return whether the default order is start-first and the data allows concurrent writers."""
     return overlaps_by_default(state, service) and not find_exclusive_source(state, service)
 
 
@@ -127,7 +127,7 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
 
 
 def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
-    """Return a normalized spec without the orders that the normalization has filled in."""
+    """Return a normalized spec with the update and rollback orders as the client sent them."""
 
     def restore(config: UpdateConfig | None, own: UpdateConfig | None) -> UpdateConfig | None:
         return config and replace(config, Order=own.Order if own else "")
@@ -140,10 +140,10 @@ def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
 
 
 def check_overlap(state: State, service: Service, user: VolumeUser | None = None) -> list[str]:
-    """Return a warning if the order start-first cannot be followed.
+    """Return a warning if start-first is requested but cannot be honoured.
 
-    user:  the service with the defaults that its stack is about to get.
-    Errors:  InvalidSpec for a canary or blue-green rollout, which has no other order.
+    user:  the service's `VolumeUser` under the stack defaults that are being deployed.
+    Errors:  InvalidSpec for a canary or blue-green rollout, which cannot use stop-first.
     """
     spec = service.spec
     if not may_have_claims(state, service) or is_stateful(spec):
@@ -181,8 +181,8 @@ def _find_exclusive(state: State, service: Service, user: VolumeUser) -> str:
         if has_home and _is_exclusive(state, service, mount):
             return mount.source
     declared = {mount.source for mount in slot.mounts}
-    of_image = (c.source for c in list_unnamed_claims(state, slot) if c.source not in declared)
-    return next(of_image, "")
+    image_volumes = (c.source for c in list_unnamed_claims(state, slot) if c.source not in declared)
+    return next(image_volumes, "")
 
 
 def _is_exclusive(state: State, service: Service, mount: DataMount) -> bool:
@@ -244,7 +244,7 @@ def check_order_label(spec: ServiceSpec) -> None:
 def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
     """Return the source of a writable mount of this type; "" if there is none.
 
-    Any volume or directory may be shared between nodes, which the managers cannot see.
+    Every mount counts, since managers cannot tell whether its storage is shared between nodes.
     """
     mounts = (mount for template in templates for mount in list_mounts(template))
     return next(
@@ -288,7 +288,7 @@ def takes_traffic(spec: ServiceSpec) -> bool:
 
 
 def has_several_replicas(spec: ServiceSpec) -> bool:
-    """Return whether a service is replicated, and its tasks run side by side anyway."""
+    """Return whether a service is replicated and has more than one replica."""
     return spec.Mode.Replicated is not None and get_replicas(spec) > 1
 
 

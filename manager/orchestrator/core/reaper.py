@@ -76,5 +76,5 @@ def _is_reapable(task: Task) -> bool:
 def _is_monitored_by_update(service: Service, task: Task) -> bool:
     status = service.update_status
     is_updating = status is not None and status.State in _UPDATING_STATES
-    is_of_update = task.attempt == 0 or task.reload is not None
-    return is_updating and is_of_update and task.spec_version == service.spec_version
+    belongs_to_update = task.attempt == 0 or task.reload is not None
+    return is_updating and belongs_to_update and task.spec_version == service.spec_version

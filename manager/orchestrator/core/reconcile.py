@@ -27,7 +27,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
     """Return the plan that brings a service in line with its spec; empty if nothing is due.
 
     Idempotent: after the plan is applied, the result for the same time is empty, unless the plan
-    restored a previous spec that needs other tasks.
+    rolled back to a previous spec that requires different tasks.
     """
     draft = ServiceDraft(view, now_ns, new_id)
     mode = view.service.spec.Mode

@@ -52,7 +52,7 @@ def _with_new_references(
 ) -> TaskSpec | None:
     """Return `old` with the secrets and configs of `new`; None unless a reload can do that.
 
-    The references must differ, the targets must not, and no variable may get another value.
+    A reload requires changed references, unchanged targets and unchanged environment variables.
     """
     before, after = old.ContainerSpec, new.ContainerSpec
     if not is_reloadable(labels) or before is None or after is None:
@@ -92,10 +92,10 @@ def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool
 
 
 def occupies_batch_slot(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
-    """Return whether an up-to-date slot keeps its place in a batch of reloads during a rollout.
+    """Return whether an up-to-date slot still counts against a rollout's reload parallelism.
 
-    A rollout has no failure action for rotations. Instead, a slot whose task has failed keeps its
-    place until the replacement has run for `--update-monitor`.
+    A rollout has no failure action for rotations. Instead, a slot whose task has failed blocks the
+    batch until the replacement has run for `--update-monitor`.
     """
     if not tasks or not is_reloadable(tasks[-1].service_labels):
         return False

@@ -60,14 +60,14 @@ def get_reload_error(task: Task) -> str:
 
 
 def is_reloading(task: Task) -> bool:
-    """Return whether a running task's reload has no result yet."""
+    """Return whether a running task's reload is still in progress."""
     reload = task.reload
     has_result = reload is None or bool(reload.healthy_ns or reload.failed_ns)
     return not has_result and task.status.State is TaskState.RUNNING
 
 
 def get_ready_ns(task: Task) -> int:
-    """Return when a task's last reload had a result, or else when the task began to run.
+    """Return when a task's last reload finished or, without a reload, when the task started.
 
     If the task ended first, return its end time. The update delay and monitor period start here.
     """
@@ -79,7 +79,7 @@ def get_ready_ns(task: Task) -> int:
 def has_reload_failed(task: Task, monitor_ns: int) -> bool:
     """Return whether a task failed during its last reload, or within `monitor_ns` after it.
 
-    A task that died with its node says nothing about the new version.
+    A failure caused by a node restart is ignored, since the new version is not at fault.
     """
     if task.reload is None or task.status.Err.endswith(NODE_RESTARTED):
         return False

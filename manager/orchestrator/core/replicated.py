@@ -75,7 +75,7 @@ def _sort_for_removal(draft: ServiceDraft, filled: dict[SlotKey, list[Task]]) ->
 
     Slots without a running task come first. The remaining slots are taken from the nodes with the
     most tasks, highest slot number first. In a rollout, slots with a canary task come last.
-    A service with claims loses its highest slots, so that its names and volumes have no gaps.
+    With claims, the highest slots are removed first, so that slot numbers stay contiguous.
     """
     node_ids = draft.omitted.filled | {
         key: _find_running_node_id(draft, tasks) for key, tasks in filled.items()

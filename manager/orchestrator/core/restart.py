@@ -129,7 +129,7 @@ def _ended_during_delay(draft: ServiceDraft, task: Task) -> bool:
 def is_delayed(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task's restart delay has not elapsed yet.
 
-    A start time that is further ahead than the delay is due to clock skew, and is ignored.
+    A start time more than one delay in the future indicates clock skew, and is ignored.
     """
     delay_ns = max(
         restart_policy(task.spec).delay_ns, crash_backoff_ns(task.consecutive_early_exits)
@@ -224,7 +224,7 @@ def _stays_on_down_node(draft: ServiceDraft, task: Task) -> bool:
 def may_stay_on_down_node(task: Task, now_ns: int) -> bool:
     """Return whether a task may stay assigned to a down node until the node reconnects.
 
-    Its restart policy must allow a replacement, in case the task has failed in the meantime.
+    The restart policy must allow a replacement, in case the task has failed in the meantime.
     """
     failed_task = replace(task, status=replace(task.status, State=TaskState.FAILED))
     return task.status.State <= TaskState.RUNNING and may_restart(failed_task, now_ns)
@@ -265,7 +265,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
 
 
 def _get_replaced_task_id(draft: ServiceDraft, task: Task) -> str:
-    """Return the old task that a failed replacement, and its next attempt, must replace."""
+    """Return the id of the old task that `task` was replacing, for its retry to inherit."""
     old = draft.find_replaced_task(task)
     if old is None and task.replaced_task_id:
         others = draft.slots()[get_slot_key(task)]

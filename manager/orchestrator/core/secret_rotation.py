@@ -26,7 +26,7 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
 
 
 def holds_rotation(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether one side of an up-to-date slot keeps its place in a batch."""
+    """Return whether one side of an up-to-date slot still counts against the parallelism."""
     if not tasks or (tasks[-1].reload is None and not tasks[-1].attempt):
         return False
     return occupies_batch_slot(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
@@ -68,7 +68,7 @@ def _is_replacement_finished(draft: ServiceDraft, newest: Task) -> bool:
 def rotate_job_tasks(draft: ServiceDraft) -> None:
     """Replace a job's outdated tasks that still wait to start. Running tasks finish their work.
 
-    If the job reloads, its running tasks all switch at once, since a job has no update policy.
+    If reloads are enabled, all running tasks reload at once, since a job has no update policy.
     """
     for task in draft.tasks:
         if task.desired_state is draft.target_state:

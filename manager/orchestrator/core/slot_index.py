@@ -91,9 +91,8 @@ class SlotIndex:
             self.changed.add(key)
         elif task.status.State is TaskState.RUNNING:
             self._omitted.starting.remove(key)
-            self._omitted.starting = (
-                self._omitted.starting or set()
-            )  # an empty set keeps its memory
+            # Replace the set once it is empty, since sets do not release memory as they shrink.
+            self._omitted.starting = self._omitted.starting or set()
             self._omitted.filled[key] = task.node_id
         return is_normal_start
 
@@ -123,7 +122,7 @@ class SlotIndex:
         self._was_reconciled = not self.changed
         if self.changed:
             return None
-        self.changed = set()  # an emptied set keeps its memory
+        self.changed = set()  # release memory, which an emptied set would keep
         return omitted
 
 
@@ -237,5 +236,5 @@ def _is_starting_or_healthy(task: Task) -> bool:
 
 
 def _may_be_updated_now(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether an update would replace a task now: a global one needs an active node."""
+    """Return whether a task can be updated now. A global task requires a schedulable node."""
     return bool(task.slot) or is_schedulable(draft.nodes[task.node_id])

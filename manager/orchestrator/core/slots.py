@@ -42,7 +42,7 @@ def group_slot_histories(
     """Return the tasks of each slot that a service still has, oldest first.
 
     Earlier runs of a job are left out, and so are nodes outside `node_ids`, unless that is None.
-    With `among`, only these tasks of the service are read.
+    If `among` is given, only those tasks are considered.
     """
     iteration = None if service.job is None else service.job.iteration
     histories: dict[SlotKey, list[Task]] = {}

@@ -41,9 +41,9 @@ def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun 
 
 
 def keep_count(service: Service | None, spec: ServiceSpec) -> ServiceSpec:
-    """Return an autoscaled spec with the service's count, within bounds; other specs unchanged.
+    """Copy the current replica count into an autoscaled spec, clamped to its bounds.
 
-    A new service (None) starts with the count of its spec.
+    Other specs are returned unchanged. A new service (None) uses the count in `spec`.
     """
     policy = get_policy(spec)
     if policy is None:

@@ -62,7 +62,7 @@ from skep.process.times import from_api_time, to_api_time
 PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 _UPDATING_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 ROLLBACK_COMPLETED_MESSAGE = "rollback completed"
-"""The whole message after a rollback that was requested; after a failure, the cause follows."""
+"""The status message after a manual rollback. An automatic rollback appends its cause."""
 _ROLLED_BACK_MESSAGE = "update rolled back"
 _BUDGET_REASON = f"{MAX_UNAVAILABLE} allows no more unavailable tasks"
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
@@ -102,8 +102,8 @@ def update(draft: ServiceDraft) -> None:
         _cancel_replacements_of_other_order(draft)
     _include_next_slots(draft)
     _cancel_starting_replacements(draft)
-    _stop_tasks_before_completed(draft)
-    _make_room(draft)
+    _stop_predecessors_of_completed(draft)
+    _fall_back_if_unschedulable(draft)
     slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
     dirty_keys = [key for key, slot in slots.items() if slot.needs_replacement]
@@ -128,7 +128,7 @@ def update(draft: ServiceDraft) -> None:
     if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
         reason = _BUDGET_REASON
     if dirty_keys:
-        slots = _classify_slots(draft)  # with the batch's new tasks
+        slots = _classify_slots(draft)  # reclassify to include the batch's new tasks
     is_done = not dirty_keys and not progress.busy
     if is_done and (stranded := explain_stranded(draft, from_api_time(status.StartedAt or ""))):
         reason, is_done = stranded, False
@@ -192,7 +192,7 @@ def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
 
 
 def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
-    """After a change of the order, cancel the waiting replacements that have the old order."""
+    """Cancel waiting replacements that were created under a different `--update-order`."""
     is_start_first = draft.get_update_policy().is_start_first
     if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
         return
@@ -206,7 +206,7 @@ def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
 
 
 def _cancel_starting_replacements(draft: ServiceDraft) -> None:
-    """Cancel replacements that were starting when the awaited node was lost; newer tasks wait."""
+    """Cancel starting replacements while the update waits for a down node to reconnect."""
     if not draft.view.awaits_node:
         return
     for slot in _classify_slots(draft).values():
@@ -215,7 +215,7 @@ def _cancel_starting_replacements(draft: ServiceDraft) -> None:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
-def _make_room(draft: ServiceDraft) -> None:
+def _fall_back_if_unschedulable(draft: ServiceDraft) -> None:
     """Fall back to stop-first if start-first is only the default and both tasks do not fit."""
     running = get_running_update(draft.service)
     if running is None or not any(map(is_refused_by_scheduler, draft.tasks)):
@@ -270,13 +270,13 @@ def _classify_slots(draft: ServiceDraft) -> dict[SlotKey, _Slot]:
         clean = [task for task in runnable if task not in dirty]
         last = tasks[-1]
         has_finished = not runnable and is_finished(last, draft.now_ns)
-        is_due = bool(dirty and not clean) and not _has_given_up(draft, last)
+        is_due = bool(dirty and not clean) and not _has_replacement_failed(draft, last)
         needs_replacement = is_due or (has_finished and _is_dirty(draft, last))
         slots[key] = _Slot(clean, dirty, last, needs_replacement)
     return slots
 
 
-def _has_given_up(draft: ServiceDraft, task: Task) -> bool:
+def _has_replacement_failed(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a replacement could not be prepared, and may not be restarted."""
     return (
         bool(task.replaced_task_id)
@@ -307,7 +307,7 @@ def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> No
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
-def _stop_tasks_before_completed(draft: ServiceDraft) -> None:
+def _stop_predecessors_of_completed(draft: ServiceDraft) -> None:
     """Stop old tasks whose replacements have completed before they were seen running."""
     for *older, last in draft.slots().values():
         if older and has_completed(last) and not _is_dirty(draft, last):
@@ -368,10 +368,10 @@ def _find_task_created_by_update(
     ended = None
     for task in tasks:
         if task.reload is None:
-            is_of_update = task.attempt == 0 and task.meta.created_ns >= started_ns
+            belongs_to_update = task.attempt == 0 and task.meta.created_ns >= started_ns
         else:
-            is_of_update = task.reload.requested_ns >= started_ns
-        if is_of_update and task.spec_version == version:
+            belongs_to_update = task.reload.requested_ns >= started_ns
+        if belongs_to_update and task.spec_version == version:
             if draft.is_runnable(task):
                 return task
             ended = ended or (task if _has_ended(task) else None)

@@ -36,12 +36,12 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     drains_stop_first:   the compatibility level makes drains stop-first unless a label overrides.
     may_hand_over:       all managers can read a task's `replaced_task_id`.
     has_new_defaults:    the service's stack has the defaults of release 0.4.0.
-    overlaps_by_default: without an order of its own, the service is replaced start-first.
+    overlaps_by_default: updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
-    pinned_task_ids:     the pending tasks that can only run on the node that they should leave.
-    has_claims:          the service follows a claim, so its tasks cannot leave their nodes.
+    pinned_task_ids:     the pending tasks whose data pins them to a draining node.
+    has_claims:          a claim applies to the service, so its tasks cannot leave their nodes.
     cut_off:             the nodes whose tasks other nodes cannot reach now.
-    anchored_task_ids:   the tasks that must stay on a down node that serves (anchors.py).
+    anchored_task_ids:   the tasks that must stay on a down but serving node (anchors.py).
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 

@@ -1,7 +1,7 @@
 """Node drains: move a node's tasks away without interrupting their services.
 
 `operations.py` starts a drain, and `loop.py` advances it through the states of `core/lifecycle.py`.
-The orchestrator moves the tasks (`core/moves.py`), in the order of `../core/overlap.py`, and
+The orchestrator moves tasks (`core/moves.py`), start-first or stop-first (`../core/overlap.py`),
 within each service's budget (`core/budget.py`). `operations.py` predicts a drain by running that
 code on a draft of the state (`rehearsal.py`).
 

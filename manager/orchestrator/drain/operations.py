@@ -60,7 +60,7 @@ def check_request(request: DrainRequest) -> None:
 
 
 async def plan_drain(env: ClusterEnv, refs: Sequence[str], request: DrainRequest) -> DrainPlan:
-    """Return the effects of draining these nodes together, and change nothing.
+    """Predict the effects of draining these nodes together (a dry run).
 
     Errors:  NoSuchNode, AmbiguousRef, InvalidArgument.
     """
@@ -73,7 +73,7 @@ async def plan_drain(env: ClusterEnv, refs: Sequence[str], request: DrainRequest
 def build_plan(
     view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
 ) -> DrainPlan:
-    """Return the plan for the tasks that a view shows."""
+    """Return the drain plan for the tasks that are visible in `view`."""
     outcome = rehearse_drain(view, node_ids, request, now_ns)
     tasks = [task for node_id in node_ids for task in view.tasks.by(node=node_id)]
     leaving = [task for task in tasks if task.service_id and is_live(task)]
@@ -139,7 +139,7 @@ def _choose_action(
         return DrainAction.STOP, "" if task.slot else "its service is global"
     if not successor.node_id:
         has_claim = bool(pin_to_claim(outcome.view, successor).node_id)
-        reason = successor.status.Err.partition(": use `")[0]  # the hazard has the remedies
+        reason = successor.status.Err.partition(": use `")[0]  # the hazard lists the remedies
         return DrainAction.WAIT if has_claim else DrainAction.NO_NODE, reason
     if stop.was_replaced:
         return DrainAction.START_FIRST, ""
@@ -150,7 +150,7 @@ def _choose_action(
 
 
 def _iter_downtimes(tasks: Sequence[Task], moves: Sequence[DrainMove]) -> Iterator[Hazard]:
-    """Yield a hazard for each service and cause: waits, then missing nodes, then forced stops."""
+    """Yield downtime hazards per service, by cause: pinned data, no eligible node, forced stop."""
     groups: dict[tuple[int, str], list[DrainMove]] = {}
     causes = (DrainAction.WAIT, DrainAction.NO_NODE)
     for task, move in zip(tasks, moves, strict=True):

@@ -51,7 +51,7 @@ class Stop:
 
 @dataclass(slots=True)
 class Outcome:
-    """The state after a rehearsal, and its stops by task id. A very long drain is cut short."""
+    """The simulated final state, and the stops by task id. Very long simulations are truncated."""
 
     view: View
     stops: dict[str, Stop] = field(default_factory=dict)
@@ -65,7 +65,7 @@ def rehearse_drain(
 
 
 class _DraftView(View):
-    """A view that shows the writes of a draft."""
+    """A view that includes a draft's uncommitted writes."""
 
     def __init__(self, draft: StoreDraft) -> None:
         super().__init__(draft.base)
@@ -166,7 +166,7 @@ class _Rehearsal:
             )
             is_leaving = task.node_id in self._node_ids
             if state is TaskState.COMPLETE and not is_leaving:
-                state = TaskState.RUNNING  # or else a long job would start all its tasks
+                state = TaskState.RUNNING  # otherwise a long job would run all of its tasks
             if state > TaskState.RUNNING and is_leaving:
                 self._outcome.stops.setdefault(task.id, self._describe_stop(task, number))
             if state > task.status.State and is_up(self._nodes.get(task.node_id)):
@@ -205,7 +205,7 @@ class _Rehearsal:
         return has_advanced
 
     def _publish_changes(self) -> set[str]:
-        """Show the scheduler this round's changed tasks; return the ids of their services."""
+        """Pass this round's task changes to the scheduler; return the ids of their services."""
         service_ids = set()
         for _, old, new in self._tx.changes():
             if isinstance(new, Task):

@@ -48,14 +48,14 @@ _CONVERTERS: Mapping[type, Callable[[StoreEvent], ObjectEvent | None]] = {
     StoredUser: to_user_event,
     SyncProblem: to_sync_event,
 }
-"""The kinds of objects that have events of their own, instead of create, update and remove."""
+"""Converters for object types that emit custom events instead of create, update and remove."""
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.SHUTDOWN, TaskState.FAILED)
 
 
 def convert_entry(
     changes: Sequence[StoreEvent], find: FindObject, start: EventPosition, event_filter: EventFilter
 ) -> Iterator[Update]:
-    """Yield the updates for an entry's selected events, from the position `start` on."""
+    """Yield an update for each of an entry's events that matches the filter, from `start` on."""
     for rank, change in enumerate(sorted(changes, key=lambda c: (c.kind, c.object.id))):
         subject = (
             find(SERVICES.kind, change.object.id)
@@ -72,7 +72,7 @@ def convert_entry(
 
 
 def to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
-    """Return a change's events, with None for absent ones. Rollouts appear as their service."""
+    """Return a change's events, with None as a placeholder. Rollouts emit service events."""
     match change.object:
         case Task() as task:
             return [_to_task_event(task, change.old), to_reload_event(task, change.old)]

@@ -2,8 +2,8 @@
 
 A position on a node is a time on that node's clock. The stream resumes at the same event for any
 time between the node's last delivered event and the end of its last batch. So most nodes can share
-one recent time, and a cursor lists only the others: nodes with newer events, with a skewed clock,
-or that are unreachable.
+one recent timestamp, and a cursor lists only the exceptions: nodes that have newer events, have a
+skewed clock, or are unreachable.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Cursor(Struct, frozen=True):
 
 
 def to_key(object_id: str) -> str:
-    """Return the prefix that stands for a cluster's or a node's id in cursors."""
+    """Return the short form of a cluster or node id that cursors use."""
     return object_id[:_KEY_LENGTH]
 
 
@@ -70,7 +70,7 @@ class CursorTracker:
         self._cluster_key = start.cluster_key
         self._shared_time_ns = start.shared_time_ns
         self._listed = dict(start.node_times_ns)
-        # For each node, the earliest and the latest time that resume at its next event.
+        # For each node, the range of timestamps from which reading resumes at its next event.
         self._ranges = {key: (time_ns, time_ns) for key, time_ns in self._listed.items()}
 
     def format(self) -> str:
@@ -80,11 +80,11 @@ class CursorTracker:
         )
 
     def add_node(self, node_id: str) -> int:
-        """Track a node, and return the time after which its events are due."""
+        """Track a node, and return the timestamp after which to read its events."""
         return self._ranges.setdefault(to_key(node_id), (self._shared_time_ns,) * 2)[1]
 
     def advance_node(self, node_id: str, time_ns: int, *, has_event: bool) -> None:
-        """Record that a node was read up to `time_ns`; with `has_event`, an event has that time."""
+        """Advance a node's position to `time_ns`, which is an event's timestamp if `has_event`."""
         key = to_key(node_id)
         if key in self._ranges:
             earliest_ns = time_ns if has_event else min(self._ranges[key][0], time_ns)

@@ -51,7 +51,7 @@ class EventFilter:
         self._rights = rights
         self._values: dict[str, set[str]] = {}
         for key, values in filters.items():
-            name = "action" if key == "event" else key  # the key of `docker events`
+            name = "action" if key == "event" else key  # `docker events` calls it `event`
             _check_choice("filter", name, _KEYS)
             if "" in values:
                 raise InvalidArgument(f"invalid filter '{key}': it needs a value")
@@ -61,7 +61,7 @@ class EventFilter:
 
     @property
     def includes_execs(self) -> bool:
-        """Whether the reader asks for exec events, which every health check causes."""
+        """Whether the reader requests exec events, which every health check generates."""
         return any(action.startswith("exec_") for action in self._values.get("action", ()))
 
     def includes_containers_of(self, node_id: str, node_name: str) -> bool:
@@ -86,7 +86,7 @@ class EventFilter:
         )
 
     def render(self, event: ClusterEvent) -> ClusterEvent:
-        """Return an event as the reader may see it."""
+        """Return an event, redacted according to the reader's rights."""
         if self._rights is UNRESTRICTED:
             return event
         if event.Type != "container":
@@ -104,7 +104,7 @@ class EventFilter:
 
 def _may_watch(rights: Rights, event: ClusterEvent) -> bool:
     match event.Type:
-        case "container":  # its node knows the owner, and has filtered for the same user
+        case "container":  # already filtered for this user by the node, which knows the owner
             return True
         case "config" | "network" | "secret" | "service" | "stack" | "task" as kind:
             return rights.allows("watch", kind, event.Stack)

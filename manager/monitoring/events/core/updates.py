@@ -84,7 +84,7 @@ def convert_batch(
 
 
 def _find_gap(batch: ContainerEventBatch, node: Node, after_ns: int) -> ClusterEvent | None:
-    # Report no gap for events from before the node joined: they are not the cluster's.
+    # Events from before the node joined the cluster are irrelevant, so report no gap for them.
     start_ns = max(after_ns, node.meta.created_ns)
     if batch.LostUntil > start_ns:
         message = (

@@ -33,7 +33,7 @@ _CLUSTER: Final = FindingSubject("cluster")
 _MIN_SLOW_ROUND_TRIP_S: Final = 0.1  # TCP's delayed acknowledgements alone can add 40 ms
 _MIN_ELECTIONS: Final = 3
 _ELECTION_WINDOW_S: Final = 300.0
-_CALM_AFTER_S: Final = 30.0
+_STABLE_AFTER_S: Final = 30.0
 
 
 class Voter(Struct, frozen=True):
@@ -67,7 +67,7 @@ def check_quorum(
 
 
 def check_nodes(view: View) -> Iterator[Finding]:
-    """Report nodes that are down or take no tasks, and drains in progress."""
+    """Report nodes that are down or unschedulable, and drains in progress."""
     for node in view.nodes.scan():
         if node.drain is None and is_up(node) and not is_paused(node) and not is_disconnected(node):
             continue
@@ -129,7 +129,7 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
 
 
 class ManagerLink(Struct, frozen=True):
-    """A manager's link to the leader, and the age in seconds of each loss of leadership."""
+    """A manager's link to the leader, and the seconds since each time it lost leadership."""
 
     name: str
     round_trip_s: float = 0.0
@@ -169,7 +169,7 @@ def _check_round_trips(links: Sequence[ManagerLink], election_tick: int) -> Iter
 def _check_elections(links: Sequence[ManagerLink], election_tick: int) -> Iterator[Finding]:
     ages_s = [age_s for link in links for age_s in link.deposition_ages_s]
     count = sum(age_s < _ELECTION_WINDOW_S for age_s in ages_s)
-    if count >= _MIN_ELECTIONS and min(ages_s) < _CALM_AFTER_S:
+    if count >= _MIN_ELECTIONS and min(ages_s) < _STABLE_AFTER_S:
         message = (
             f"{count} leaders lost contact with the other managers within five minutes: check the "
             "managers' links and load, or raise the election time-out"

@@ -19,7 +19,7 @@ from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.wire_version import supported_version
 
-_WARNING_SHARE: Final = 0.8
+_WARNING_RATIO: Final = 0.8
 
 
 def check_addresses(view: View) -> Iterator[Finding]:
@@ -29,12 +29,12 @@ def check_addresses(view: View) -> Iterator[Finding]:
         capacities = list_ipv4_capacities(network)
         # A cheap upper bound: it includes ended tasks, but avoids visiting each task.
         upper_bound = counts[network.id] + view.tasks.count(network=network.id)
-        if not capacities or upper_bound < _WARNING_SHARE * capacities[0]:
+        if not capacities or upper_bound < _WARNING_RATIO * capacities[0]:
             continue
         if network.spec.Ingress and len(capacities) > 1:
             yield from _check_old_nodes(view, network)
         capacity = sum(capacities)
-        if upper_bound < _WARNING_SHARE * capacity:
+        if upper_bound < _WARNING_RATIO * capacity:
             continue
         used = counts[network.id] + sum(map(holds_addresses, view.tasks.by(network=network.id)))
         message = f"{used} of {capacity} addresses are in use: {describe_remedy(network)}"
@@ -42,7 +42,7 @@ def check_addresses(view: View) -> Iterator[Finding]:
         command = f"docker network inspect {shlex.quote(network.spec.Name)}"
         if used >= capacity:
             yield subject.report(Level.ERROR, "network-full", message, command)
-        elif used >= _WARNING_SHARE * capacity:
+        elif used >= _WARNING_RATIO * capacity:
             yield subject.report(Level.WARNING, "network-nearly-full", message, command)
 
 
@@ -52,7 +52,7 @@ def check_subnets(view: View) -> Iterator[Finding]:
     for hidden in find_hidden_networks(view.networks.scan(), view.nodes.scan(), pools):
         spec = hidden.network.spec
         is_pool_taken = all(contains(hidden.host_network, pool) for pool in pools)
-        how = (
+        subnet_hint = (
             f"with a --subnet outside {hidden.host_network}"
             if is_pool_taken
             else "without --subnet"
@@ -61,7 +61,7 @@ def check_subnets(view: View) -> Iterator[Finding]:
         yield FindingSubject("network", spec.Name).report(
             Level.WARNING,
             "subnet-overlaps",
-            f"{hidden.describe()}: remove the network, and create it again {how} ({page})",
+            f"{hidden.describe()}: remove the network, and create it again {subnet_hint} ({page})",
             f"docker network inspect {shlex.quote(spec.Name)}",
         )
 

@@ -27,7 +27,7 @@ from manager.monitoring.overview.core.cluster import (
 from manager.monitoring.overview.core.deploys import check_stacks, check_update
 from manager.monitoring.overview.core.networks import check_addresses, check_subnets
 from manager.monitoring.overview.core.tasks import check_credentials, check_tasks
-from manager.orchestrator.data_loss.core.hazards import check_left_data, list_cluster_risks
+from manager.orchestrator.data_loss.core.hazards import check_stranded_data, list_cluster_risks
 from manager.overload.core.lag import check_evictions, check_overload
 from manager.reporting.finding import FindingCheck, FindingSubject
 from manager.state.core.query import View
@@ -50,9 +50,9 @@ _CLUSTER: Final = FindingSubject("cluster")
 
 
 class Observations(Struct, frozen=True, kw_only=True):
-    """The facts that are not in the store. `gateway_reports` is None except on the leader.
+    """Runtime state that is not stored. `gateway_reports` is None except on the leader.
 
-    sees_whole_cluster:  the user is not limited to scopes, so free text may name any object.
+    sees_whole_cluster:  the user is not limited to scopes, so messages may mention any object.
     secret_checks:       yields the secret checks; injected because secret sources do I/O.
     failed_checks:       maps the subject of each failed check to the reason.
     """
@@ -141,7 +141,7 @@ def _iter_checks(
         if not service.is_removed:
             known = observed.slot_counts.get(service.id)
             yield "a service", partial(_check_service, view, summaries, service, known, now_ns)
-    yield "volumes", partial(check_left_data, view)
+    yield "volumes", partial(check_stranded_data, view)
     yield from observed.secret_checks(view, now_ns)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
     yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)

@@ -53,13 +53,13 @@ _SLOW_START: Final = "not started after five minutes"
 _DELAYED_START_NS: Final = 12 * SECOND_NS
 """Warn about a task that no node has accepted after this time. An image pull may take longer."""
 _LEVELS: Final = tuple(Level)
-# Tasks report errors only as text.
+# Task errors are plain text, so image errors are recognized by keyword.
 _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORECASE)
 _FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
 
 
 class _Cause(Struct, frozen=True):
-    """The reason why a slot has no running task; `log_task_id` names a log that may say more."""
+    """Why a slot has no running task; `log_task_id` is the task whose log may have details."""
 
     reason: str
     message: str
@@ -101,13 +101,15 @@ def _check_slots(
         tasks
         for tasks in slots
         if not any(_is_stable_or_complete(view, t, now_ns) for t in tasks)
-        and not _has_done_its_work(view, service, max(tasks, key=lambda task: task.meta.created_ns))
+        and not _has_exited_as_expected(
+            view, service, max(tasks, key=lambda task: task.meta.created_ns)
+        )
     ]
     running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
-    wanted = len(slots)
+    desired = len(slots)
     if service.job is None:
-        wanted = get_replicas(service.spec) if node_ids is None else len(node_ids)
-    if running >= wanted:
+        desired = get_replicas(service.spec) if node_ids is None else len(node_ids)
+    if running >= desired:
         # Do not cache this for a global service, which also depends on the nodes' labels, or for
         # a service that may exit, which also depends on its dependents.
         if node_ids is None and not MAY_EXIT.is_set(service.spec.Labels):
@@ -129,7 +131,7 @@ def _check_slots(
     elif cause.reason == "slow-start" and dependencies:
         cause = replace(cause, message=f"{_SLOW_START}: waits for {dependencies}")
     name, command = service.spec.Name, _suggest_command(service, cause)
-    counts = f"{running} of {wanted} tasks run: " if service.job is None else ""
+    counts = f"{running} of {desired} tasks run: " if service.job is None else ""
     message = counts + cause.message
     yield FindingSubject("service", name).report(cause.level, cause.reason, message, command)
 
@@ -157,7 +159,7 @@ def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> li
 
 
 def check_credentials(view: View, service: Service) -> list[Finding]:
-    """Report running tasks whose node cannot renew their credentials, or that await a successor."""
+    """Report running tasks whose credentials cannot be renewed, or whose replacement is stuck."""
     tasks = view.tasks.by(service=service.id)
     healthy = {t.id: t for t in tasks if is_healthy(t) and t.desired_state <= TaskState.COMPLETE}
     by_task = {
@@ -189,7 +191,7 @@ def _is_stable_or_complete(view: View, task: Task, now_ns: int) -> bool:
     return is_up(view.nodes.get(task.node_id))
 
 
-def _has_done_its_work(view: View, service: Service, task: Task) -> bool:
+def _has_exited_as_expected(view: View, service: Service, task: Task) -> bool:
     return has_completed(task) and not is_ended_server(view, service, task)
 
 
@@ -265,7 +267,7 @@ def list_looping_tasks(view: View, service: Service) -> list[Task]:
 def check_crash_loop(
     view: View, service: Service, tasks: Iterable[Task], now_ns: int
 ) -> Iterator[Finding]:
-    """Report slow crash loops; only as a warning once all tasks have run longer than before."""
+    """Report slow crash loops; downgrade to a warning once all tasks outlive their crashed runs."""
     loops = [(task, crashes) for task in tasks if (crashes := find_slow_loop(task, now_ns))]
     if not loops:
         return

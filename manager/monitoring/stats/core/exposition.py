@@ -1,7 +1,7 @@
 """Write statistics in Prometheus' text format.
 
-prometheus_client escapes the labels again for every sample, in one call. For 20,000 tasks, that
-would block the event loop for most of a second.
+prometheus_client is not used, because it re-escapes the labels of every sample in one blocking
+call. For 20,000 tasks, that would stall the event loop for most of a second.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ def _list_counters(item: NodeStats | TaskStats, totals: Totals | None) -> dict[s
 
 
 def _list_amounts(name: str, amount: ResourceAmount) -> dict[str, float]:
-    """Return the values of a reservation, limit or capacity that are set."""
+    """Return the non-zero values of a reservation, limit or capacity."""
     values: dict[str, float] = {}
     if amount.NanoCPUs:
         values[f"cpu_{name}_cores"] = amount.NanoCPUs / 1e9

@@ -45,7 +45,7 @@ class StatsView:
     now_ns: int
 
     def to_api_time(self, time_s: float) -> str:
-        """Return the timestamp of a monotonic time, in whole seconds."""
+        """Convert a monotonic time to an API timestamp, rounded to whole seconds."""
         return to_api_time(round(self.now_ns / SECOND_NS + time_s - self.now_s) * SECOND_NS)
 
 
@@ -127,7 +127,7 @@ def render_history(
 
 def _render_usage(usage: Usage) -> ResourceUsage:
     return ResourceUsage(
-        # Samples have seven significant digits.
+        # Round, since samples have only seven significant digits.
         NanoCPUs=round(usage.cpu_cores * 1e6) * 1000,
         MemoryBytes=round(usage.memory_bytes),
         ReceiveBytesPerSecond=round(usage.receive_bytes_per_s),

@@ -23,7 +23,8 @@ def sample_running_tasks(
 ) -> Iterator[tuple[Task, TimedSample | None]]:
     """Yield each running task with its current sample.
 
-    A task that should stop counts only while it has samples: on a lost node, it never ends.
+    A stopping task is included only while it has samples, since on a lost node it would be
+    reported as running indefinitely.
     """
     not_before_s = now_s - stats.max_age_s
     for task in tasks:

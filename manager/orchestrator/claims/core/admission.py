@@ -1,4 +1,4 @@
-"""Reject or warn of a service whose slots could lose their data, or get a second writer.
+"""Reject or warn about service specs that risk data loss or concurrent writers.
 
 The warnings are for clients that show no plan, such as `docker`.
 """
@@ -36,12 +36,12 @@ _TWO_WRITERS = "would run two tasks on one volume"
 def check_stateful_service(spec: ServiceSpec) -> None:
     """Validate a service with the label `skep.stateful`. Errors: InvalidSpec."""
     if STATEFUL.read(spec.Labels) and (
-        reason := _find_update_fault(spec) or _find_volume_fault(spec)
+        reason := _find_update_problem(spec) or _find_volume_problem(spec)
     ):
         raise STATEFUL.error(reason)
 
 
-def _find_update_fault(spec: ServiceSpec) -> str:
+def _find_update_problem(spec: ServiceSpec) -> str:
     strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
     if strategy is not Strategy.ROLLING:
         return f"a {strategy} rollout {_TWO_WRITERS}; use rolling updates"
@@ -51,7 +51,7 @@ def _find_update_fault(spec: ServiceSpec) -> str:
     return ""
 
 
-def _find_volume_fault(spec: ServiceSpec) -> str:
+def _find_volume_problem(spec: ServiceSpec) -> str:
     list_volumes = partial(list_slot_volumes, spec.TaskTemplate, spec.Name, spec.Labels)
     volumes = list_volumes(slot=1, other="a")
     if not volumes:
@@ -136,8 +136,8 @@ def list_create_warnings(state: State, service: Service) -> list[str]:
         "replaces that service, remove the old one first"
         for mount in (user.mounts if user else ())
         if user and mount.is_written
-        for other, theirs in iter_services_sharing_mount(state, user, mount, {})
-        if theirs.target == mount.target
+        for other, other_mount in iter_services_sharing_mount(state, user, mount, {})
+        if other_mount.target == mount.target
         and (stored := state.services.find(name=other.name)) is not None
         and find_exclusive_source(state, stored) == mount.source
     ]

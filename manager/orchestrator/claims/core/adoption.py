@@ -61,14 +61,14 @@ def list_nodes_with_copy(
 
 def predates_claim_release(state: State, stack: str, source: str, node_id: str) -> bool:
     """Return whether a node's copy of a volume was created before its claim was released."""
-    records = [
+    tombstones = [
         claim
         for claim in state.claims.by(source_name=source)
         if not claim.node_id and may_use_volume(state, stack, source, claim.owner)
     ]
-    released_ns = max((claim.meta.updated_ns for claim in records), default=0)
+    released_ns = max((claim.meta.updated_ns for claim in tombstones), default=0)
     copies = state.unfiltered.node_volumes.by(volume=source, node=node_id)
-    return bool(records) and all(copy.meta.created_ns <= released_ns for copy in copies)
+    return bool(tombstones) and all(copy.meta.created_ns <= released_ns for copy in copies)
 
 
 def name_nodes(state: State, node_ids: Iterable[str]) -> str:

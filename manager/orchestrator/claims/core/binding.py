@@ -8,11 +8,11 @@
        └─────────────────────────────────────────────────────────┘
                             skep claim release
 
-A reserved claim has a node but no volumes. It holds the slot too, because a node that has gone
-silent may have started the task. A slot that ran before its service got the label is bound at once,
-and so are the volumes of an image, which only the node knows of.
+A reserved claim has a node but no volumes. It already pins the slot, because an unresponsive node
+may have started the task. Two cases skip the reservation and are bound immediately: a slot that ran
+before `skep.stateful` was set, and volumes declared by an image, which only the node can discover.
 
-A service's new data prefers the nodes that hold the data of its dependencies.
+A service's new data is preferably placed on a node that holds the data of its dependencies.
 A service is down whenever its database is. With its own data on a second node, it would also be
 down whenever that node is.
 """
@@ -87,7 +87,7 @@ def has_container(task: Task) -> bool:
 
 
 def adopt_slot(tx: Transaction, task: Task) -> None:
-    """Before a task is created: bind its slot to the node where it ran without the label."""
+    """Bind a new task's slot to the node where it ran before `skep.stateful` was set."""
     if not _uses_claims(tx, task) or find_claim(tx, task) is not None:
         return
     predecessors = _list_slot_tasks(tx, task)
@@ -127,7 +127,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
 
 
 def record_status(tx: Transaction, old: Task, task: Task) -> None:
-    """After a status report: bind the task's volumes, or drop a reservation that was not used."""
+    """Handle a status report: bind the task's volumes, or drop an unused reservation."""
     if has_container(old):
         return
     if (claim := find_claim(tx, task)) is not None and claim.node_id == task.node_id:
@@ -262,7 +262,7 @@ def _with_volumes(claim: Claim, task: Task) -> Claim:
 def _list_volumes(task: Task) -> list[str]:
     try:
         return list_slot_volumes(task.spec, task.service_name, task.service_labels, task.slot)
-    except SkepError:  # a spec from before the label may need other placeholders
+    except SkepError:  # a spec that predates `skep.stateful` may use unsupported placeholders
         return []
 
 
@@ -276,7 +276,7 @@ def list_dependency_homes(state: State, group: Sequence[VolumeUser]) -> list[str
 
 
 def _has_peers(state: State, group: Sequence[VolumeUser]) -> bool:
-    """Return whether the group's program has another replica, to survive the loss of a node.
+    """Return whether the group's application is replicated to survive a node failure.
 
     This applies to database replicas, whether they run as slots or as separate services.
     """

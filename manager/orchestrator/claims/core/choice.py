@@ -42,7 +42,7 @@ def count_tasks(group: Sequence[VolumeUser]) -> int:
 
 
 def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]:
-    """Return the nodes that take tasks, and meet the constraints of all sharers."""
+    """Return the schedulable nodes that meet the constraints of all sharers."""
     infos = [NodeInfo(assume_registered(node), 0) for node in state.nodes]
     for demand in _list_demands(state, group):
         infos = demand.pipeline.filter_static(infos)
@@ -66,7 +66,7 @@ def iter_nodes_with_room(
 
 
 def choose_home(state: State, group: Sequence[VolumeUser], wanted_ids: Sequence[str]) -> str:
-    """Return the first wanted node that suits all sharers, else a better node if there is one.
+    """Return the best node for all sharers: a preferred node if one fits, or else another.
 
     wanted_ids:  node ids in order of preference; the last id is the scheduler's choice.
     """

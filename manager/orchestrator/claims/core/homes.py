@@ -38,7 +38,7 @@ _MAX_SLOTS: Final = 1000
 class VolumeUser(Struct, frozen=True, kw_only=True):
     """A slot that may mount data. Slot 0 stands for a job, or for all slots of a service.
 
-    has_homes:  its stack's defaults give a home to the data that it writes.
+    has_homes:  the stack's defaults enable claims for the data that the slot writes.
     """
 
     spec: ServiceSpec
@@ -54,7 +54,7 @@ class VolumeUser(Struct, frozen=True, kw_only=True):
 
     @property
     def realm(self) -> str:
-        """The stack, or else the service, within which a folder has one home."""
+        """The namespace for folder claims: the stack, or the service if it has no stack."""
         return self.stack or self.name
 
     def in_slot(self, slot: int) -> VolumeUser:
@@ -64,17 +64,17 @@ class VolumeUser(Struct, frozen=True, kw_only=True):
 
 
 Planned: TypeAlias = Mapping[str, VolumeUser | None]
-"""The services of a stack by name; None for one that follows no claims, or is being removed."""
+"""The services of a stack by name; None if a service ignores claims or is being removed."""
 
 
 def has_homes(state: State, stack: str) -> bool:
-    """Return whether a stack's defaults give its data homes."""
+    """Return whether a stack's defaults enable automatic claims for its data."""
     latest = _find_latest_revision(state, stack)
     return latest is not None and latest.defaults is not StackDefaults.V0_3
 
 
 def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser | None:
-    """Return slot 0 of a service; None if the service may run anywhere, and use local data."""
+    """Return a service's `VolumeUser` (slot 0); None if the service is exempt from claims."""
     if spec.Mode.Global is not None or spec.Mode.GlobalJob is not None or is_unbound(spec.Labels):
         return None
     mounts = list_data_mounts(spec, 0)
@@ -82,13 +82,13 @@ def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser 
 
 
 def get_service_user(state: State, service: Service) -> VolumeUser | None:
-    """Return `build_user` for a stored service."""
+    """Return the `VolumeUser` of a stored service; None if it is exempt from claims."""
     stack = get_owner(service)
     return build_user(service.spec, stack, has_homes=has_homes(state, stack))
 
 
 def get_task_user(state: State, task: Task) -> VolumeUser | None:
-    """Return `build_user` for a task's slot, with the task's own spec."""
+    """Return the `VolumeUser` of a task's slot, built from the task's own spec."""
     service = state.services.get(task.service_id) if task.slot or task.one_off else None
     if service is None:
         return None
@@ -110,7 +110,7 @@ def may_have_claims(state: State, template_owner: Task | Service) -> bool:
 
 
 def list_slots(state: State, user: VolumeUser) -> list[VolumeUser]:
-    """Return each slot of a service; only the first if none has data of its own."""
+    """Return each slot of a service; only the first if there is no per-slot data."""
     first, replicated = user.in_slot(1), user.spec.Mode.Replicated
     has_slot_claims = any(claim.slot for claim in state.claims.by(service=user.name))
     if not has_slot_claims and not any(mount.is_per_slot for mount in first.mounts):
@@ -125,7 +125,7 @@ def needs_home(state: State, user: VolumeUser, mount: DataMount) -> bool:
 
 
 def has_claims(state: State, service: Service) -> bool:
-    """Return whether a service's first slot follows a claim, as its other slots then do."""
+    """Return whether claims apply to a service. Checking its first slot is sufficient."""
     user = get_service_user(state, service) if may_have_claims(state, service) else None
     return user is not None and bool(list_followed_claims(state, user.in_slot(1)))
 
@@ -136,8 +136,8 @@ def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool
     It is protected if the volume has a home or will get one, or if a label on the service or the
     volume declares that each node may have its own copy.
     """
-    whole = get_service_user(state, service)
-    user = whole and whole.in_slot(slot)
+    service_user = get_service_user(state, service)
+    user = service_user and service_user.in_slot(slot)
     mount = next((m for m in (user.mounts if user else ()) if m.source == volume), None)
     if user is None or mount is None or is_stateful(service.spec):
         return True
@@ -197,7 +197,7 @@ def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[
 def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
     """Return the claims of a slot's unnamed volumes, unless another mount replaces the volume.
 
-    Managers do not know images, so a volume that the spec lacks may still be the image's.
+    Managers do not inspect images, so a volume missing from the spec may be declared by the image.
     """
     claims = state.claims.by(unnamed=f"{user.name}.{user.slot}") if user.slot else []
     if not claims:
@@ -243,10 +243,10 @@ def iter_services_sharing_mount(
     for other in (*planned.values(), *(o for o in others if o and o.name not in planned)):
         if other is None or other.name == user.name:
             continue
-        for theirs in other.mounts:
-            is_same = theirs.kind is mount.kind and mount.overlaps(theirs.source)
+        for other_mount in other.mounts:
+            is_same = other_mount.kind is mount.kind and mount.overlaps(other_mount.source)
             if is_same and _may_share(state, user, other, mount):
-                yield other, theirs
+                yield other, other_mount
 
 
 def _list_direct_sharers(
@@ -256,7 +256,9 @@ def _list_direct_sharers(
     has_claim = any(claim.source for claim in find_mount_claims(state, user, mount))
     if has_claim or any(needs_home(state, *pair) for pair in [(user, mount), *pairs]):
         return [other for other, _ in pairs]
-    stateful = [other for other, theirs in pairs if is_stateful(other.spec) and theirs.is_written]
+    stateful = [
+        other for other, other_mount in pairs if is_stateful(other.spec) and other_mount.is_written
+    ]
     return stateful if mount.kind is DataKind.VOLUME else []
 
 
@@ -271,8 +273,8 @@ def _may_share(state: State, first: VolumeUser, second: VolumeUser, mount: DataM
 def _follows_slot_claim(state: State, user: VolumeUser, claim: Claim) -> bool:
     """Return whether a slot must be co-located with a stateful slot that uses the same volume.
 
-    In release 0.3.0, replicas and services with different constraints could each have such a
-    volume for themselves. They still can, outside of the stacks with homes.
+    In release 0.3.0, replicas, and services with different constraints, could each use a separate
+    copy of such a volume. That behaviour is preserved in stacks without automatic claims.
     """
     if user.has_homes:
         return True

@@ -26,7 +26,7 @@ def is_unbound(labels: Mapping[str, str]) -> bool:
 
 
 def is_bound_task(task: Task) -> bool:
-    """Return whether a task was assigned to its node with a claim, or has made one there."""
+    """Return whether a task was placed by a claim, or has created a claim on its node."""
     return CLAIMED_VOLUMES_LABEL in task.service_labels or bool(task.status.UnnamedVolumes)
 
 
@@ -38,7 +38,7 @@ def is_stateful_task(task: Task) -> bool:
 def list_slot_dns_names(task: Task, aliases: Iterable[str]) -> list[str]:
     """Return the stable names of a task's slot: `db-1` for the service or alias `db`.
 
-    `db.1` would not do: URL parsers take a name that ends in a number for an IPv4 address.
+    `db.1` is unusable, since URL parsers treat a name that ends in a number as an IPv4 address.
     """
     return [f"{name}-{task.slot}" for name in (task.service_name, *aliases)]
 

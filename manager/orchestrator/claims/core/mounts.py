@@ -45,7 +45,7 @@ class DataMount(Struct, frozen=True, kw_only=True):
     """A mount of data that only one node has.
 
     source:       a volume's name, or a folder's path, with its placeholders filled in.
-    is_per_slot:  each replica has its own.
+    is_per_slot:  each replica has its own volume or folder.
     is_shared:    its label says that several tasks may write to it at once.
     """
 
@@ -65,7 +65,7 @@ class DataMount(Struct, frozen=True, kw_only=True):
 
 
 def list_data_mounts(spec: ServiceSpec, slot: int) -> list[DataMount]:
-    """Return the data that a slot mounts; for slot 0, only the data of all slots."""
+    """Return the data that a slot mounts; for slot 0, only the data that all slots share."""
     mounts = (to_data_mount(spec, slot, mount) for mount in list_mounts(spec.TaskTemplate))
     return [mount for mount in mounts if mount is not None and (slot or not mount.is_per_slot)]
 
@@ -78,7 +78,7 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
     if kind is DataKind.UNNAMED:
         source, is_per_slot = build_anonymous_volume_name(spec.Name, slot, mount.Target), True
     else:
-        # A plan must find the same data, and a new service has no id yet.
+        # Expand without the service id: a dry run must get the same name before the service exists.
         expander, template = SourceExpander(spec.Name, spec.Labels), mount.Source or ""
         source, is_per_slot = expander.expand(template, slot), expander.is_per_slot(template)
     if kind is DataKind.FOLDER:

@@ -42,7 +42,7 @@ class Home(Struct, frozen=True):
 
 
 def find_home(state: State, user: VolumeUser) -> Home:
-    """Return a slot's home: by its own data, or else by the data of the services that share it."""
+    """Return a slot's home, from its own claims or else from services that share its data."""
     claims = list_followed_claims(state, user)
     if not claims and user.has_homes and len(group := list_sharers(state, user)) > 1:
         claims = list_group_claims(state, group)
@@ -59,9 +59,9 @@ def list_group_claims(state: State, group: Sequence[VolumeUser]) -> list[Claim]:
 
 
 def pin_to_claim(state: State, task: Task) -> Task:
-    """Return a task as the scheduler must see it: if pending, preassigned to its home.
+    """Return the scheduler's copy of a task: a pending task is preassigned to its home node.
 
-    The stored task keeps no node until it is assigned, so it follows a claim that is moved.
+    The stored task has no node until it is assigned, so moving the claim still redirects it.
     """
     user = _get_pending_user(state, task)
     node_id = "" if user is None else find_home(state, user).node_id
@@ -84,7 +84,7 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
     if home.node_id == NO_NODE:
         return explain_split(state, home.claims) if home.claims else _explain_no_node(state, user)
     claim, node = home.claims[0], state.nodes.get(home.node_id)
-    absence = _describe_absence(node)
+    absence = _describe_unavailability(node)
     writer = None if absence else _find_former_writer(state, replace(task, node_id=home.node_id))
     if writer is not None and reason == "no suitable node":
         return f"waits for the task {writer.slot_name} to stop, which writes to the same data"
@@ -103,9 +103,9 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
             f"{message}: use `skep claim move {names} NODE` if NODE has the data, "
             f"or `skep claim release {names}` to start without it"
         )
-    # Scripts of release 0.3.0 may compare the messages of its stateful services.
-    is_of_slots = not user.has_homes and not any(claim.source for claim in claims)
-    return message if is_of_slots else f"{message}: {advise(node, claims)}"
+    # Keep the 0.3.0 message for stateful services unchanged, since scripts may match on it.
+    has_only_slot_claims = not user.has_homes and not any(claim.source for claim in claims)
+    return message if has_only_slot_claims else f"{message}: {advise(node, claims)}"
 
 
 def advise(node: Node, claims: Sequence[Claim]) -> str:
@@ -228,8 +228,8 @@ def _writes_same_data(first: VolumeUser, second: VolumeUser) -> bool:
     )
 
 
-def _describe_absence(node: Node | None) -> str:
-    """Return why a claim's node takes no tasks; "" if it does."""
+def _describe_unavailability(node: Node | None) -> str:
+    """Return why a claim's node accepts no tasks; "" if it does."""
     if node is None:
         return "has left the swarm"
     if node.status.State != NodeState.READY:

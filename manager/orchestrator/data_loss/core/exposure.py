@@ -95,6 +95,6 @@ def _iter_eligible_nodes(state: View | Transaction, service: Service) -> Iterato
 
 
 def _is_local_on_nodes(state: View | Transaction, name: str) -> bool:
-    """Return false for a volume that was created by hand on shared storage, or with a plugin."""
+    """Return whether a volume is local, rather than pre-created on shared or plugin storage."""
     volume = state.unfiltered.node_volumes.find(volume=name)
     return volume is None or volume.storage == VolumeStorage.LOCAL

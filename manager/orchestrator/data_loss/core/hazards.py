@@ -37,9 +37,9 @@ def list_data_hazards(
     """
     hazards = [*predict_moves(state, placed)]
     hazards += filter(None, (find_stranded_data(state, service) for service in services))
-    named = {hazard.Object for hazard in hazards}
-    unnamed = (service for service in services if f"service {service.spec.Name}" not in named)
-    risks = filter(None, (_describe_risk(state, service) for service in unnamed))
+    reported = {hazard.Object for hazard in hazards}
+    unreported = (service for service in services if f"service {service.spec.Name}" not in reported)
+    risks = filter(None, (_describe_risk(state, service) for service in unreported))
     return [*hazards, *_iter_splits(state, services), *risks]
 
 
@@ -131,7 +131,7 @@ def find_stranded_data(state: View | Transaction, service: Service) -> Hazard | 
 def build_hazard(
     state: View | Transaction, service: Service, message: str, node_id: str = ""
 ) -> Hazard:
-    """Return a hazard of a service's data, with the ways to keep the service on the data's node."""
+    """Return a data hazard whose remedy explains how to keep the service on the data's node."""
     node_name = get_node_name(state, node_id) if node_id else ""
     if state.schema < _HOMES_SCHEMA:
         remedy = f"add the constraint `node.hostname=={node_name or 'NODE'}`"
@@ -149,7 +149,7 @@ def format_adoption(service: Service, node_name: str = "") -> str:
     return f"skep claim adopt {service.spec.Name} {node_name}".rstrip()
 
 
-def check_left_data(view: View) -> Iterator[Finding]:
+def check_stranded_data(view: View) -> Iterator[Finding]:
     """Report the services that have left a copy of their volume on another node."""
     for service in _list_services_with_volumes(view):
         if (hazard := find_stranded_data(view, service)) is not None:

@@ -1,1 +1,1 @@
-"""The decisions of a drain, without I/O."""
+"""Drain logic, without I/O."""

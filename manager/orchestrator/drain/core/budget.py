@@ -57,7 +57,7 @@ def count_update_stops(draft: ServiceDraft) -> int | None:
 
 
 def count_pending_stops(draft: ServiceDraft, replacements: Iterable[Task]) -> int:
-    """Return how many of these stop-first replacements are about to need the drain's budget."""
+    """Return how much budget to reserve for replacements whose old tasks have not stopped yet."""
     has_budget = get_budget(draft.service.spec) is not None
     return sum(has_budget or _is_recovering(draft, task) for task in replacements)
 

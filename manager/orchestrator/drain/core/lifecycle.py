@@ -48,7 +48,7 @@ def request_drain(node: Node, request: DrainRequest, now_ns: int) -> Node:
     return replace(node, spec=spec, drain=drain)
 
 
-def follow_availability(node: Node, availability: str, now_ns: int) -> NodeDrain | None:
+def apply_availability_change(node: Node, availability: str, now_ns: int) -> NodeDrain | None:
     """Return a node's drain after a user has set its availability."""
     was_drained = node.spec.Availability == NodeAvailability.DRAIN
     if was_drained == (availability == NodeAvailability.DRAIN):
@@ -106,7 +106,7 @@ def list_mounted_volumes(node: Node, volumes: Iterable[Volume]) -> list[Volume]:
 
 
 def is_moving_tasks(node: Node | None) -> bool:
-    """Return whether a node is being drained, and its tasks may still wait for their turn."""
+    """Return whether a node is up and its drain is still moving tasks away gradually."""
     return (
         node is not None
         and node.drain is not None

@@ -83,7 +83,7 @@ def _spend_budget(
     stop_count = max(count_drain_stops(draft, side), 0)
     for old in due[:stop_count]:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
-    # Create replacements only as the budget allows, since it counts them by their age.
+    # Do not create replacements early: the default budget stops counting them after a timeout.
     start_count = stop_count - len(due) - preparing_count
     for old in waiting[: max(start_count, 0)]:
         if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
@@ -128,13 +128,13 @@ def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
 
 
 def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
-    """Return whether a task runs until the deadline if no node can take its replacement.
+    """Return whether a task keeps running until the deadline if its replacement is unschedulable.
 
     Release 0.3.0 never waited, and maintenance scripts rely on that. So without the newer defaults,
     a task waits only if stopping it would cause an outage not due to a placement constraint.
     """
     drain = draft.nodes[old.node_id].drain
-    if drain is None or not drain.waits_for_jobs:  # the drain was started as in Docker
+    if drain is None or not drain.waits_for_jobs:  # started by `docker node update`
         return False
     if mentions_cut_off_node(new.status.Err):  # the service's other tasks may be there too
         return True

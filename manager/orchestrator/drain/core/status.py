@@ -49,7 +49,9 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
         if node.drain is None
         else to_drain_status(node.drain)
     )
-    waiting = [_to_drain_task(task, _explain_stay(view, node, task)) for task in remaining]
+    waiting = [
+        _to_drain_task(task, _explain_remaining_task(view, node, task)) for task in remaining
+    ]
     return replace(
         status,
         Message=_summarize(view, node, waiting),
@@ -84,7 +86,7 @@ def _to_drain_task(task: Task, reason: str) -> DrainTask:
     return DrainTask(ID=task.id, Name=name, Reason=reason)
 
 
-def _explain_stay(view: View, node: Node, task: Task) -> str:
+def _explain_remaining_task(view: View, node: Node, task: Task) -> str:
     """Return why a task is still on a drained node."""
     service = view.services.get(task.service_id)
     is_replicated = bool(task.slot) and task.job_iteration is None and not task.one_off
@@ -128,11 +130,11 @@ def _find_newest_replacement(view: View, task: Task) -> Task | None:
 
 def _describe_replacement(view: View, task: Task) -> str:
     node = view.nodes.get(task.node_id)
-    place = "" if node is None else f" on {node.display_name}"
+    location = "" if node is None else f" on {node.display_name}"
     if task.ended_ns:
         error = task.status.Err or "it exited"
-        return f"its replacement{place} failed, and is tried again: {error}"
-    return f"waits for its replacement{place}: {task.status.Err or task.status.State.value}"
+        return f"its replacement{location} failed, and is tried again: {error}"
+    return f"waits for its replacement{location}: {task.status.Err or task.status.State.value}"
 
 
 def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[str]:
@@ -141,7 +143,7 @@ def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[st
     Services labelled `skep.stateful` are omitted, since release 0.3.0 reports success for them.
     """
     slots = {slot_key(task.service_id, task.slot) for task in tasks if task.slot}
-    pending = TaskStatus(State=TaskState.PENDING)  # also before it has its addresses
+    pending = TaskStatus(State=TaskState.PENDING)  # treat unallocated tasks as pending too
     return sorted(
         {
             task.service_name
