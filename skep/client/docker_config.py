@@ -28,7 +28,7 @@ class DockerConfig(Struct, frozen=True, rename="camel"):
 
 
 class ContextEndpoint(Struct, frozen=True):
-    """The daemon of a context."""
+    """The Docker endpoint of a context."""
 
     Host: str = ""
     SkipTLSVerify: bool = False
@@ -43,12 +43,12 @@ class _ContextMetadata(Struct, frozen=True):
 
 
 def get_default_config_dir() -> Path:
-    """Return Docker's directory, unless --config names another."""
+    """Return Docker's default config directory: $DOCKER_CONFIG or ~/.docker."""
     return Path(os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
 
 
 def get_config_dir(args: argparse.Namespace) -> Path:
-    """Return Docker's directory."""
+    """Return Docker's config directory, honouring --config."""
     return Path(args.docker_config) if args.docker_config else get_default_config_dir()
 
 

@@ -12,11 +12,11 @@ class ExitCode(IntEnum):
     FAILED = 1
     USAGE = 2
     HALTED = 3
-    """The operation has stopped, and needs a person's decision."""
+    """The operation has stopped, and needs manual intervention."""
     TIMED_OUT = 4
     """--timeout has passed; the operation continues."""
     UNKNOWN = 5
-    """The wait cannot learn the result: the object is gone, or the daemon does not respond."""
+    """The result is unknown: the object is gone, or the daemon does not respond."""
     FORCED = 6
     """A drain has ended, but only because its deadline stopped tasks."""
     CHANGES = 7

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 
 def add_filter_flag(parser: argparse.ArgumentParser, help_text: str) -> None:
-    """Add -f and --filter. `args.filter` is a list of keys and values."""
+    """Add -f and --filter. `args.filter` is a list of (key, value) pairs."""
     parser.add_argument(
         "-f",
         "--filter",

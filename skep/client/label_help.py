@@ -15,7 +15,7 @@ from skep.client.command import UsageError
 def select_labels(word: str) -> tuple[Label[Any] | None, list[Label[Any]]]:
     """Return the label that a word names, and the others whose names start with the word.
 
-    The word may lack `skep.`. If it is no part of a name, return the labels whose texts have it.
+    The `skep.` prefix is optional. If no name matches, search the labels' help texts instead.
     Errors: UsageError if no label matches.
     """
     prefix = PREFIX + word.partition("=")[0].removeprefix(PREFIX).removesuffix("*")
@@ -40,7 +40,7 @@ def _mentions(label: Label[Any], word: str) -> bool:
 
 
 def group_by_topic(labels: Iterable[Label[Any]]) -> dict[Topic, list[Label[Any]]]:
-    """Return the labels of each feature, in the order of the table."""
+    """Return the labels of each feature, in definition order."""
     groups: dict[Topic, list[Label[Any]]] = {}
     for label in labels:
         groups.setdefault(label.topic, []).append(label)
@@ -55,7 +55,7 @@ def format_title(topic: Topic) -> str:
 def describe_label(label: Label[Any]) -> dict[str, str]:
     """Return a label's properties, such as its value type and default, keyed by title."""
     default = [label.default and f"`{label.default}`", label.default_note]
-    facts = {
+    properties = {
         "Value": label.type.hint,
         "Default": "; ".join(filter(None, default)),
         "Needs": "; ".join(need.text for need in label.needs),
@@ -64,7 +64,7 @@ def describe_label(label: Label[Any]) -> dict[str, str]:
         "A change": "replaces the tasks" if label.replaces_tasks else "",
         "Since": label.since,
     }
-    return {title: text for title, text in facts.items() if text}
+    return {title: text for title, text in properties.items() if text}
 
 
 def complete_name(current: str) -> dict[str, str]:

@@ -37,7 +37,7 @@ def _find_local_level(socket: str) -> CompatibilityLevel:
         with limit_requests(_TIMEOUT_S):
             return fetch_node_level(ApiClient(Endpoint("unix", path=socket)))
     except SkepError:
-        # A cron job must not turn to another cluster just because its own daemon is down.
+        # A cron job must not target another cluster just because the local daemon is down.
         if os.geteuid() != 0 or not os.path.isdir(DEFAULT_DATA_ROOT):
             return NEWEST_LEVEL
         origin = import_node_module("agent.startup.origin", "reading the data root")

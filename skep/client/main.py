@@ -19,7 +19,7 @@ from skep.client.output.terminal import print_error
 
 # Entry points for shell completion and for docker's plugin discovery. Each gets the remaining
 # arguments.
-_PROGRAM_REQUESTS = {
+_HIDDEN_COMMANDS = {
     "__complete": ("skep.client.completion", "print_candidates"),
     "docker-cli-plugin-metadata": ("skep.client.commands.version", "print_plugin_metadata"),
 }
@@ -43,8 +43,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _run(words: Sequence[str]) -> int:
-    if words and words[0] in _PROGRAM_REQUESTS:
-        module, function = _PROGRAM_REQUESTS[words[0]]
+    if words and words[0] in _HIDDEN_COMMANDS:
+        module, function = _HIDDEN_COMMANDS[words[0]]
         getattr(importlib.import_module(module), function)(words[1:])
         return ExitCode.OK
     entry, flags, remaining = find_command(words)

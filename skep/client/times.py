@@ -41,10 +41,10 @@ def parse_lifetime_s(text: str) -> int:
 
 
 def format_unix_time(time_s: int) -> str:
-    """Return a time in seconds since the epoch as `format_time` does."""
+    """Format a Unix timestamp as `format_time` does."""
     return format_time(datetime.fromtimestamp(time_s, UTC).isoformat())
 
 
 def format_time(api_time: str) -> str:
-    """Return a time of the API in UTC, to the second."""
+    """Format an API timestamp in UTC, with second precision."""
     return datetime.fromisoformat(api_time).astimezone(UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

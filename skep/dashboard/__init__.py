@@ -1,1 +1,1 @@
-"""The web dashboard: its built files, and the rules that both of its servers follow."""
+"""The web dashboard: static assets, and logic shared by its loopback and hosted servers."""

@@ -41,7 +41,7 @@ def load_file(
     file = folder / (name if is_asset or name == "LICENSES.txt" else "index.html")
     should_compress = bool(_ACCEPTS_GZIP.search(headers.get("accept-encoding", "")))
     try:
-        # The files may change under a running server, by an upgrade or a build.
+        # Read on each request, since an upgrade or a build may replace the files at runtime.
         body = _compress_asset(file) if is_asset and should_compress else file.read_bytes()
     except OSError as error:
         raise NotFound(f"the dashboard has no file {file.name}") from error

@@ -110,7 +110,7 @@ def to_pem(*certificates: x509.Certificate) -> bytes:
 
 
 def to_der(certificate: x509.Certificate) -> bytes:
-    """Return a certificate as DER, from which digests are computed."""
+    """Return a certificate as DER, the encoding used for digests."""
     return certificate.public_bytes(serialization.Encoding.DER)
 
 

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
 
 SESSION_PING_INTERVAL_S = 60
 """Longer than a large cluster's heartbeat period, since heartbeats already detect a dead host."""
-# A manager needs seconds for the handshakes of a thousand nodes, and an aborted one is wasted work.
+# A manager takes seconds to complete a thousand nodes' handshakes. Timing out sooner would waste
+# that work.
 CONNECT_TIMEOUT_S = 5
 RELAYED_SCHEME = "unix-abstract:"
 """The prefix of an address that is relayed to the leader through a follower."""
@@ -38,11 +39,11 @@ _CLIENT_OPTIONS = (
     ("grpc.http2.max_pings_without_data", 0),
     # gRPC uses this as TCP_USER_TIMEOUT, which detects a dead host by its missing ACKs.
     ("grpc.keepalive_timeout_ms", 2_000),
-    # A manager answers pings on its event loop, and is late when it is busy.
+    # A manager acknowledges pings on its event loop, so allow for long delays when it is busy.
     ("grpc.http2.ping_timeout_ms", 60_000),
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_S * 1000),  # in fact the connect timeout
+    ("grpc.min_reconnect_backoff_ms", CONNECT_TIMEOUT_S * 1000),  # acts as the connect timeout
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.use_local_subchannel_pool", 1),  # channels never share a connection
     ("grpc.ssl_target_name_override", MANAGER_NAME),

@@ -50,7 +50,7 @@ async def diagnose_handshake(
 
 def _diagnose(address: str, credentials: Credentials, timeout_s: float) -> SkepError | None:
     # Managers up to 0.2.0 reject a certificate by closing the connection without an alert. A busy
-    # or stopping manager may close one too, but hardly two in a row.
+    # or stopping manager may also close a connection, but rarely twice in a row, so try twice.
     for _ in range(2):
         with suppress(EOFError):
             return _try_handshake(address, credentials, timeout_s)

@@ -1,4 +1,4 @@
-"""Join a cluster: the certificate that is derived from the join token, and the stored CSR.
+"""Credentials for joining a cluster: a certificate derived from the join token, and a stored CSR.
 
 Managers require mutual TLS, but a joining node has no certificate yet. Both peers therefore derive
 a key from the secret (HKDF), and a CA from that key. Managers trust this CA, and the node uses it

@@ -1,4 +1,4 @@
-"""Channels from a manager to the others, and from a node to its own manager, without grpcio."""
+"""Channels between managers, and from a node to its local manager. They do not use grpcio."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def create_cluster_context(
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     # A user's root may have an RSA key of 1,024 bits, which grpcio accepts and Python's default
-    # level refuses. The lower level adds no cipher or key exchange to TLS 1.3.
+    # security level rejects. Level 1 enables no extra cipher or key exchange in TLS 1.3.
     context.set_ciphers("DEFAULT:@SECLEVEL=1")
     context.set_alpn_protocols(["h2", *extra_protocols])
     return context

@@ -72,7 +72,7 @@ class AuthenticatedPeer(Struct, frozen=True):
     expires: datetime
 
     def is_expired(self, now: datetime) -> bool:
-        """Return whether the certificate has expired, which a connection may outlive."""
+        """Return whether the certificate has expired. A connection can outlive its certificate."""
         return now > self.expires
 
 
@@ -81,9 +81,9 @@ def authenticate_peer(
     trust_store: TrustStore,
     verified_chain: Sequence[x509.Certificate] = (),
 ) -> AuthenticatedPeer:
-    """Return the peer with this chain, which starts with its own certificate.
+    """Authenticate a peer by its certificate chain, leaf first.
 
-    verified_chain:  the signatures that TLS has checked. A root's signature on the peer's
+    verified_chain:  the chain that TLS has verified. A root's signature on the peer's
                      certificate is not checked again, which saves a quarter of a handshake's time.
     Errors:  BadCertificate for a peer outside this cluster.
     """

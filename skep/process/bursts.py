@@ -12,7 +12,7 @@ _BURST_S = 30 * _SPACING_S
 class BurstCoalescer:
     """Defers callbacks by up to `delay_s` while there are more than 150 events a second.
 
-    Thirty events may come at any rate, so that a short exchange is never delayed.
+    The burst allowance is 30 events, so a short exchange is never delayed.
     """
 
     def __init__(self, delay_s: float) -> None:
@@ -29,9 +29,9 @@ class BurstCoalescer:
 
     def count_event(self, now_s: float, weight: int = 1) -> None:
         """Record an event, which counts `weight` times."""
-        paid_until_s = max(self._bucket_empty_at_s, now_s) + weight * _SPACING_S
-        self.is_bursting = paid_until_s > now_s + _BURST_S
-        self._bucket_empty_at_s = min(paid_until_s, now_s + _BURST_S)
+        empty_at_s = max(self._bucket_empty_at_s, now_s) + weight * _SPACING_S
+        self.is_bursting = empty_at_s > now_s + _BURST_S
+        self._bucket_empty_at_s = min(empty_at_s, now_s + _BURST_S)
 
     def call(self, callback: Callable[[], None]) -> None:
         """Run a callback now, or after the delay. Equal deferred callbacks run once."""

@@ -1,4 +1,4 @@
-"""Run a short command, and leave no process behind."""
+"""Run short-lived commands without leaking child processes."""
 
 from __future__ import annotations
 

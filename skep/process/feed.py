@@ -30,7 +30,7 @@ class Feed(ABC, Generic[T]):
 
     @abstractmethod
     def collect(self) -> Iterable[T]:
-        """Return the values that are due, if any."""
+        """Return the pending values, if any."""
 
     @abstractmethod
     def release(self) -> None:
@@ -42,18 +42,18 @@ class Feed(ABC, Generic[T]):
         return self._close_reason is not None
 
     def wake(self) -> None:
-        """Tell the reader that values may be due."""
+        """Notify the reader that values may be pending."""
         self._is_woken = True
         if self.on_wake is not None:
             self.on_wake()
 
     def close(self, reason: Exception) -> None:
-        """Make all further reads raise an error. The first reason counts."""
+        """Make all further reads raise an error. Only the first reason is kept."""
         self._close_reason = self._close_reason or reason
         self.wake()
 
     def read(self) -> Iterator[T]:
-        """Yield values until none is due. Errors: the exception passed to `close`."""
+        """Yield values until none is pending. Errors: the exception passed to `close`."""
         while self._close_reason is None:
             if not self._is_woken:
                 return

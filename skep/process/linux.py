@@ -102,7 +102,7 @@ def umount2(target: StrPath, flags: int) -> None:
 
 
 def open_tree(dir_fd: int, path: str, flags: int) -> int:
-    """Return a descriptor of a mount; with OPEN_TREE_CLONE, of a detached copy."""
+    """Return a file descriptor for a mount, or with OPEN_TREE_CLONE for a detached copy of it."""
     return _check(_syscall(_SYS_OPEN_TREE, dir_fd, os.fsencode(path), flags), path)
 
 
@@ -149,12 +149,12 @@ def memfd_create(name: str, flags: int = MFD_CLOEXEC) -> int:
 
 
 def pidfd_open(pid: int) -> int:
-    """Return a descriptor of a process, which is closed on exec."""
+    """Return a close-on-exec pidfd for a process."""
     return _check(_syscall(_SYS_PIDFD_OPEN, pid, 0), "pidfd_open")
 
 
 def pidfd_send_signal(pidfd: int, number: int) -> None:
-    """Send a signal to the process of a descriptor."""
+    """Send a signal to the process that a pidfd refers to."""
     _check(_syscall(_SYS_PIDFD_SEND_SIGNAL, pidfd, number, None, 0), "pidfd_send_signal")
 
 

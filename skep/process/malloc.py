@@ -22,7 +22,7 @@ def limit_malloc_arenas() -> None:
 
 
 def schedule_malloc_trim() -> None:
-    """Return free pages to the kernel shortly, in a thread, once for a burst of calls."""
+    """Schedule `malloc_trim` in a thread after a short delay, coalescing repeated calls."""
     loop = asyncio.get_running_loop()
     if loop not in _loops_with_pending_trim:
         _loops_with_pending_trim.add(loop)

@@ -10,7 +10,7 @@ def sanitize_line(text: str, max_length: int = 500) -> str:
 
 
 def escape_control_characters(text: str) -> str:
-    """Escape control characters as Python does, so that a name cannot pass for another."""
+    """Escape control characters as Python does, so that one name cannot spoof another."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else repr(char)[1:-1] for char in text)

@@ -27,7 +27,7 @@ from sqlalchemy.exc import StatementError
 
 OpenMode = Literal["ro", "rw"]
 Migration = Callable[[Connection], None]
-"""Changes a schema to its next version. Never edit a released one: files may still need it."""
+"""Upgrades a schema by one version. Never edit a released migration: old databases need it."""
 
 SCHEMA = Table("schema", MetaData(), Column("version", Integer, nullable=False))
 """Every database has this table. Its only row is the number of migrations applied so far."""

@@ -60,7 +60,7 @@ async def finish_in_thread(work: Callable[P, T], /, *args: P.args, **kwargs: P.k
 
     Use it for all work that changes files or the kernel's state; `asyncio.to_thread` is for reads.
     """
-    # Unlike `asyncio.to_thread`, a future needs no task, which saves two rounds of the event loop.
+    # Unlike `asyncio.to_thread`, a future needs no task, which saves two event loop iterations.
     call = partial(contextvars.copy_context().run, work, *args, **kwargs)
     return await run_to_completion(asyncio.get_running_loop().run_in_executor(None, call))
 

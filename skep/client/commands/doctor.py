@@ -27,8 +27,8 @@ from skep.client.core.diagnosis import (
     diagnose_secrets,
     explain_disk_problem,
     format_node_problem,
-    is_about_path,
     is_known,
+    is_tunnel_finding,
 )
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
@@ -178,7 +178,7 @@ def _fetch_problems_if_permitted(api: ApiClient) -> list[Finding]:
 
 
 def _diagnose_paths(api: ApiClient) -> list[str]:
-    return [f.Message for f in _fetch_problems_if_permitted(api) if is_about_path(f)]
+    return [f.Message for f in _fetch_problems_if_permitted(api) if is_tunnel_finding(f)]
 
 
 def _get_network_differences(api: ApiClient) -> list[str]:

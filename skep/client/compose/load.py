@@ -55,7 +55,7 @@ _COMMAND_LINE: Final = Location("")
 class LoadedStack:
     """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
 
-    project: the project settings that the stack must store; None with the defaults 0.3.0.
+    project: the project settings that the stack must store; None under the 0.3.0 defaults.
     commands: maps each secret to the command that supplies it. Until it runs, the secret is empty.
     """
 
@@ -110,9 +110,13 @@ class _Request:
 
 
 def _get_working_directory(environment: Mapping[str, str]) -> Path:
-    """Return the working directory with the shell's symbolic links, which Docker keeps too."""
-    shown = Path(environment.get("PWD", ""))
-    return shown if shown.is_absolute() and shown.resolve() == Path.cwd() else Path.cwd()
+    """Return the logical working directory ($PWD), leaving symlinks unresolved as Docker does."""
+    logical_cwd = Path(environment.get("PWD", ""))
+    return (
+        logical_cwd
+        if logical_cwd.is_absolute() and logical_cwd.resolve() == Path.cwd()
+        else Path.cwd()
+    )
 
 
 def _find_name(request: _Request) -> str:
@@ -136,14 +140,14 @@ def _load_by_syntax(request: _Request, settings: StackSettings) -> LoadedStack:
 
 
 def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
-    """Choose the dialect of a stack that has no tasks to keep."""
+    """Load a new stack, which may use either dialect since it has no existing tasks."""
     with suppress(ComposeRequired, ComposeError):
         if _is_for_swarm(request):
             return _load(request, settings, Dialect.STACK)
     try:
         return _load(request, settings, Dialect.COMPOSE)
     except ComposeError as refusal:
-        try:  # a script that has deployed such files keeps working
+        try:  # fall back to Docker's dialect, so that existing deploy scripts keep working
             loaded = _load(request, settings, Dialect.STACK)
         except (ComposeRequired, ComposeError):
             raise refusal from None
@@ -161,7 +165,8 @@ def _is_for_swarm(request: _Request) -> bool:
     Errors: ComposeRequired or ComposeError if `docker stack deploy` would reject them.
     """
     if not request.paths or Path(request.paths[0]).stem == "compose":
-        return False  # Docker needs -c, and this name comes from the Compose specification
+        # `docker stack deploy` requires -c, and the name compose.yaml is a Compose convention.
+        return False
     report = Report(Dialect.STACK)
     project = Project(request.files, request.environment, report)
     model = project.load(*_find_project(request, report), _COMMAND_LINE)
@@ -262,7 +267,7 @@ def _choose_name(request: _Request, paths: Sequence[str], scope: Scope, report: 
     if name is None:
         name = (
             scope.variables.get("COMPOSE_PROJECT_NAME")
-            or _find_written_name(paths, scope, request.files, report)
+            or _find_declared_name(paths, scope, request.files, report)
             or re.sub(r"[^-_a-z0-9]", "", scope.directory.name.lower()).lstrip("-_")
         )
     if not _STACK_NAME.fullmatch(name):
@@ -270,7 +275,7 @@ def _choose_name(request: _Request, paths: Sequence[str], scope: Scope, report: 
     return name
 
 
-def _find_written_name(paths: Sequence[str], scope: Scope, files: Files, report: Report) -> str:
+def _find_declared_name(paths: Sequence[str], scope: Scope, files: Files, report: Report) -> str:
     """Return the last top-level `name`. It is needed early, since the files can refer to it."""
     name = ""
     for path in paths:

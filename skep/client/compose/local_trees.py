@@ -23,7 +23,7 @@ class _Obstacle(Exception):
 
 
 def read_tree(source: str) -> LocalTree | None:
-    """Return a file or folder; None if it does not exist."""
+    """Read a bind source, which is a file or directory; return None if it does not exist."""
     path, is_folder = Path(source), False
     try:
         is_folder = stat.S_ISDIR(path.stat().st_mode)

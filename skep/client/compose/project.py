@@ -27,7 +27,7 @@ class Project:
         self._shell = shell
         self._report = report
         self._extended_files: dict[tuple[str, int], tuple[Scope, Section]] = {}
-        # The variables for the `env_file` of included services, by name.
+        # Maps each included service to the variables used to interpolate its `env_file`.
         self._included_variables: dict[str, Mapping[str, str]] = {}
 
     def load(
@@ -37,7 +37,7 @@ class Project:
         documents = [
             (path, document) for path in paths for document in self._read(path, scope, referrer)
         ]
-        self._report.check()  # only now, since a later file can change the dialect
+        self._report.check()  # after reading all files, since any of them can change the dialect
         model = Section(Location(self._files.describe(paths[0])))
         for path, document in documents:
             if not self._report.is_compose:  # Docker loads `env_file` before it merges

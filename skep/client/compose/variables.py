@@ -17,7 +17,7 @@ from skep.client.compose.files import Files
 
 
 def find_dotenv(directory: Path) -> list[str]:
-    """Return the path of a folder's `.env` in a list, if it has such a file."""
+    """Return a list with the path of the directory's `.env`; empty if there is no such file."""
     path = directory / ".env"
     return [str(path)] if path.exists() and not path.is_dir() else []
 
@@ -47,8 +47,10 @@ def resolve_environment(
     shell: the shell's variables only, excluding `.env`, which Docker does not read.
     """
     resolved = service.copy()
-    own = {name: value for name, value in service.get("environment", {}).items() if value}
-    visible = overlay(variables, own) if report.is_compose else variables
+    service_variables = {
+        name: value for name, value in service.get("environment", {}).items() if value
+    }
+    visible = overlay(variables, service_variables) if report.is_compose else variables
     for key, files_key in (("environment", "env_file"), ("labels", "label_file")):
         if files_key in service:
             secrets, entries = split_secrets(resolved.pop(files_key), report)
@@ -89,7 +91,7 @@ def _parse(
     if entry.get("format") == "raw":
         return parse_raw(text, file, variables, report)
     if not report.is_compose:
-        # A file that Docker rejects, as for `export NAME=value`, is written for Compose.
+        # Fall back to Compose's format if Docker's rejects the file, as with `export NAME=value`.
         with contextlib.suppress(ComposeError):
             return parse_raw(text, file, variables, report)
     return parse_dotenv(text, file, variables, report)

@@ -1,1 +1,1 @@
-"""Connections to a daemon or manager: the choice of the endpoint, transports, and API calls."""
+"""Connections to a daemon or manager: endpoint resolution, transports, and API calls."""

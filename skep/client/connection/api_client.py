@@ -121,12 +121,12 @@ class ApiClient:
         """Yield each response line as it arrives, without the newline. No timeout by default."""
         options.setdefault("timeout_s", None)
         with self.open("GET", path, **options) as response:
-            unfinished = b""
+            partial_line = b""
             for chunk in read_chunks(response):
-                *lines, unfinished = (unfinished + chunk).split(b"\n")
+                *lines, partial_line = (partial_line + chunk).split(b"\n")
                 yield from lines
-            if unfinished:
-                yield unfinished
+            if partial_line:
+                yield partial_line
 
     @contextmanager
     def hijack(
@@ -194,7 +194,7 @@ class ApiClient:
                     raise
 
     def _swap_idle(self, stream: DaemonStream | None) -> DaemonStream | None:
-        """Keep a connection for the next request; return the one kept before, if it is fresh."""
+        """Cache `stream` for reuse; return the previously cached connection unless it is stale."""
         now_s = time.monotonic()
         with self._lock:
             previous, self._idle = self._idle, None if stream is None else (stream, now_s)
@@ -232,7 +232,7 @@ def _close_connections() -> None:
 
 @contextmanager
 def limit_requests(timeout_s: float) -> Iterator[None]:
-    """Shorten the default time-out of requests in this block, so that a wait ends in time."""
+    """Shorten the default time-out of requests in this block, so that --timeout is honoured."""
     token = _default_timeout_s.set(min(timeout_s, DEFAULT_TIMEOUT_S))
     try:
         yield
@@ -263,7 +263,7 @@ def exchange(
         except Unavailable as error:
             if not is_lost_connection(error):
                 raise
-            break  # a server that refuses a request early, and ssh, give a reason in the response
+            break  # read the response anyway: the server or ssh may report why it closed early
     response = HTTPResponse(stream, method=method)  # type: ignore[arg-type] # needs only makefile
     try:
         response.begin()
@@ -340,5 +340,5 @@ def _get_retry_after_s(response: HTTPResponse) -> int | None:
 
 
 def is_lost_connection(error: BaseException) -> bool:
-    """Return whether a connection has failed, other than by a time-out."""
+    """Return whether an error is a connection failure other than a timeout."""
     return isinstance(error, Unavailable) and not isinstance(error.__cause__, TimeoutError)

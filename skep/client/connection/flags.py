@@ -30,7 +30,7 @@ def add_connection_flags(parser: argparse.ArgumentParser) -> None:
             help=text if flag in _COMMON_FLAGS else argparse.SUPPRESS,
         )
     for flag in SWITCHES:
-        # Go's flags take a boolean only after "=", which argparse can express only as a name.
+        # Go accepts `--flag=false`. argparse cannot parse that, so register each form as a flag.
         for value, names in ((True, ("", "=true", "=1")), (False, ("=false", "=0"))):
             parser.add_argument(
                 *(flag + name for name in names),

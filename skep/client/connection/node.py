@@ -1,4 +1,4 @@
-"""Ask a daemon or manager for its compatibility level, and for the problems that it sees."""
+"""Fetch the compatibility level and the health problems of a daemon or manager."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
 
 
 def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
-    """Return whether the server keeps the behaviour from before a change."""
+    """Return whether the server's compatibility level disables a behaviour change."""
     try:
         level = fetch_level(api)
     except SkepError:  # the command's own request reports the error, or waits for the server
@@ -68,7 +68,7 @@ def require_newer_manager(api: ApiClient, flags: Sequence[str]) -> None:
 
 
 def fetch_node_problems(api: ApiClient, *, probes_paths: bool) -> list[Finding]:
-    """Return a node's problems; none from release 0.3.0, or from a manager without an engine."""
+    """Return a node's problems; empty on release 0.3.0 and on managers without an engine."""
     query = {"probe": 1 if probes_paths else None}
     try:
         return api.get("/skep/health", NodeDiagnosis, query=query, timeout_s=_TIMEOUT_S).Problems

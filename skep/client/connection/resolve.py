@@ -3,7 +3,7 @@
 --context  >  -H  >  DOCKER_HOST  >  DOCKER_CONTEXT  >  currentContext of config.json
 
 An empty variable counts as unset. The context `default` stands for -H or DOCKER_HOST with the TLS
-flags and variables; any other context has its own TLS files, and ignores them.
+flags and variables; any other context ignores those and uses its own TLS files.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def choose_context(args: argparse.Namespace) -> str:
 
 
 def uses_current_context(args: argparse.Namespace) -> bool:
-    """Return whether Docker's settings choose a context, and the command line does not."""
+    """Return whether DOCKER_CONTEXT or config.json, rather than a flag, selects a context."""
     if args.context or args.docker_config:
         return False
     try:
@@ -88,7 +88,7 @@ def _choose_tls_files(args: argparse.Namespace) -> TlsFiles | None:
     )
     if not (has_tls or should_verify or args.tlsverify is not None):
         return None
-    # As in Docker, --config does not move the default files.
+    # As in Docker, --config does not affect the default certificate directory.
     directory = Path(os.environ.get("DOCKER_CERT_PATH") or get_default_config_dir())
     return TlsFiles(
         should_verify,
@@ -99,7 +99,7 @@ def _choose_tls_files(args: argparse.Namespace) -> TlsFiles | None:
 
 
 def _find_file(path: Path) -> Path | None:
-    """Return the path unless the file is missing; other errors show when the file is read."""
+    """Return the path unless the file is missing; other errors surface when the file is read."""
     try:
         path.stat()
     except OSError as error:

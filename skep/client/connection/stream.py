@@ -15,7 +15,7 @@ _CONNECT_TIMEOUT_S = 30.0
 
 
 class DaemonStream:
-    """Bytes to and from a daemon. One thread may read while another writes.
+    """A byte stream to a daemon. One thread may read while another writes.
 
     Errors:  Unavailable if the connection fails; another SkepError if a retry cannot help.
     """
@@ -93,7 +93,7 @@ class _RawReader(io.RawIOBase):
 
 
 def suggest_tls_setting(endpoint: Endpoint) -> str:
-    """Return a sentence to append to the error of a server that closes without a response."""
+    """Return a TLS hint for the error raised when a server closes without responding."""
     if endpoint.scheme != "tcp":
         return ""
     if endpoint.tls is None:

@@ -1,7 +1,7 @@
 """The TLS transport.
 
-`ssl.SSLSocket` can neither close one direction nor serve two threads. So TLS runs in memory here,
-under a lock that is never held while the socket blocks.
+`ssl.SSLSocket` supports neither half-close nor use from two threads. This transport therefore runs
+TLS over memory BIOs, under a lock that is never held while the socket blocks.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class TlsTransport:
         self._lock = threading.Lock()
         try:
             self._tls = context.wrap_bio(self._incoming, self._outgoing, False, endpoint.host)  # noqa: FBT003
-            self._shake_hands()
+            self._handshake()
         except BaseException:
             self._socket.close()
             raise
@@ -58,8 +58,8 @@ class TlsTransport:
     def close_write(self) -> None:
         """Send close_notify, as Go's `CloseWrite` does."""
         with self._lock:
-            # This also looks for the daemon's close_notify. It would fail on application data,
-            # but `_decrypt` leaves none behind.
+            # `unwrap` also tries to read the daemon's close_notify. It would fail on pending
+            # application data, but `_decrypt` always consumes that.
             with suppress(ssl.SSLWantReadError):
                 self._tls.unwrap()
             records = self._outgoing.read()
@@ -69,7 +69,7 @@ class TlsTransport:
         """See Transport."""
         self._socket.close()
 
-    def _shake_hands(self) -> None:
+    def _handshake(self) -> None:
         while True:
             try:
                 self._tls.do_handshake()
@@ -77,7 +77,7 @@ class TlsTransport:
             except ssl.SSLWantReadError:
                 self._socket.sendall(self._outgoing.read())
             except ssl.SSLError as error:
-                raise self._explain(error) from error
+                raise self._translate_error(error) from error
             if not (records := self._socket.recv(_CHUNK_BYTES)):
                 raise ConnectionError("the connection was closed during the TLS handshake")
             self._incoming.write(records)
@@ -86,7 +86,7 @@ class TlsTransport:
             self._decrypt(self._incoming.read())
 
     def _decrypt(self, records: bytes) -> None:
-        """Add all complete records to the plaintext."""
+        """Decrypt all complete TLS records into the plaintext buffer."""
         if not records:
             self._is_at_end = True
             return
@@ -100,10 +100,10 @@ class TlsTransport:
             except ssl.SSLZeroReturnError:
                 pass
             except ssl.SSLError as error:
-                raise self._explain(error) from error
+                raise self._translate_error(error) from error
         self._is_at_end = True
 
-    def _explain(self, error: ssl.SSLError) -> Exception:
+    def _translate_error(self, error: ssl.SSLError) -> Exception:
         reason = (error.reason or str(error)).lower().replace("_", " ")
         if isinstance(error, ssl.SSLCertVerificationError):
             return UnverifiedServer(

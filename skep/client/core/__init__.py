@@ -1,1 +1,1 @@
-"""Decisions of the commands, without I/O."""
+"""Pure logic for the CLI commands. No I/O."""

@@ -18,8 +18,8 @@ _MIN_FREE_BYTES = 1 << 29
 # node has been offline, or its renewals have been rejected, for weeks.
 _EXPIRY_MARGIN = timedelta(days=7)
 _EXPIRY_MARGIN_FRACTION = 0.15
-_FREE_AT = " MiB are free at "
-_OPEN_PORT = ": start its daemon, or open TCP to "
+_FREE_SPACE_TEXT = " MiB are free at "
+_OPEN_PORT_HINT = ": start its daemon, or open TCP to "
 
 
 class SwarmInfoView(Struct, frozen=True):
@@ -58,7 +58,7 @@ def diagnose_disk(directory: str, free_bytes: int) -> list[str]:
     """Report low free space on the data root's disk."""
     if free_bytes >= _MIN_FREE_BYTES:
         return []
-    return [f"disk: {free_bytes >> 20}{_FREE_AT}{directory}"]
+    return [f"disk: {free_bytes >> 20}{_FREE_SPACE_TEXT}{directory}"]
 
 
 def diagnose_node(swarm: SwarmInfoView) -> list[str]:
@@ -77,7 +77,7 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
     """Report unreachable managers, failures of automatic unlocking, and a lost quorum."""
     problems = [
         f"manager {member.Hostname}: {member.Error or 'it does not answer'}"
-        + (_OPEN_PORT + member.Address if member.Address else "")
+        + (_OPEN_PORT_HINT + member.Address if member.Address else "")
         for member in cluster.Members
         if not member.IsReachable
     ]
@@ -93,7 +93,7 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
     )
 
 
-def is_about_path(finding: Finding) -> bool:
+def is_tunnel_finding(finding: Finding) -> bool:
     """Return whether a node's finding is about a tunnel to another node."""
     return finding.Reason in PATH_REASONS.values()
 
@@ -103,14 +103,14 @@ def is_known(finding: Finding, problems: Sequence[str]) -> bool:
     if finding.Reason in ("no-session", "manager-stopped"):
         return any(problem.startswith("swarm: ") for problem in problems)
     if finding.Reason == "manager-unreachable":
-        addresses = (problem.partition(_OPEN_PORT)[2] for problem in problems)
+        addresses = (problem.partition(_OPEN_PORT_HINT)[2] for problem in problems)
         return any(f" {address} " in finding.Message for address in addresses if address)
     return any(finding.Message in problem for problem in problems)
 
 
 def explain_disk_problem(problem: str, findings: Sequence[Finding]) -> str:
     """Append the node's finding about a disk, if any, to the low-space message for that disk."""
-    directory = problem.partition(_FREE_AT)[2]
+    directory = problem.partition(_FREE_SPACE_TEXT)[2]
     for finding in findings if directory else ():
         if finding.Message.startswith(f"the disk of {directory} "):
             return f"{problem}: {finding.Message}"
@@ -119,7 +119,7 @@ def explain_disk_problem(problem: str, findings: Sequence[Finding]) -> str:
 
 def format_node_problem(finding: Finding) -> str:
     """Return the line for a problem that the node has found itself."""
-    return f"{'network' if is_about_path(finding) else finding.Reason}: {finding.Message}"
+    return f"{'network' if is_tunnel_finding(finding) else finding.Reason}: {finding.Message}"
 
 
 def add_node_problems(overview: Overview, findings: Sequence[Finding]) -> Overview:
@@ -137,7 +137,7 @@ def add_node_problems(overview: Overview, findings: Sequence[Finding]) -> Overvi
 
 
 def diagnose_secrets(overview: Overview) -> list[str]:
-    """Report the problems of secrets and configs, such as a near expiry."""
+    """Report problems with secrets and configs, such as an upcoming expiry."""
     problems = [
         f"{problem.Kind} {problem.Name}: {problem.Message}: run `{problem.Command}`"
         for problem in overview.Problems

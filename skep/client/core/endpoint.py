@@ -16,7 +16,7 @@ _FORMS = "write unix://PATH, tcp://HOST:PORT or ssh://[USER@]HOST[:PORT]"
 
 
 class TlsFiles(Struct, frozen=True):
-    """The TLS settings of a client. Without `ca`, the system's authorities verify the daemon."""
+    """The TLS settings of a client. Without `ca`, the system CAs verify the daemon."""
 
     should_verify: bool
     ca: Path | None = None

@@ -1,4 +1,4 @@
-"""Check the daemon, start the server, and print one-time addresses until the user stops it."""
+"""Check the daemon, start the server, and print one-time login URLs until interrupted."""
 
 from __future__ import annotations
 

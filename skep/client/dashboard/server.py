@@ -1,4 +1,4 @@
-"""Guard and route the requests of browsers."""
+"""Validate and route browser requests."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class LoopbackDashboard:
         self._sessions = LoopbackSessions()
 
     def create_address(self, page: str) -> str:
-        """Return a one-time address. Browsers send its fragment to no server or proxy."""
+        """Return a one-time login URL. The code is in the fragment, which browsers never send."""
         code = self._sessions.create_code(time.time())
         return f"http://{HOST}:{self._cookie.port}{ROOT}{page}#code={code}"
 

@@ -70,7 +70,7 @@ class WebSocketRelay:
             self._close(code)
 
     def _attach(self, stream: DaemonStream, response: HTTPResponse) -> Iterator[bytes]:
-        """Start to write an exec's input, and return its output."""
+        """Start the thread that forwards an exec's input, and return its output stream."""
         if response.status != HTTPStatus.SWITCHING_PROTOCOLS:
             raise BadGateway("the connection was not upgraded: a proxy must pass upgrades on")
         threading.Thread(target=self._write_input, args=(stream,), daemon=True).start()
@@ -86,7 +86,7 @@ class WebSocketRelay:
         return CLOSE_COMPLETE
 
     def _close(self, code: int) -> None:
-        with suppress(queue.Full):  # then the writer fails at its next chunk
+        with suppress(queue.Full):  # if the queue is full, the writer exits on its next failed send
             self._input.put_nowait(b"")
         self._websocket.send_close(code)
         self._reader.join(_CLOSE_TIMEOUT_S)

@@ -76,26 +76,27 @@ class UpstreamPool:
     ) -> tuple[DaemonStream, HTTPResponse]:
         stream = self._take_idle()
         while True:
-            may_repeat, relay = stream is not None, self._ssh_relay
+            may_retry, relay = stream is not None, self._ssh_relay
             stream = stream or self._connect(relay)
             try:
                 with signal.on_abort(stream.close):
-                    if may_repeat and call.operation.method != "GET":
+                    if may_retry and call.operation.method != "GET":
                         # Writes are never retried, so ping first to detect a connection that went
                         # stale when the daemon restarted.
                         self._ping(stream)
-                        may_repeat = False
+                        may_retry = False
                     return stream, self._exchange(stream, call, body)
             except BaseException as error:
                 stream.close()
                 stream = None
                 if isinstance(error, RelayNotFound) and relay == "docker":
                     self._ssh_relay = "skep"
-                elif signal.is_aborted or not (may_repeat and is_lost_connection(error)):
+                elif signal.is_aborted or not (may_retry and is_lost_connection(error)):
                     raise
 
     def _connect(self, relay: str) -> DaemonStream:
-        if self._ssh_refusal:  # the page's retries would get this machine's address banned
+        # Do not retry a failed SSH login: repeated attempts could get this machine's IP banned.
+        if self._ssh_refusal:
             raise BadGateway(f"{self._ssh_refusal} (fix this, and restart `skep dashboard`)")
         return DaemonStream(self._endpoint, relay)
 

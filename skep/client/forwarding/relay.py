@@ -105,7 +105,7 @@ def _get_family(host: str) -> socket.AddressFamily:
 def relay_connection(api: ApiClient, container_id: str, port: int, local: socket.socket) -> None:
     """Relay a connection until both directions have ended, and close it.
 
-    Until the port's output is complete, closing resets the connection, even if the command exits.
+    Until the remote port sends EOF, closing the socket sends a TCP RST, even if this process exits.
     The local client thus cannot mistake truncated output for complete output.
     """
     path = api_path("containers", container_id, "port-forward")
@@ -122,12 +122,12 @@ def relay_connection(api: ApiClient, container_id: str, port: int, local: socket
             if not has_disconnected.is_set():
                 print_warning(f"a connection to port {port} failed: {error.message}")
         finally:
-            local.shutdown(socket.SHUT_RD)  # wakes the upload, and sends nothing
+            local.shutdown(socket.SHUT_RD)  # unblocks the upload thread without sending a FIN
 
 
 def _upload(local: socket.socket, stream: DaemonStream, has_disconnected: threading.Event) -> None:
     try:
-        with suppress(SkepError):  # the download reports it
+        with suppress(SkepError):  # `_download` reports the error
             while data := local.recv(_CHUNK_BYTES):
                 stream.sendall(data)
             stream.close_write()

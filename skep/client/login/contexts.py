@@ -40,7 +40,7 @@ _Record = TypeVar("_Record", LoginRecord, WorkerRecord)
 
 
 class LoginContext:
-    """A context in Docker's directory, which need not exist."""
+    """A context in Docker's config directory. The context may not exist yet."""
 
     def __init__(self, config_dir: Path, name: str) -> None:
         """Locate the context. Errors: InvalidArgument if Docker would refuse its name."""
@@ -60,18 +60,18 @@ class LoginContext:
 
     def read_login(self) -> LoginRecord | None:
         """Return the last login; None if the context is missing, or was changed since."""
-        return _read_mark(self._meta_dir, _LOGIN_KEY, LoginRecord)
+        return _read_record(self._meta_dir, _LOGIN_KEY, LoginRecord)
 
     def read_worker(self) -> WorkerRecord | None:
         """Return the context's metadata, if `write_worker` wrote it."""
-        return _read_mark(self._meta_dir, _WORKER_KEY, WorkerRecord)
+        return _read_record(self._meta_dir, _WORKER_KEY, WorkerRecord)
 
     def list_workers(self) -> dict[str, str]:
         """Return the address of each context that shares this login's certificate, by name."""
         workers = {}
         for directory in sorted(self._meta_dir.parent.glob("*")):
             with suppress(SkepError):  # another program's context may be damaged
-                worker = _read_mark(directory, _WORKER_KEY, WorkerRecord)
+                worker = _read_record(directory, _WORKER_KEY, WorkerRecord)
                 if worker is not None and worker.Login == self.name:
                     content = read_json(directory / "meta.json", dict[str, Any]) or {}
                     workers[str(content.get("Name"))] = worker.Host
@@ -90,7 +90,7 @@ class LoginContext:
         self._write(host, mark, key, certificate, ca)
 
     def check_writable(self) -> None:
-        """Fail now if `write` would, before a one-time token is used up. Errors: SkepError."""
+        """Check that `write` can succeed before a one-time token is spent. Errors: SkepError."""
         import tempfile  # noqa: PLC0415 - slow to import
 
         read_json(self._config_file, dict[str, Any])
@@ -161,7 +161,7 @@ class LoginContext:
             raise SkepError(f'cannot change the context "{self.name}": {error}') from error
 
 
-def _read_mark(meta_dir: Path, key: str, kind: type[_Record]) -> _Record | None:
+def _read_record(meta_dir: Path, key: str, kind: type[_Record]) -> _Record | None:
     content = read_json(meta_dir / "meta.json", dict[str, Any]) or {}
     try:
         mark = msgspec.convert(content["Metadata"][key], kind)

@@ -1,6 +1,6 @@
-"""Create a key on P-256 and its signing request.
+"""Create a P-256 key and its certificate signing request.
 
-Only Linux installs the library `cryptography` with Skep, so other systems use `openssl`.
+Skep depends on `cryptography` only on Linux, so other systems fall back to `openssl`.
 """
 
 # ruff: noqa: PLC0415 - the imports are slow, and one is optional

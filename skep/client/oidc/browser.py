@@ -1,4 +1,4 @@
-"""The code flow of RFC 8252: a browser on this machine returns a code to a loopback port."""
+"""The authorization code flow for native apps (RFC 8252), with a loopback redirect."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from skep.api.types.providers import ProviderMetadata
 from skep.client.output.terminal import print_error
 
 _TIMEOUT_S: Final = 600
-_POLL_S: Final = 0.1  # on Windows, Ctrl-C does not interrupt a wait
+_POLL_S: Final = 0.1  # poll, since Ctrl-C does not interrupt a blocking wait on Windows
 
 
 def has_browser() -> bool:

@@ -73,7 +73,7 @@ def prepare_login(
     if not token:
         if not provider.ClientID:
             token = _request_job_token(provider)
-        elif is_job and not options.provider:  # a job must fail at once, not wait for a person
+        elif is_job and not options.provider:  # CI jobs must fail fast rather than prompt
             raise InvalidArgument("the access policy has no provider for CI jobs")
         else:
             tokens, has_nonce = _run_flow(provider, options.flow, derive_nonce(request.CSR))

@@ -25,8 +25,8 @@ def add_format_flags(
 ) -> None:
     """Add --format, and -q if `quiet_help` is set. `args.format` is "" for the default format.
 
-    `json_help` adds --json, for the commands that had it before --format. The command itself
-    prints its `own_formats`.
+    `json_help` adds --json, for the commands that had it before --format. `own_formats` are extra
+    format names that the command renders itself.
     """
     flags = parser.add_mutually_exclusive_group()
     flags.add_argument(

@@ -23,7 +23,7 @@ _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
 class _Unlimited(Budget):
-    """A budget without limits: they protect daemons, but here users run their own templates."""
+    """An unlimited budget. Limits protect daemons, but here users run their own templates."""
 
     def spend_steps(self, count: int) -> None:
         """Allow any number of steps."""

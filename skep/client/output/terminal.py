@@ -17,7 +17,7 @@ _MARKS = {"red": "\ud801", "green": "\ud802", "yellow": "\ud803", "bold": "\ud80
 _RESET = "\ud800"
 _CODES = {0xD800 + index: f"\x1b[{code}m" for index, code in enumerate((0, 31, 32, 33, 1, 2))}
 _NO_CODES = dict.fromkeys(_CODES)
-# Controls except the tab, and the characters that break a line or reorder it.
+# Control characters other than tab, Unicode line separators, and bidirectional controls.
 UNSAFE_CHARACTERS = re.compile("[\0-\x08\n-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 
 
@@ -44,7 +44,7 @@ def measure_width(text: str) -> int:
 
 
 def truncate(text: str, width: int) -> str:
-    """Cut escaped text to a number of columns."""
+    """Truncate escaped text to `width` columns."""
     for index, character in enumerate(text):
         width -= _measure_character(character)
         if width < 0:

@@ -13,7 +13,7 @@ from skep.client.output.terminal import print_error, print_warning
 from skep.client.running.polling import REQUEST_TIMEOUT_S, PlacementWatch, poll, report_exit_code
 from skep.client.running.streams import copy_output
 
-_TURN_POLL_S = 1.0
+_PREVIOUS_RUN_POLL_S = 1.0
 
 
 def run_job(api: ApiClient, service: str) -> int:
@@ -33,8 +33,8 @@ def _start(api: ApiClient, service: str) -> int:
         print_error(f"Waiting for the current run of {service} to end")
     while response.MustWait:
         while api.get(path, JobRunStatus).State is JobRunState.RUNNING:
-            time.sleep(_TURN_POLL_S)
-        time.sleep(_TURN_POLL_S)
+            time.sleep(_PREVIOUS_RUN_POLL_S)
+        time.sleep(_PREVIOUS_RUN_POLL_S)
         response = api.post(path, JobRunResponse)
     return response.Iteration
 
@@ -50,7 +50,7 @@ def _follow(api: ApiClient, service: str, iteration: int) -> int:
                 readers[task.ID].start()
         if run.State is not JobRunState.RUNNING:
             break
-        # Report placement problems only if no task is active: it may hold the needed resources.
+        # Report placement problems only if no active task could be holding the needed resources.
         if not any(
             TaskState.ACCEPTED <= t.State <= TaskState.RUNNING and not t.Err for t in run.Tasks
         ):

@@ -32,7 +32,8 @@ _QUIET_WAIT_S = 5.0
 _EXIT_POLL_S = 0.1
 # How long to wait for a task's exit status after its output has ended.
 _MAX_REPORT_DELAY_S = 30.0
-# A one-off task ends with its client, so nobody detaches. The default would hold back Ctrl-P.
+# Use an unlikely key sequence: one-off tasks cannot be detached from, and the default sequence
+# would delay Ctrl-P.
 _DETACH_KEYS = "ctrl-^,ctrl-],ctrl-^,ctrl-],ctrl-@"
 
 
@@ -134,11 +135,11 @@ class _Session:
             try:
                 return stack.enter_context(self._api.hijack("POST", path, query=query))
             except ErrorResponse as error:
-                is_early = error.http_status in (
+                is_retryable = error.http_status in (
                     HTTPStatus.NOT_FOUND,
                     HTTPStatus.SERVICE_UNAVAILABLE,
                 )
-                if not is_early or time.monotonic() > deadline_s:
+                if not is_retryable or time.monotonic() > deadline_s:
                     raise
             time.sleep(0.1)
 
@@ -157,7 +158,7 @@ class _Session:
                     body = response.read()
                 self._exit.set_result(msgspec.json.decode(body, type=_Exit).StatusCode)
             except (SkepError, msgspec.DecodeError):
-                self._exit.set_exception(self._describe_loss())
+                self._exit.set_exception(self._connection_lost_error())
 
         _spawn(read)
 
@@ -177,13 +178,13 @@ class _Session:
                 return report_exit_code(task)
             if code is not None:
                 time.sleep(_EXIT_POLL_S)
-        raise self._describe_loss()
+        raise self._connection_lost_error()
 
-    def _describe_loss(self) -> Unavailable:
+    def _connection_lost_error(self) -> Unavailable:
         return Unavailable(f"lost the connection to {self._task.Name} on node {self._task.Node}")
 
     def _interrupt(self, _number: int) -> None:
-        """Pass the first Ctrl-C on to the command. The second ends this client, and so the task."""
+        """Forward the first Ctrl-C to the command. A second one exits and removes the task."""
         if self._is_interrupted:
             raise KeyboardInterrupt
         self._is_interrupted = True
@@ -194,7 +195,7 @@ class _Session:
             return dict(zip("hw", streams.get_terminal_size(), strict=True))
 
         sent = None
-        while (size := get_size()) != sent:  # another thread may have overtaken this one
+        while (size := get_size()) != sent:  # repeat in case of a concurrent resize
             self._post_to_container("resize", sent := size)
 
     def _post_to_container(self, verb: str, query: dict[str, object]) -> None:

@@ -18,9 +18,10 @@ T = TypeVar("T")
 REQUEST_TIMEOUT_S = 8.0
 _MIN_PAUSE_S, _MAX_PAUSE_S = 0.02, 0.5
 _MAX_OUTAGE_S = 60.0
-# Nodes return to a new leader, and stopping tasks free their resources, within seconds.
-_MAX_REFUSAL_S = 5.0
-_MAX_UNCLAIMED_S = 60.0
+# Tolerate placement errors briefly: nodes reconnect to a new leader, and stopping tasks free
+# their resources, within seconds.
+_PLACEMENT_ERROR_GRACE_S = 5.0
+_MAX_PENDING_S = 60.0
 
 
 def retry(request: Callable[[], T]) -> T:
@@ -56,9 +57,9 @@ class PlacementWatch:
             return ""
         now_s = time.monotonic()
         waited_s = now_s - self._since_s.setdefault((task.ID, bool(task.Err)), now_s)
-        if waited_s < (_MAX_REFUSAL_S if task.Err else _MAX_UNCLAIMED_S):
+        if waited_s < (_PLACEMENT_ERROR_GRACE_S if task.Err else _MAX_PENDING_S):
             return ""
-        return task.Err or f"it is still {task.State.value} after {_MAX_UNCLAIMED_S:g} s"
+        return task.Err or f"it is still {task.State.value} after {_MAX_PENDING_S:g} s"
 
 
 def report_exit_code(task: RunTask) -> int:

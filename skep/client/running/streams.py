@@ -58,7 +58,7 @@ def raw_terminal() -> Iterator[None]:
 
 def copy_input(stream: DaemonStream) -> None:
     """Send the standard input, and half-close the stream at EOF."""
-    with suppress(SkepError):  # the command has ended, or the reader of the output reports it
+    with suppress(SkepError):  # the command has exited, or `copy_output` reports the error
         with suppress(OSError):
             while data := _read_input():
                 stream.sendall(data)
@@ -74,7 +74,7 @@ def _read_input() -> bytes:
 
 
 def copy_output(read: Read, *, is_raw: bool) -> None:
-    """Write a container's output until it ends. Errors: Unavailable if it is cut off."""
+    """Write a container's output until it ends. Errors: Unavailable if it is truncated."""
     if is_raw:
         while data := read(_CHUNK_BYTES):
             _write(_STDOUT, data)

@@ -39,9 +39,9 @@ def check_same_origin(headers: RequestHeaders, *, is_tls: bool) -> None:
 
 
 def check_loopback_host(headers: RequestHeaders) -> None:
-    """Refuse a name that another site may have pointed at this machine (DNS rebinding).
+    """Reject a non-loopback Host header, to prevent DNS rebinding.
 
-    Any port passes, since `ssh -L` may forward the dashboard to another one.
+    Any port is accepted, since `ssh -L` may forward the dashboard to a different port.
     Errors:  Forbidden.
     """
     if not _LOOPBACK_HOST.fullmatch(headers.get("host", "").lower()):

@@ -47,7 +47,7 @@ class ApiCall(Struct, frozen=True):
 
     @property
     def raw_path(self) -> str:
-        """The path, encoded anew so that the API reads it as the dashboard did."""
+        """The path, re-encoded so that the API parses it exactly as the dashboard did."""
         return quote(self.path)
 
     @property

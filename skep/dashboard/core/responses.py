@@ -56,7 +56,7 @@ def render_no_content(*headers: Header) -> DashboardResponse:
 
 
 def render_api_response(status: int, body: bytes, retry_after: str = "") -> DashboardResponse:
-    """Pass on a response of the API. Its other headers never reach the browser."""
+    """Relay an API response. Of its headers, only Retry-After reaches the browser."""
     is_delay = retry_after.isascii() and retry_after.isdecimal()
     headers = (*API_HEADERS, ("Retry-After", retry_after)) if is_delay else API_HEADERS
     return DashboardResponse(status, headers, body)
@@ -69,5 +69,5 @@ def render_error(error: SkepError) -> DashboardResponse:
 
 
 def render_redirect() -> DashboardResponse:
-    """Redirect to the first page."""
+    """Redirect to the dashboard's home page."""
     return DashboardResponse(302, (*SECURITY_HEADERS, ("Location", ROOT)))

@@ -66,7 +66,7 @@ class SessionCookie(Struct, frozen=True):
         return f"{'__Secure-' if self.is_tls else ''}skep-session-{self.port}"
 
     def read(self, headers: RequestHeaders) -> list[str]:
-        """Return all values of the cookie: a service on another port can add one of this name."""
+        """Return all values of the cookie: a service on another port can set the same name."""
         cookies = (cookie.strip().partition("=") for cookie in headers.get("cookie", "").split(";"))
         return [value for name, _, value in cookies if name == self.name]
 

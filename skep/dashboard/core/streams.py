@@ -1,8 +1,8 @@
-"""The protocol of streams, which are WebSockets.
+"""The dashboard's streaming protocol over WebSockets.
 
 The server sends the status as a text message, then the body as binary messages. The browser's
 binary messages are the input of an exec. A page cannot read the response to a failed handshake, so
-the server refuses only other origins that way; all other errors, 401 too, are status messages.
+only cross-origin requests fail there. All other errors, including 401, are status messages.
 """
 
 from __future__ import annotations

@@ -60,10 +60,10 @@ class HostedDashboard:
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request."""
         # Links and images have no Origin header, yet a browser adds its client certificate to them.
-        is_own = scope["scheme"] == "https" and (
+        should_intercept = scope["scheme"] == "https" and (
             _is_for_dashboard(scope) or get_header(scope, b"sec-fetch-site")
         )
-        return (self._serve if is_own else self._api)(scope, receive, send)
+        return (self._serve if should_intercept else self._api)(scope, receive, send)
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
         connection = get_connection(scope)
@@ -73,7 +73,7 @@ class HostedDashboard:
             if isinstance(response, WebSocketResponse):
                 await response(scope, receive, send)
                 return
-        except (ClientDisconnect, ConnectionError, asyncio.CancelledError):  # as `ApiMiddleware`
+        except (ClientDisconnect, ConnectionError, asyncio.CancelledError):  # see `ApiMiddleware`
             connection.abort()
             return
         except SkepError as error:

@@ -35,7 +35,7 @@ class _ErrorBody(Struct):
 
 
 class CallRefused(SkepError):
-    """The API has answered with an error, which the browser gets unchanged."""
+    """The API returned an error response, which is relayed to the browser unchanged."""
 
     def __init__(self, response: DashboardResponse) -> None:
         try:
@@ -93,7 +93,7 @@ class LocalConnection:
 
 
 class LocalApi:
-    """The API, with the identity of one request's sender. Errors: CallRefused, BadGateway."""
+    """An in-process API client acting as a request's sender. Errors: CallRefused, BadGateway."""
 
     def __init__(self, app: ASGIApp, scope: Scope, token: str = "") -> None:
         connection = get_connection(scope)
@@ -109,7 +109,7 @@ class LocalApi:
         )
 
     def with_token(self, token: str) -> LocalApi:
-        """Return the API with the rights of a session."""
+        """Return a client that authenticates with a session token."""
         return LocalApi(self._app, self._scope, token)
 
     async def call(self, name: str, response_type: type[T], body: Struct | None = None) -> T:
@@ -120,7 +120,7 @@ class LocalApi:
         return msgspec.json.decode(connection.get_response().body, type=response_type)
 
     async def forward(self, call: ApiCall, receive: Receive) -> DashboardResponse:
-        """Pass on the browser's request. The API reads the body once it knows the user."""
+        """Forward the browser's request. The API reads the body only after authentication."""
         connection = LocalConnection(self._disconnected)
         headers = [header for header in self._scope["headers"] if header[0] in _BODY_HEADERS]
         await self._app(self._build_scope(call, headers, connection), receive, connection.send)

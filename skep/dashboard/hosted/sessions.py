@@ -42,7 +42,7 @@ _UNKNOWN_TOKEN_STATUSES: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.TOO_MANY_R
 
 
 class BrowserSession:
-    """The session of one request's sender. All methods raise the errors of `LocalApi`."""
+    """The browser session of one request. All methods raise the errors of `LocalApi`."""
 
     def __init__(self, api: LocalApi, headers: RequestHeaders, sign_on: SingleSignOn) -> None:
         # Behind a proxy, only the Host header has the address that the browser uses.
@@ -55,7 +55,7 @@ class BrowserSession:
         self._redirect_uri = f"https://{host[0]}{ROOT}callback"
 
     def get_user_api(self) -> LocalApi:
-        """Return the API with the session's token. Errors: NoDashboardSession."""
+        """Return an API client that uses the session's token. Errors: NoDashboardSession."""
         token = join_token(self._cookie.read(self._headers), read_session_key(self._headers))
         return self._api.with_token(token)
 

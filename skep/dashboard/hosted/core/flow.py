@@ -1,4 +1,4 @@
-"""The state of a single sign-on, which the page keeps while the user is at the provider.
+"""Single sign-on state, which the page stores while the user logs in at the provider.
 
 It needs no signature: the page is OAuth's public client, and the state holds only its own secrets.
 """
@@ -20,14 +20,14 @@ class FlowCreateRequest(Struct, frozen=True, rename="pascal"):
 
 
 class FlowCreateResponse(Struct, frozen=True, rename={"url": "URL", "flow": "Flow"}):
-    """The provider's page, and a `LoginFlow` in JSON."""
+    """The provider's authorization URL, and a `LoginFlow` in JSON."""
 
     url: str
     flow: str
 
 
 class LoginFlow(Struct, frozen=True):
-    """A provider's name, OAuth's state, PKCE's verifier, and the secret that derives the nonce."""
+    """The provider name, OAuth state, PKCE verifier, and the secret used to derive the nonce."""
 
     provider: str
     state: str

@@ -15,7 +15,7 @@ from skep.dashboard.core.sessions import NoDashboardSession
 
 PAD_BYTES: Final = 32
 _FINGERPRINT_CHARS: Final = 16
-_HALF: Final = re.compile(r"[0-9a-f]{64}")
+_HEX_256_BITS: Final = re.compile(r"[0-9a-f]{64}")
 
 
 def split_token(token: str, pad: bytes) -> tuple[str, str]:
@@ -27,8 +27,8 @@ def split_token(token: str, pad: bytes) -> tuple[str, str]:
 def join_token(cookies: Iterable[str], key: str) -> str:
     """Return the token, from the cookie that belongs to the key. Errors: NoDashboardSession."""
     fingerprint, masked = key[:_FINGERPRINT_CHARS], key[_FINGERPRINT_CHARS:]
-    for cookie in filter(_HALF.fullmatch, cookies):
-        if _HALF.fullmatch(masked) and _compute_fingerprint(cookie) == fingerprint:
+    for cookie in filter(_HEX_256_BITS.fullmatch, cookies):
+        if _HEX_256_BITS.fullmatch(masked) and _compute_fingerprint(cookie) == fingerprint:
             return TOKEN_PREFIX + _xor(masked, cookie)
     raise NoDashboardSession
 
