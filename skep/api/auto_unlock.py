@@ -1,6 +1,6 @@
 """Settings of automatic unlocking: `auto-unlock` in daemon.json, and the manager's flag.
 
-They are passed on a command line, so they name files with credentials, never the credentials.
+The settings appear on a command line, so they hold paths to credential files, never credentials.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 
 class CompatibilityLevel(StrEnum):
-    """A release whose behaviour a cluster can keep, oldest first. 0.1.0 counts as 0.2.0."""
+    """Releases whose behaviour a cluster can keep, oldest first. 0.1.0 counts as 0.2.0."""
 
     V0_2 = "0.2.0"
     V0_3 = "0.3.0"
@@ -33,8 +33,8 @@ class Compatibility(Struct, frozen=True):
 class BehaviorChange(Struct, frozen=True):
     """A difference between two releases.
 
-    subject, before, after:  together they make one sentence for each release.
-    is_kept:  older levels keep the behaviour `before`; otherwise the change applies to all levels.
+    subject, before, after:  `subject` followed by `before` or `after` forms a sentence.
+    is_kept:  older levels keep the old behaviour; otherwise the change applies to all levels.
     needs_swarm:  the change does not affect nodes outside a swarm.
     """
 
@@ -477,4 +477,4 @@ CORRECTIONS: Final = (
         needs_swarm=False,
     ),
 )
-"""Fixes of bugs in 0.3.0 that can affect scripts."""
+"""Fixes for 0.3.0 bugs that can affect scripts."""

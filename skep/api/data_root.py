@@ -1,4 +1,4 @@
-"""Docker's data root, `/var/lib/docker`, and its counterparts in Skep's."""
+"""Docker's data root, `/var/lib/docker`, and the corresponding paths in Skep's data root."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ JSON_LOGS_DIRECTORY: Final = "docker/containers"
 """Relative to Skep's data root. Separate from the CRI logs, so no `*.log` glob matches both."""
 
 JSON_LOGS_MARKER: Final = ".skep"
-"""A file in that directory, which distinguishes it from Docker's own."""
+"""A marker file that distinguishes `JSON_LOGS_DIRECTORY` from Docker's own log directory."""
 
 DOCKER_PATHS_VARIABLE: Final = "SKEP_DOCKER_PATHS"
-"""With the value 1, the setting `docker-paths` defaults to true."""
+"""If this environment variable is 1, the `docker-paths` setting defaults to true."""
 
 DOCKER_PATHS_PLUGIN: Final = ("Paths", "docker")
 """The type and name of the plugin entry by which a node advertises `docker-paths`."""

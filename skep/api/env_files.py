@@ -114,10 +114,10 @@ def _parse_assignment(text: str, position: int, line: int) -> tuple[Assignment, 
 
 
 def _decode(content: bytes) -> str:
-    """Return text without a byte order mark, and with Unix line ends. PowerShell writes UTF-16."""
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    """Decode UTF-8, or the UTF-16 that PowerShell writes; strip the BOM and normalize newlines."""
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        text = content.decode("utf-16" if is_wide else "utf-8-sig")
+        text = content.decode("utf-16" if is_utf16 else "utf-8-sig")
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise InvalidLine(line, "the text is not UTF-8: save the file as UTF-8") from None
@@ -132,8 +132,8 @@ def _parse_lines(text: str) -> dict[str, str]:
             raise InvalidLine(line, "expected NAME=value")
         variables[name] = value if is_literal else _expand(line, value, variables)
         total_bytes += len(f"{name}={variables[name]}".encode())
-        if fault := _find_fault(name, variables[name], count, total_bytes):
-            raise InvalidLine(line, fault)
+        if violation := _find_violation(name, variables[name], count, total_bytes):
+            raise InvalidLine(line, violation)
     return variables
 
 
@@ -174,14 +174,14 @@ def _parse_object(text: str) -> dict[str, str]:
         is_text = field is None or isinstance(field, str)
         variables[name] = (field or "") if is_text else msgspec.json.encode(field).decode()
         total_bytes += len(f"{name}={variables[name]}".encode())
-        fault = _find_fault(name, variables[name], count, total_bytes)
-        if fault or not _NAME.fullmatch(name):
-            reason = fault or "a variable's name has only letters, digits and _ . -"
+        violation = _find_violation(name, variables[name], count, total_bytes)
+        if violation or not _NAME.fullmatch(name):
+            reason = violation or "a variable's name has only letters, digits and _ . -"
             raise InvalidArgument(f"field {count}: {reason}")
     return variables
 
 
-def _find_fault(name: str, value: str, count: int, total_bytes: int) -> str:
+def _find_violation(name: str, value: str, count: int, total_bytes: int) -> str:
     if "\0" in value:
         return "the value contains a NUL byte"
     if len(f"{name}={value}\0".encode()) > VARIABLE_LIMIT_BYTES:

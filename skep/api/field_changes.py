@@ -11,11 +11,11 @@ import msgspec
 from skep.api.types.stacks import FieldChange
 
 _LIST_KEYS: Final = {"Secrets": "SecretName", "Configs": "ConfigName", "Networks": "Target"}
-"""The field that identifies an item of these lists better than its position."""
+"""The key field by which the items of each list are matched, instead of by position."""
 _PASSWORD_NAME: Final = re.compile(
     r"(PASS(WORD|WD|PHRASE)?|_PWD?|SECRET(_KEY)?|_AUTH|MASTER_KEY|ENCRYPTION_KEY)$", re.IGNORECASE
 )
-_CREDENTIAL_ENDS: Final = ("TOKEN", "KEY", "DSN", "CREDENTIAL", "CREDENTIALS")
+_CREDENTIAL_SUFFIXES: Final = ("TOKEN", "KEY", "DSN", "CREDENTIAL", "CREDENTIALS")
 _SWITCH_NAME: Final = re.compile(r"(^|_)(ALLOW|RANDOM|ONETIME|ENABLE|DISABLE|USE|BYPASS)(_|$)")
 
 
@@ -37,13 +37,13 @@ def get_variable_name(field: FieldChange) -> str:
 
 
 def is_password_name(variable: str) -> bool:
-    """Return whether a variable's name says that its value is a password."""
+    """Return whether a variable's name suggests that its value is a password."""
     return bool(_PASSWORD_NAME.search(variable)) and not _SWITCH_NAME.search(variable.upper())
 
 
 def is_credential_name(variable: str) -> bool:
-    """Return whether a variable's name says that its value is a password, a token or a key."""
-    return is_password_name(variable) or variable.upper().endswith(_CREDENTIAL_ENDS)
+    """Return whether a variable's name suggests a password, a token or a key."""
+    return is_password_name(variable) or variable.upper().endswith(_CREDENTIAL_SUFFIXES)
 
 
 def _drop_equal_fields(old: Any, new: Any) -> tuple[Any, Any]:

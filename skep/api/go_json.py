@@ -180,7 +180,7 @@ def _normalize_any_case(
     fields: dict[str, tuple[bool, Normalizer]],
     names_by_folded_key: dict[str, str],
 ) -> dict[str, Any]:
-    """Normalize a struct that has unknown keys, or keys in another case."""
+    """Normalize a struct that has unknown keys, or keys that differ only in case."""
     result = {}
     seen: dict[str, Any] = {}
     for raw_key, item in value.items():

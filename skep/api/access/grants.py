@@ -39,7 +39,7 @@ class GrantIndex:
         return [*self._by_user.get(user, ()), *by_groups]
 
     def sum_grants(self, user: str, grants: Iterable[Grant]) -> Rights:
-        """Return the rights that some grants give. Unknown roles and scopes give none."""
+        """Combine grants into a user's rights, ignoring unknown roles and scopes."""
         by_scope: dict[str, Permissions] = {}
         is_admin = False
         for grant in grants:

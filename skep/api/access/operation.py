@@ -53,7 +53,7 @@ class Server(Flag):
     TASK_NODE = auto()
     """The node of the task that the request names, to which a manager sends it in a tunnel."""
     EVERY_NODE = auto()
-    """Each node, to which a manager sends its own request in a tunnel."""
+    """Every node: a manager fans out its own requests through tunnels."""
     MANAGER = auto()
     """The manager that receives the request, once its state is current (a read barrier)."""
     MANAGER_LOCAL = auto()
@@ -92,13 +92,13 @@ class Reach(Enum):
     ADMIN = auto()
     """No right suffices, since the operation gives control of the cluster or of a node."""
     CLUSTER = auto()
-    """In the whole cluster."""
+    """The right is required cluster-wide."""
     TARGET = auto()
-    """In the stack that owns the object in the path."""
+    """The right is required in the stack that owns the object in the path."""
     FILTERED = auto()
-    """In any scope. The route limits its response or its effect to the user's stacks."""
+    """Any scope suffices. The route limits its response or its effect to the user's stacks."""
     SHARED = auto()
-    """In any scope, since the response holds nothing that a stack owns."""
+    """Any scope suffices, since the response contains nothing that a stack owns."""
     SELF = auto()
     """No right is needed: any known user may call it."""
     PUBLIC = auto()
@@ -116,7 +116,7 @@ class Since(Struct, frozen=True):
 
 
 class Operation(Struct, frozen=True):
-    """A row of the table of operations.
+    """An entry in the operation table.
 
     name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
     route:  the method and the path. The path's first parameter names the request's target.

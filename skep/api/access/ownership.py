@@ -13,7 +13,7 @@ def choose_owner(rights: Rights, kind: Resource, name: str, labelled_stack: str)
     """Return the owner of a new object, after checking that the user may create it there.
 
     The owner is the stack in the object's label, else the stack that its name begins with, else the
-    first stack of the user's only scope. With a grant in the whole cluster, it may be "".
+    first stack of the user's only scope. With a cluster-wide grant, the owner may be "".
     Errors:  PermissionDenied.
     """
     stack = (

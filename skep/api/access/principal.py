@@ -23,11 +23,11 @@ class PrincipalKind(StrEnum):
 
     UNIX_USER = "unix-user"  # the kernel reported the peer of a Unix socket
     CERTIFICATE = "certificate"  # the client presented a verified certificate
-    LOGIN = "login"  # the client presented a certificate of the cluster's CA for users
+    LOGIN = "login"  # the client presented a certificate issued by the cluster's user CA
     TOKEN = "token"  # noqa: S105 - the client sent a bearer token
     SERVICE = "service"  # a task connected to its limited socket
     ANONYMOUS = "anonymous"  # a TCP client without a certificate, at a port that requires none
-    UNAUTHENTICATED = "unauthenticated"  # such a client, admitted only so that it can log in
+    UNAUTHENTICATED = "unauthenticated"  # a TCP client without credentials; it may only log in
     SYSTEM = "system"  # Skep's own request, such as a daemon's call to its manager
     UNVERIFIED = "unverified"  # a node of another release reported a name, with an unknown kind
 

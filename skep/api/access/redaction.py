@@ -32,13 +32,13 @@ _PROCESS_COUNTERS: Final = frozenset(
     {"UID", "USER", "PID", "PPID", "LWP", "NLWP", "C", "%CPU", "%MEM", "VSZ", "RSS", "TTY", "STAT"}
     | {"START", "STIME", "TIME"}
 )
-"""The columns of `ps` that a process cannot fill with text."""
+"""The `ps` columns that are safe to show, since a process cannot put arbitrary text in them."""
 _QUOTING_ATTRIBUTES: Final = ("path", "comment")
 """The attributes of events that quote a request: `docker cp`'s path, and a commit's message."""
 
 
 def hide_all(value: Any) -> Any:
-    """Return a value without any text. A map loses its keys too, and an object becomes None."""
+    """Redact all text in a value. A map is emptied, and an object becomes None."""
     match value:
         case Enum() | int() | float():
             return value
@@ -92,7 +92,7 @@ def hide_command_lines(rows: Iterable[Sequence[str]], titles: Sequence[str]) -> 
 
 
 def hide_exec_command(action: str) -> str:
-    """Return an event's action without a command, as in `exec_start: sh`."""
+    """Redact the command in an event action such as `exec_start: sh`."""
     name, separator, _ = action.partition(": ")
     return f"{name}: {HIDDEN}" if separator and name.startswith("exec_") else action
 

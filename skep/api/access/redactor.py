@@ -62,7 +62,7 @@ class Redactor:
         self._rights = rights
         self._renderer = _Renderer(self._get_object_clearance)
         self._by_object: dict[tuple[str, str], Clearance] = {}
-        self.clearance = self._compute_default(request.operation.resource)
+        self.clearance = self._compute_default_clearance(request.operation.resource)
         """The user's clearance for objects without an owner."""
 
     def render(self, value: T) -> T:
@@ -80,25 +80,25 @@ class Redactor:
         ref = getattr(struct, kind.ref_field) if kind.ref_field else self._request.target
         key = kind.kind, ref
         if key not in self._by_object:
-            self._by_object[key] = self._look_up(kind, ref)
+            self._by_object[key] = self._look_up_clearance(kind, ref)
         return self._by_object[key]
 
-    def _look_up(self, kind: ObjectKind, ref: str) -> Clearance:
+    def _look_up_clearance(self, kind: ObjectKind, ref: str) -> Clearance:
         rights, find_owner = self._rights, self._request.find_owner
         if not any(rights.allows_anywhere(verb, kind.kind) for _, verb in _RIGHTS):
             return PUBLIC_ONLY
         if not (kind.operation and find_owner):
-            return self._compute_default(kind.kind)
+            return self._compute_default_clearance(kind.kind)
         try:
             lookup = replace(self._request, operation=_LOOKUPS[kind.operation], target=ref)
             owned = find_owner(lookup)
         except NotFound:  # removed meanwhile, or known only to another process
-            return self._compute_default(kind.kind)
+            return self._compute_default_clearance(kind.kind)
         except SkepError:
             return get_clearance(rights, kind.kind, [""])
         return get_clearance(rights, kind.kind, [owned.stack])
 
-    def _compute_default(self, kind: Resource) -> Clearance:
+    def _compute_default_clearance(self, kind: Resource) -> Clearance:
         """Return the clearance in the target's stack, else in all stacks the response may span."""
         rights, operation, owned = self._rights, self._request.operation, self._request.owned
         if kind in _UNOWNED_KINDS:
@@ -106,7 +106,7 @@ class Redactor:
         if owned is not None:
             return get_clearance(rights, kind, [owned.stack])
         verb: Action = operation.action if kind == operation.resource else "list"
-        if kind == "build":  # a user has one cache and history: see `restrict_builds`
+        if kind == "build":  # the build cache and history are per user: see `restrict_builds`
             candidates: tuple[Action, ...] = ("create", "inspect")
             verb = next((v for v in candidates if rights.allows_anywhere(v, kind)), verb)
         stacks = rights.get_stacks(verb, kind)

@@ -14,7 +14,7 @@ _ANY_PATH: Final = "/*"
 def check_pattern(pattern: str) -> None:
     """Validate an entry of `Images`: a repository, or `PREFIX/*`. Errors: InvalidArgument."""
     try:
-        reference = _parse_example(pattern)
+        reference = _parse_sample_reference(pattern)
     except InvalidReference as error:
         raise InvalidArgument(f"{pattern[:200]!r} is no repository: {error.message}") from error
     if reference != reference.bare():
@@ -28,17 +28,17 @@ def lists_repository(scope: AccessScope, reference: Reference) -> bool:
 
 def lists_registry(scope: AccessScope, domain: str) -> bool:
     """Return whether a scope's `Images` include any repository of a registry."""
-    return any(_parse_example(pattern).domain == domain for pattern in scope.Images)
+    return any(_parse_sample_reference(pattern).domain == domain for pattern in scope.Images)
 
 
 def _matches(pattern: str, repository: str) -> bool:
-    example = _parse_example(pattern).name
+    example = _parse_sample_reference(pattern).name
     if pattern.endswith(_ANY_PATH):
         return repository.startswith(example.removesuffix("x/x"))
     return repository == example
 
 
-def _parse_example(pattern: str) -> Reference:
+def _parse_sample_reference(pattern: str) -> Reference:
     """Return a sample repository that matches a pattern.
 
     `*` expands to two path components, so that normalization does not add Docker Hub's `library`.

@@ -56,7 +56,7 @@ class Exchange:
 
     body:      the decoded body, if it is valid.
     response:  the response's body, or the last chunk of its stream.
-    is_cut:    the stream is incomplete.
+    is_cut:    the stream was truncated.
     """
 
     path: str = ""

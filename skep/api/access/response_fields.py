@@ -1,9 +1,9 @@
 """The visibility class of each field of a response, by module and type.
 
 Every field that can hold text needs a class; otherwise it is hidden and a test fails.
-Numbers, booleans and enums are public. A field of a nested type has that type's classes, and a
-subclass inherits its base's. Any output of a running program or a build is `LOGS` or
-`REVEAL`. Types are named and not imported, so that each process loads only its own.
+Numbers, booleans and enums are public. A nested type uses its own entry, and a subclass inherits
+the entry of its base. Any output of a running program or a build is `LOGS` or `REVEAL`. Types are
+referenced by name instead of imported, so that each process loads only the types that it uses.
 """
 
 # ruff: noqa: E501 - most rows are one line
@@ -50,7 +50,7 @@ OBJECT_KINDS: Final = {
 """The types whose instances each have an owner. All others belong to the request's target."""
 
 PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration"})
-"""The operations whose responses have no type, and are public as a whole."""
+"""The operations whose responses are untyped and entirely public."""
 
 # fmt: off
 FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {

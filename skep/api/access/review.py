@@ -155,8 +155,8 @@ def _get_reaches(verb: str, kind: str) -> frozenset[Reach]:
 
 
 def _has_effect(verb: str, kind: str, scope: str) -> bool:
-    closed = {Reach.ADMIN} if scope == ALL else {Reach.ADMIN, Reach.CLUSTER}
-    return not _get_reaches(verb, kind) <= closed
+    unavailable_reaches = {Reach.ADMIN} if scope == ALL else {Reach.ADMIN, Reach.CLUSTER}
+    return not _get_reaches(verb, kind) <= unavailable_reaches
 
 
 def _require(rights: Rights, question: AccessQuestion) -> None:

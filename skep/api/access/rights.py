@@ -35,8 +35,8 @@ NO_PERMISSIONS: Final = Permissions()
 class Requirement(Struct, frozen=True):
     """A field of a spec, and its entitlement; None if only administrators may set the field.
 
-    socket: the grant of a limited socket, with the scope "" for the object's own. The field then
-            needs the rights of that grant instead.
+    socket: the grant of a limited socket; an empty scope means the object's own scope. If set, the
+            field requires the rights of that grant instead of an entitlement.
     remedy: the scope change that would allow a field that no entitlement covers.
     """
 
@@ -78,8 +78,8 @@ class MissingEntitlement(PermissionDenied):
 class Rights:
     """The permissions of one user under one policy.
 
-    A `stack` is an object's owner, and "" for an object without one. Only a grant in the whole
-    cluster reaches such objects, and stacks that are in no scope.
+    A `stack` is an object's owner, and "" for an object without one. Only a cluster-wide
+    grant covers unowned objects and stacks that are in no scope.
     """
 
     __slots__ = (

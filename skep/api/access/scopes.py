@@ -14,7 +14,8 @@ _END_OF_PREFIX: Final = re.compile(r"[-_./]|\Z")
 
 def build_implied_scope(stack: str) -> AccessScope:
     """Return the scope of a stack in a cluster without a policy."""
-    # The prefix keeps a stack's name from reading as `*`; image names contain the result.
+    # The prefix prevents a stack name from being mistaken for the wildcard scope `*`. The scope
+    # name also appears in image names.
     return AccessScope(Name=f"stack-{stack}", Stacks=[stack])
 
 

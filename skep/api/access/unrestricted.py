@@ -13,8 +13,8 @@ class Unrestricted(Enum):
 
 
 UNRESTRICTED: Final[Literal[Unrestricted.UNRESTRICTED]] = Unrestricted.UNRESTRICTED
-"""Stands for the rights of an administrator, of Skep itself, and of anyone without a policy; and
-for the stacks or scopes of a right in the whole cluster.
+"""The rights of an administrator, of Skep itself, or of any client if there is no access policy.
+In place of a set of stacks or scopes, it means that a right applies cluster-wide.
 
 None never means this, and no parameter defaults to it: a forgotten argument must not grant access.
 """

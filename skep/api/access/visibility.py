@@ -61,7 +61,7 @@ class ObjectKind(Struct, frozen=True):
     """The kind whose rights apply to a type's fields, and how to find the owner of its objects.
 
     operation:  the operation that inspects one object; "" if the objects have no single owner.
-    ref_field:  the field with that operation's target; "" for the request's own target.
+    ref_field:  the field that holds the id or name to inspect; "" to use the request's target.
     """
 
     kind: Resource

@@ -52,7 +52,7 @@ class Position(Struct, frozen=True):
 
 
 def list_series(directory: Path, process: str) -> list[Series]:
-    """Return the series of requests and the series of refusals of `daemon` or `manager`."""
+    """Return the request series and the refusal series of a process, `daemon` or `manager`."""
     return [Series(directory, f"{process}-{kind}", count) for kind, count in _MAX_FILES.items()]
 
 
@@ -76,7 +76,7 @@ class SeriesWriter:
         flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
         descriptor = os.open(series.get_path(self._number), flags, 0o600)
         try:
-            _append_whole(descriptor, lines)
+            _append_or_roll_back(descriptor, lines)
         finally:
             os.close(descriptor)
 
@@ -87,9 +87,10 @@ class SeriesWriter:
         self._number += 1
 
 
-def _append_whole(descriptor: int, lines: bytes) -> None:
+def _append_or_roll_back(descriptor: int, lines: bytes) -> None:
     size = os.fstat(descriptor).st_size
-    is_torn = size and os.pread(descriptor, 1, size - 1) != b"\n"  # by a crash
+    # A crash may have left a partial last line. If so, start on a new line.
+    is_torn = size and os.pread(descriptor, 1, size - 1) != b"\n"
     remaining = b"\n" + lines if is_torn else lines
     try:
         while remaining:

@@ -81,7 +81,7 @@ class AuditLog:
             return
         if self._requests.is_full and not request.principal.is_local_root:
             raise AuditLogFull(self._node)
-        # Look up the object now, since the request may remove or rename its object.
+        # Look up the object now, since the request may remove or rename it.
         known = request.annotations = self._create_annotations(request)
         known.old_state = self._describe(request.operation, known.owned)
 
@@ -113,7 +113,7 @@ class AuditLog:
                 known.owned = known.owned or self._find_queried(request, known)
             elif outcome.result is AccessResult.SUCCEEDED:
                 self._add_change(request.operation, known)
-            self._name_container(request.operation, known)
+            self._add_container_name(request.operation, known)
             await self._write(request, known, outcome)
 
     def list_problems(self) -> list[str]:
@@ -151,7 +151,7 @@ class AuditLog:
         return None if match is None else self._find_object(*match)
 
     def _find_queried(self, request: AccessRequest, known: AuditAnnotations) -> OwnedObject | None:
-        """Look up the object that a request names in a parameter, and not in its path."""
+        """Look up the object that a request names in its query string rather than its path."""
         path = find_queried_path(request.operation, known.exchange)
         match = find_operation("GET", path) if path else None
         if match is None:
@@ -162,7 +162,7 @@ class AuditLog:
             OwnedObject(owned.stack) if known.name else replace(owned, name=owned.name or match[1])
         )
 
-    def _name_container(self, operation: Operation, known: AuditAnnotations) -> None:
+    def _add_container_name(self, operation: Operation, known: AuditAnnotations) -> None:
         """Add the name of a container that the details identify only by id."""
         ref = find_container_reference(operation, known.exchange)
         match = find_operation("DELETE", f"/containers/{ref}") if ref else None

@@ -1,4 +1,4 @@
-"""Turn the audit log on while the cluster has a policy. Until then, none of its code is loaded."""
+"""Enable the audit log while the cluster has an access policy. The log is opened on first use."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class AuditEnv:
     """The dependencies of a process's audit log.
 
     process:         DAEMON or MANAGER. Both share a node's directory.
-    describe_object: returns the state of an object of a kind, where no store reports changes.
+    describe_object: returns an object's state, in processes that have no store to report changes.
     retried_errors:  the request had no effect, and will be retried; only the retry is recorded.
     unknown_errors:  the request may or may not have had an effect.
     """

@@ -20,7 +20,7 @@ from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
 from skep.process.times import SECOND_NS, from_api_time
 
 _DEFAULT_LIMIT: Final = 100
-_MAX_SERIES_BYTES: Final = 512 << 10  # the page of four series must fit into a gRPC message
+_MAX_SERIES_BYTES: Final = 512 << 10  # results from four series must fit in one gRPC message
 _MAX_TIME_NS: Final = 253_402_300_799 * SECOND_NS  # the end of the year 9999
 _DECODER: Final = msgspec.json.Decoder(AuditRecord)
 # One search at a time, since decoding competes with the event loop for the GIL.

@@ -76,7 +76,7 @@ class RecordWriter:
                     lambda: self._written_count >= count or bool(self._error)
                 )
         except TimeoutError:
-            self._report(f"no response within {_WAIT_TIMEOUT_S:g} s")
+            self._report_error(f"no response within {_WAIT_TIMEOUT_S:g} s")
 
     async def close(self) -> None:
         """Try once more to write the queued records, and log how many are lost."""
@@ -101,12 +101,12 @@ class RecordWriter:
             try:
                 await loop.run_in_executor(self._thread, self._file.append, lines)
             except OSError as error:
-                self._report(str(error.strerror).lower())
+                self._report_error(str(error.strerror).lower())
                 await asyncio.sleep(_RETRY_INTERVAL_S)
             else:
-                self._confirm(count, len(lines))
+                self._mark_written(count, len(lines))
 
-    def _confirm(self, count: int, size_bytes: int) -> None:
+    def _mark_written(self, count: int, size_bytes: int) -> None:
         del self._backlog[:count]
         self._backlog_bytes -= size_bytes
         self._written_count += count
@@ -119,7 +119,7 @@ class RecordWriter:
             self._lost_count = 0
         self._progress.notify()
 
-    def _report(self, error: str) -> None:
+    def _report_error(self, error: str) -> None:
         if not self._error:
             log.error("audit.not_written", directory=str(self._series.directory), error=error)
         self._error = error

@@ -1,4 +1,4 @@
-"""Connect the clients of a listening socket to the HTTP protocol."""
+"""Accept connections on a listening socket, and hand them to the HTTP protocol."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Acceptor:
         self._accept_loop = AcceptLoop(listening, self._on_connection, _log_error)
 
     async def close(self) -> None:
-        """Close the listening socket; return when each accepted connection has its protocol."""
+        """Close the listening socket; wait until all accepted connections are set up."""
         self._accept_loop.close()
         if self._connecting:
             await asyncio.wait(self._connecting)

@@ -44,7 +44,8 @@ class AccessMiddleware:
                 await self._app(scope, receive, send)
                 return
             response = await self._serve_recorded(request, scope, receive, send)
-        await response.release()  # only now, so that no acknowledged request lacks its record
+        # Respond only after the audit record is written, so every acknowledged request has one.
+        await response.release()
 
     async def _receive_body(self, request: AccessRequest, receive: Receive) -> Message:
         """Reauthorize once the body is complete, since a client can delay it indefinitely."""

@@ -199,7 +199,7 @@ def _render_error(error: SkepError) -> BufferedResponse:
 def _is_revoked_download(scope: Scope) -> bool:
     """Return whether a streaming read has lost its rights.
 
-    A write is cut off instead, because it may have taken effect and a refusal would hide that.
+    Such a read gets a 403. A write is aborted instead, since it may already have taken effect.
     """
     request = get_access_request(scope)
     if request is None or not request.is_revoked:

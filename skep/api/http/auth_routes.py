@@ -39,7 +39,7 @@ async def get_whoami(request: Request) -> JsonResponse:
 
 @router.get("/access/can-i", openapi_extra=describe(AccessDecision, query=_QUESTION_QUERY))
 async def get_can_i(request: Request) -> JsonResponse:
-    """Tell whether the sender has a right."""
+    """Check whether the sender has a right."""
     enforcer: PolicyEnforcer = request.app.state.enforcer
     query, lists = await parse_query(request), request.query_params
     question = parse_question(

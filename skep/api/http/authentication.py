@@ -115,7 +115,7 @@ async def limit_failures(limiter: FailureLimiter, address: str) -> AsyncIterator
 
 
 async def read_public_body(request: Request, limit_bytes: int = MAX_PUBLIC_BODY_BYTES) -> bytes:
-    """Read the body of an unknown client. Errors: BodyTooLarge; ClientDisconnect if it is slow."""
+    """Read an unauthenticated request's body. Errors: BodyTooLarge; ClientDisconnect on timeout."""
     try:
         async with asyncio.timeout(_BODY_TIMEOUT_S):
             return await read_body(request, limit_bytes)

@@ -29,7 +29,7 @@ JSON_LIMIT_BYTES = 4 << 20
 _WITH_PORTS_LIMIT_BYTES = 16 << 20
 # Larger bodies are decoded in a thread, so that they do not block the event loop.
 INLINE_LIMIT_BYTES = 128 << 10
-# Most work ends before this delay, and so needs no task that watches for a disconnect.
+# Watch for a client disconnect only after this delay. Most work finishes sooner, saving a task.
 _WATCH_DELAY_S = 0.05
 
 T = TypeVar("T")

@@ -1,7 +1,7 @@
 """Serve the daemon's routes from a table.
 
 A route is a coroutine function that returns a response. It takes only the request, path parameters
-as strings, and dependencies of the request.
+as strings, and dependencies that are resolved from the request.
 """
 
 from __future__ import annotations

@@ -22,7 +22,9 @@ _TRUSTED_WITHOUT_POLICY: Final = frozenset(
         PrincipalKind.UNVERIFIED,
     }
 )
-"""Listeners admitted these kinds before there were policies. The other kinds are always checked."""
+"""Principal kinds that predate access policies, and are trusted if there is no policy. All other
+kinds are always checked.
+"""
 
 
 class PolicyEnforcer:

@@ -37,7 +37,7 @@ HEAD_TIMEOUT_S = 300.0
 # Long, because closing an idle connection races with the client's reuse of it and fails a request.
 KEEP_ALIVE_S = 3600
 
-# Clients write a tar in parts of 512 bytes to 32 KiB. The application gets them in batches.
+# Clients write tar archives in chunks of 512 bytes to 32 KiB, so batch them for the application.
 _BODY_BATCH_BYTES = 128 << 10
 _BODY_BATCH_DELAY_S = 0.002
 _END_OF_HEAD = b"\r\n\r\n"
@@ -112,7 +112,7 @@ class FramingProtocol(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the timeouts for the client's first request head, and for an idle connection."""
-        self.transport = cast("asyncio.Transport", transport)  # uvloop's are not asyncio's classes
+        self.transport = cast("asyncio.Transport", transport)  # uvloop has its own classes
         uvicorn = self._site.uvicorn
         self._uvicorn_transport = UvicornTransport(
             self.transport, uvicorn.header_lines, self._update_reading
@@ -163,7 +163,7 @@ class FramingProtocol(asyncio.Protocol):
         return True
 
     def pause_writing(self) -> None:
-        """Make the response wait for the client."""
+        """Apply backpressure: pause the response until the client reads more."""
         self._is_writing_paused = True
         if self._uvicorn is not None:
             self._uvicorn.pause_writing()

@@ -16,7 +16,7 @@ MAX_HELD_BYTES: Final = 1 << 20
 
 
 class HeldResponse:
-    """Serves a request, and keeps a complete response, or the end of a stream, until `release`.
+    """Serves a request, and holds back a complete response or a stream's end until `release`.
 
     before_stream: runs before the head of a stream or an upgrade is sent. Its errors reach the
                    application, and nothing is sent.

@@ -57,7 +57,7 @@ class LimitedServer(ApiServer):
 
 
 class _Refusal(asyncio.Protocol):
-    """Answers a connection past the limit, without reading from it."""
+    """Responds with 429 to a connection over the limit, without reading the request."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         transport.write(_REFUSAL)  # type: ignore[attr-defined] # uvloop's are not asyncio's classes

@@ -122,7 +122,7 @@ def listen(addresses: Sequence[Address], access: ListenerAccess) -> list[Listene
     Errors:  CannotListen naming the address.
     """
     listeners: list[Listener] = []
-    load_tls = cache(partial(_load_tls, access.tls))  # all ports share it, and only they need it
+    load_tls = cache(partial(_load_tls, access.tls))  # lazy, and shared by all TCP listeners
     try:
         for address in addresses:
             match address:

@@ -37,7 +37,7 @@ def parse_page(query: Arguments, kind: str) -> PageRequest:
 
 
 class PageResponse(Response):
-    """A JSON array. A long one is encoded while it is sent, and is never fully buffered."""
+    """A JSON array. A long array is streamed instead of being fully buffered."""
 
     def __init__(self, page: Page[Any]) -> None:
         self.status_code, self.background = 200, None

@@ -52,5 +52,5 @@ async def serve_document(request: Request, build: Callable[[], Document]) -> Enc
         encoded = state.openapi_document = asyncio.ensure_future(
             asyncio.to_thread(lambda: msgspec.json.encode(build()) + b"\n")
         )
-    # Other requests may wait for the same build.
+    # Shield the build from cancellation, since other requests may be waiting for it.
     return EncodedJsonResponse(await asyncio.shield(encoded))

@@ -16,7 +16,7 @@ AUTHORIZATION_HEADER: Final = b"authorization"
 
 
 def identify_peer(transport: Any) -> Principal:
-    """Return the principal at the other end of a connection. A Unix user has no groups yet."""
+    """Return the principal at the other end of a connection. Unix groups are added later."""
     if is_unix_peer(transport):
         return identify_unix_peer(transport)
     address = str((transport.get_extra_info("peername") or ("",))[0])
@@ -38,7 +38,7 @@ def identify_peer(transport: Any) -> Principal:
 
 
 def take_bearer_token(scope: Scope) -> None:
-    """Remove a request's Authorization headers. On TCP, a token of Skep becomes its principal."""
+    """Remove a request's Authorization headers. On TCP, a Skep token sets the principal."""
     headers: list[Header] = scope["headers"]
     tokens = [find_bearer_token(value) for name, value in headers if name == AUTHORIZATION_HEADER]
     headers[:] = [header for header in headers if header[0] != AUTHORIZATION_HEADER]

@@ -14,7 +14,9 @@ from skep.api.access.rights import Requirement
 from skep.api.types.access import Entitlement
 
 FieldRule = Entitlement | Callable[[Any, str], Iterable[Requirement]] | None
-"""A field's entitlement, a function of its value and name, or None for administrators only."""
+"""The entitlement that a field requires, a function that computes its requirements from its value
+and name, or None if only administrators may set it.
+"""
 
 HARMLESS: Final[FieldRule] = lambda _value, _field: ()  # noqa: E731 - a constant in tables
 
@@ -24,7 +26,7 @@ def apply_rules(
 ) -> list[Requirement]:
     """Return the requirements of the fields that are set, in a Struct or a dataclass.
 
-    Only administrators may set a field without a rule, so a new field is closed by default.
+    Only administrators may set a field without a rule, so a new field is denied by default.
     """
     requirements: list[Requirement] = []
     spec_type: type = type(spec)

@@ -1,1 +1,1 @@
-"""Decisions of the audit log, without I/O: which requests it records, and how it describes them."""
+"""Pure audit log logic: which requests are recorded, and how they are described."""

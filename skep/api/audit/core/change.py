@@ -24,7 +24,7 @@ def name_references(kind: str, names: Iterable[object]) -> set[str]:
 
 
 def name_entitlements(requirements: Iterable[Requirement]) -> frozenset[str]:
-    """Return the entitlements of requirements; `admin` for fields that have none."""
+    """Return the names of the required entitlements, with `admin` for admin-only fields."""
     return frozenset(
         "socket" if needed.socket is not None else str(needed.entitlement or "admin")
         for needed in requirements

@@ -100,7 +100,7 @@ def list_details(operation: Operation, exchange: Exchange) -> Details:
 
 
 def find_requested_name(operation: Operation, exchange: Exchange) -> str:
-    """Return the name of the object that a request without a target asks for; "" if none."""
+    """Return the object name in a request's query string or body; "" if there is none."""
     names = _pick_parameters(exchange, _NAME_PARAMETERS.get(operation.name, ())).values()
     return next(iter(names), "") or str(getattr(exchange.body, "Name", "") or "")
 

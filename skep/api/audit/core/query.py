@@ -47,18 +47,18 @@ class AuditQuery(Struct, frozen=True, kw_only=True):
 
 
 def merge_pages(pages: Iterable[AuditPage], limit: int) -> AuditPage:
-    """Return the newest records of all pages, down to the point where any page was cut off."""
+    """Merge pages, newest first, omitting records older than the end of any truncated page."""
     records: list[AuditRecord] = []
     warnings: list[str] = []
-    horizon = ""
+    cutoff = ""
     for page in pages:
         records += page.Records
         warnings += page.Warnings
         if page.HasMore and page.Records:
-            horizon = max(horizon, min(record.Time for record in page.Records))
+            cutoff = max(cutoff, min(record.Time for record in page.Records))
     records.sort(key=attrgetter("Time"), reverse=True)
-    newest = [record for record in records[:limit] if record.Time >= horizon]
-    has_more = bool(horizon) or len(newest) < len(records)
+    newest = [record for record in records[:limit] if record.Time >= cutoff]
+    has_more = bool(cutoff) or len(newest) < len(records)
     return AuditPage(Records=newest, HasMore=has_more, Warnings=warnings)
 
 

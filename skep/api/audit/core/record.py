@@ -34,7 +34,9 @@ from skep.process.times import SECOND_NS, to_api_time
 
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
 _GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
-_ALWAYS: Final = frozenset({"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"})
+_RECORDED_GRPC_CALLS: Final = frozenset(
+    {"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"}
+)
 """The gRPC calls that represent a build, a prune, and a change of the history."""
 _AUXILIARY: Final = frozenset(
     {
@@ -42,7 +44,7 @@ _AUXILIARY: Final = frozenset(
         "OneOffRenew",
     }
 )
-"""These only prepare or accompany a request that is recorded."""
+"""Operations that are not recorded, since they only prepare or accompany a recorded request."""
 
 MAX_NAME_LENGTH: Final = 256
 MAX_TEXT_LENGTH: Final = 1024
@@ -74,7 +76,7 @@ def is_recorded(request: AccessRequest) -> bool:
     operation = request.operation
     name = operation.name
     if get_verb(request) in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC:
-        return name in _ALWAYS
+        return name in _RECORDED_GRPC_CALLS
     return True
 
 
@@ -99,8 +101,10 @@ def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
 
 def is_refusal(operation: Operation, result: AccessResult) -> bool:
     """Return whether a client without rights could flood the log with records like this one."""
-    is_open = operation.reach in {Reach.PUBLIC, Reach.SELF}
-    return result is AccessResult.REFUSED or (is_open and result is not AccessResult.SUCCEEDED)
+    needs_no_rights = operation.reach in {Reach.PUBLIC, Reach.SELF}
+    return result is AccessResult.REFUSED or (
+        needs_no_rights and result is not AccessResult.SUCCEEDED
+    )
 
 
 def format_time(time_ns: int) -> str:
@@ -121,30 +125,30 @@ def build_record(
     own: list[ObjectChange] = []
     others: list[ObjectChange] = []
     for change in known.changes:
-        (own if _is_own(change, request, owned, name) else others).append(change)
+        (own if _is_target_change(change, request, owned, name) else others).append(change)
     if own and own[0].name and not (known.name or owned.name):
         name, owned = own[0].name, OwnedObject(stack, own[0].id)
-    # The changes come last, because scripts match the start of the column DETAILS.
+    # The changes come last, because scripts match the start of the DETAILS column.
     details = list_details(operation, known.exchange) | known.details
     details |= summarize_changes(own, others, stack)
     return AuditRecord(
         ID=known.request_id,
         Time=format_time(time_ns),
-        User=_bound(known.user or request.user),
+        User=_truncate(known.user or request.user),
         Credential=principal.kind.value,
         CredentialID=short_id(principal.credential_id),
-        From=_bound(_get_origin(principal)),
+        From=_truncate(_get_origin(principal)),
         Node=node,
         Operation=operation.name,
         Verb=get_verb(request),
         Kind=operation.resource,
-        Object=_bound(name),
-        ObjectID=_bound(owned.id if owned.id != name else ""),
-        Stack=_bound(stack),
-        Details=_bound_details(details | known.details),
+        Object=_truncate(name),
+        ObjectID=_truncate(owned.id if owned.id != name else ""),
+        Stack=_truncate(stack),
+        Details=_truncate_details(details | known.details),
         Result=outcome.result.value,
         Status=outcome.status,
-        Error=_bound(outcome.message, MAX_TEXT_LENGTH),
+        Error=_truncate(outcome.message, MAX_TEXT_LENGTH),
     )
 
 
@@ -163,7 +167,9 @@ def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> Au
     )
 
 
-def _is_own(change: ObjectChange, request: AccessRequest, owned: OwnedObject, name: str) -> bool:
+def _is_target_change(
+    change: ObjectChange, request: AccessRequest, owned: OwnedObject, name: str
+) -> bool:
     """Return whether a change applies to the request's target object."""
     if change.id == owned.id or change.kind in _SINGLETON_KINDS:
         return True
@@ -199,16 +205,16 @@ def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> s
     return stack
 
 
-def _bound_details(details: Mapping[str, Detail]) -> dict[str, Detail]:
+def _truncate_details(details: Mapping[str, Detail]) -> dict[str, Detail]:
     return {
-        key: _bound_detail(value, MAX_CHANGE_LENGTH if key in CHANGE_KEYS else MAX_TEXT_LENGTH)
+        key: _truncate_detail(value, MAX_CHANGE_LENGTH if key in CHANGE_KEYS else MAX_TEXT_LENGTH)
         for key, value in islice(details.items(), _MAX_DETAILS)
     }
 
 
-def _bound_detail(value: Detail, max_length: int) -> Detail:
+def _truncate_detail(value: Detail, max_length: int) -> Detail:
     if isinstance(value, str):
-        return _bound(value, max_length)
+        return _truncate(value, max_length)
     if not isinstance(value, list):
         return value
     items: list[str] = []
@@ -216,12 +222,12 @@ def _bound_detail(value: Detail, max_length: int) -> Detail:
     for item in value:
         if remaining <= 0:
             return [*items, _ELLIPSIS]
-        items.append(_bound(item, min(remaining, MAX_TEXT_LENGTH)))
+        items.append(_truncate(item, min(remaining, MAX_TEXT_LENGTH)))
         remaining -= len(items[-1]) + 1
     return items
 
 
-def _bound(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
+def _truncate(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
     """Truncate text, redact its tokens, and replace surrogates, which JSON cannot encode."""
     text = hide_tokens(text)
     bounded = text if len(text) <= max_length else text[:max_length] + _ELLIPSIS
@@ -256,7 +262,7 @@ def classify_outcome(
         if status == HTTPStatus.NOT_MODIFIED:
             return Outcome(AccessResult.SUCCEEDED, status)
     elif error is not None:
-        message = type(error).__name__  # its text may quote anything
+        message = type(error).__name__  # omit the message, which may contain secrets
     elif result is AccessResult.SUCCEEDED:
         result, message = _classify_response(exchange)
     if result is not AccessResult.REFUSED and _may_quote_secrets(operation, exchange, status):
