@@ -1,7 +1,7 @@
 """Authentication and authorization for the manager's gRPC server.
 
 The interceptor sees every call. The client certificate identifies the caller; the method's row in
-`roles.ROLES_BY_METHOD` lists the permitted roles.
+`rpc_roles.ROLES_BY_METHOD` lists the permitted roles.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ _CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER R
 
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
-    """Return a stack file's secret, with the current value if a rotation has replaced the file's.
+    """Return a stack file's secret, keeping the current value if the file's value is stale.
 
     Errors:  Conflict if an edited env file still contains a value that has been rotated.
     """
@@ -77,7 +77,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
-    """Return a rollback's target with the current secrets and logins, unless it restores them."""
+    """Return a rollback target with the current secrets and registry logins, if they are kept."""
     if not _should_keep_secrets(changeset):
         return snapshot
     return replace(
@@ -157,12 +157,12 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         elif _has_rotation_failed(changeset, current, new.spec.Data):
             message = f"its rotation has failed: it returns to the value of version {earlier}"
     else:
-        holders = [
+        stateful_services = [
             service.spec.Name
             for service in _list_users(tx, current)
-            if _has_data(service.spec) and changeset.owns(service.spec.Labels)
+            if _has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
         ]
-        holder = f"the data of {', '.join(holders)}" if holders else "a server"
+        holder = f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
         is_env_file = _is_env_file(tx, current) and current.spec.Data and new.spec.Data
         names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
         part = f" (variables: {join_variable_names(names)})" if names else ""
@@ -174,7 +174,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
 
 
 def add_variable_hazards(changeset: Changeset) -> None:
-    """Add a hazard for each changed password among the variables of a service with data."""
+    """Add a hazard for each changed password variable of a service with persistent data."""
     for change in changeset.changes:
         names = [
             name
@@ -182,7 +182,7 @@ def add_variable_hazards(changeset: Changeset) -> None:
             if field.New and is_password_name(name := get_variable_name(field))
         ]
         service = changeset.tx.services.find(name=change.Name) if names else None
-        if service is not None and _has_data(service.spec):
+        if service is not None and _has_persistent_data(service.spec):
             _add_hazard(
                 changeset,
                 f"service {change.Name}",
@@ -193,7 +193,7 @@ def add_variable_hazards(changeset: Changeset) -> None:
 
 
 def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None:
-    """Report the services whose nodes have no login that their image's registry accepts."""
+    """Add a hazard for each service that lacks valid credentials for its image's registry."""
     for name in request.DeniedServices:
         service = changeset.tx.services.find(name=name)
         if service is None or not changeset.owns(service.spec.Labels):
@@ -204,7 +204,7 @@ def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None
         if request.RegistryAuth.get(name):
             problem = f"{registry} refuses the login for its image"
         elif service.registry_auth and get_registry(previous) == registry:
-            continue  # the nodes get the login of an earlier deploy
+            continue  # the credentials of an earlier deploy are reused
         else:
             problem = f"{registry} does not give out its image without a login"
         hazard = Hazard(
@@ -217,7 +217,7 @@ def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None
 
 
 def _check_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
-    """Reject an edited env file with stale credentials: neither it nor the secret is up to date."""
+    """Reject an env file that has both new edits and credentials from before a rotation."""
     tx = changeset.tx
     if data == current.spec.Data or not _is_env_file(tx, current):
         return
@@ -292,7 +292,7 @@ def _keep_login(changeset: Changeset, saved: SavedService) -> SavedService:
 
 
 def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> bool:
-    """Return whether the last rotation has failed: every service is still, or again, on `data`."""
+    """Return whether the last rotation failed: all services kept or reverted to `data`."""
     tx = changeset.tx
 
     def has_data(service: Service) -> bool:
@@ -321,7 +321,7 @@ def _list_users(tx: Transaction, current: Secret) -> list[Service]:
     return sorted(users, key=lambda service: service.spec.Name)
 
 
-def _has_data(spec: ServiceSpec) -> bool:
+def _has_persistent_data(spec: ServiceSpec) -> bool:
     container = spec.TaskTemplate.ContainerSpec
     return container is not None and any(
         not mount.ReadOnly and mount.Type != "tmpfs" and not mount.Target.endswith(".sock")

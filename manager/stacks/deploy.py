@@ -110,7 +110,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     check_deadline(request.Deadline)
     if env.rights is not UNRESTRICTED:
         _check_content_rights(env.store.view(), env.rights, stack)
-        await _try_without_requests(env, request)
+        await _preauthorize(env, request)
     if not any(secret.Driver for secret in stack.Secrets):
         return request
     view = await env.store.read_current()
@@ -129,7 +129,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
 
 
 def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
-    """Refuse other scopes' secrets and configs: a plan would tell whether their data match.
+    """Deny access to other scopes' secrets and configs: a plan would confirm guessed values.
 
     Errors:  PermissionDenied.
     """
@@ -144,17 +144,17 @@ def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
         check_new_contents(view, rights, replace(spec, Labels=labels))
 
 
-async def _try_without_requests(env: RolloutsEnv, request: StackDeployRequest) -> None:
+async def _preauthorize(env: RolloutsEnv, request: StackDeployRequest) -> None:
     """Authorize a restricted deploy before it reaches Vault or a registry. Errors: Forbidden."""
     stack = request.Spec
     sources = filter(None, map(find_source, stack.Secrets))
     if get_policy(env.store.view()) is None and not any(source.is_synced for source in sources):
         return
-    secrets = [*map(_complete_for_trial, stack.Secrets)]
+    secrets = [*map(_complete_for_dry_run, stack.Secrets)]
     await _plan(env, replace(request, Spec=replace(stack, Secrets=secrets)), StackImages({}))
 
 
-def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
+def _complete_for_dry_run(spec: SecretSpec) -> SecretSpec:
     """Return the result of `complete_spec`, but with a placeholder for a source's value."""
     with suppress(InvalidSpec):  # the deploy reports it among the stack's faults
         spec = move_options_to_labels(spec)
@@ -165,7 +165,7 @@ def _complete_for_trial(spec: SecretSpec) -> SecretSpec:
 async def _plan(env: RolloutsEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
     try:
         return await env.store.dry_run(
-            lambda tx: _try_deploy(tx, request, images, env.rollout_collector())
+            lambda tx: _simulate_deploy(tx, request, images, env.rollout_collector())
         )
     except ChangeTooLarge as error:
         raise InvalidArgument(
@@ -216,7 +216,7 @@ async def deploy_stack(
     return await env.store.update(change)
 
 
-def _try_deploy(
+def _simulate_deploy(
     tx: Transaction,
     request: StackDeployRequest,
     images: StackImages,

@@ -44,7 +44,7 @@ _IF_SHARED: Final = "only if two tasks may write there at once (never for a data
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
     """Return the changes, with a task forecast added to each service change."""
     tx = changeset.tx
-    forecasts = _try_scheduler(changeset)
+    forecasts = _simulate_scheduling(changeset)
     changeset.hazards += list_downtime_hazards(changeset, forecasts)
     if changeset.defaults is not StackDefaults.V0_3:
         changeset.hazards += list_outage_hazards(changeset)
@@ -57,13 +57,13 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
     ]
 
 
-def _try_scheduler(changeset: Changeset) -> dict[str, TaskForecast]:
+def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     """Return the forecast for each changed service, and add a fault for tasks without a node."""
     tx = changeset.tx
     placed: list[Task] = []
     services = [tx.services.require(watched.id) for watched in changeset.watched]
     forecasts = forecast_tasks(tx, services, placed.append)
-    if changeset.defaults is StackDefaults.V0_3:  # later defaults give all data a home
+    if changeset.defaults is StackDefaults.V0_3:  # newer defaults pin all data to a node
         kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
         changeset.hazards += list_data_hazards(tx, kept, placed)
     for name, forecast in forecasts.items():
@@ -92,7 +92,7 @@ def list_downtime_hazards(
         has_clients = takes_traffic(service.spec) or service.id in needed_ids
         if not has_clients or active_rollout(tx, service.id) is not None:
             continue
-        if (gap := _explain_gap(changeset, service, forecast)) is not None:
+        if (gap := _explain_downtime(changeset, service, forecast)) is not None:
             yield Hazard(
                 Kind=HazardKind.DOWNTIME.value,
                 Object=f"service {service.spec.Name}",
@@ -121,7 +121,7 @@ def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
             )
 
 
-def _explain_gap(
+def _explain_downtime(
     changeset: Changeset, service: Service, forecast: TaskForecast
 ) -> tuple[str, str] | None:
     """Return why a service will have no running task for a while, and the remedy."""

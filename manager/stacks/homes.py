@@ -58,7 +58,7 @@ from skep.api.types.stacks import StackDefaults
 
 @dataclass(frozen=True, slots=True)
 class _Change:
-    """A stack's services by name, before and after a deploy; None for one without data."""
+    """A stack's services by name, before and after a deploy; None marks a stateless service."""
 
     before: dict[str, VolumeUser | None]
     after: dict[str, VolumeUser | None]
@@ -72,7 +72,7 @@ class _Change:
 def prepare_volume_claims(
     changeset: Changeset, specs: Sequence[ServiceSpec], *, prunes: bool
 ) -> list[ServiceSpec]:
-    """Prepare the homes for a stack's next services. Call this before the services are written.
+    """Prepare the claims for a stack's new specs. Call this before the services are written.
 
     Returns the old specs of renamed services, scaled to zero so that they release their data.
     """
@@ -97,7 +97,7 @@ def prepare_volume_claims(
             if gets_homes and user.name not in seen:
                 group = list_sharers(tx, user, planned)
                 seen.update(member.name for member in group)
-                _settle_group(changeset, change, group)
+                _place_group(changeset, change, group)
     stopped = [*_iter_handovers(changeset, change, declared.keys(), prunes=prunes)]
     changeset.stopped_first = [spec.Name for spec in stopped]
     return stopped
@@ -137,7 +137,7 @@ def _iter_stack_hazards(
         )
 
 
-def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> None:
+def _place_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> None:
     """Adopt the existing data of a group of sharers, or check that one node can run them all."""
     tx, first = changeset.tx, group[0]
     members = [user for user in group if user.name in change.after]
@@ -151,7 +151,7 @@ def _settle_group(changeset: Changeset, change: _Change, group: Sequence[VolumeU
         and (fault := _adopt(changeset, group, user, mount))
     ]
     if not faults and first.mounts and count_tasks(group) > 1:
-        faults = [*filter(None, [_explain_unfit(changeset, change, group)])]
+        faults = [*filter(None, [_explain_unplaceable(changeset, change, group)])]
     changeset.faults += [f"service {first.name}: {fault}" for fault in dict.fromkeys(faults)]
 
 
@@ -170,11 +170,11 @@ def _list_new_data(
 def _adopt(
     changeset: Changeset, group: Sequence[VolumeUser], user: VolumeUser, mount: DataMount
 ) -> str:
-    """Claim the one node that has a mount's data, if any has it; return a fault if several do."""
+    """Bind a mount's existing data to its node; return an error if it is on several nodes."""
     tx = changeset.tx
     tasks = [] if mount.kind is DataKind.UNNAMED else list_mounting_tasks(tx, user, mount)
     if not mount.is_written:
-        # A volume that someone has filled on several nodes needs no home.
+        # Read-only data needs a home only if it is a volume that exists on exactly one node.
         is_single = len(list_nodes_with_copy(tx, user, mount, tasks)) == 1
         if mount.kind is DataKind.FOLDER or not is_single:
             return ""
@@ -212,13 +212,14 @@ def _meets_constraints(changeset: Changeset, group: Sequence[VolumeUser], node_i
     return is_met(parse_constraints(constraints), changeset.tx.nodes.require(node_id))
 
 
-def _explain_unfit(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> str:
-    """Return why a group cannot run on one node. If it has a home, the dry run decides."""
+def _explain_unplaceable(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> str:
+    """Return why a group cannot share a node. A pinned group's capacity is checked by dry run."""
     tx = changeset.tx
     if claims := list_group_claims(tx, group):
         if len({claim.node_id for claim in claims}) > 1:
             return explain_split(tx, claims)
-        # The trial does not know yet that the stack has homes, and pins only the direct users.
+        # Check constraints here when the stack is switching to homes: the scheduler's dry run does
+        # not see the switch yet, and pins only the services that use the claim directly.
         node = tx.nodes.get(claims[0].node_id) if change.is_switch else None
         if node is None or _meets_constraints(changeset, group, node.id):
             return ""
@@ -246,10 +247,10 @@ def _iter_handovers(
             continue
         (service,) = changeset.tx.services.by(name=name)
         source = find_exclusive_source(changeset.tx, service)
-        places = {(m.source, m.target) for m in old.in_slot(1).mounts if m.source == source}
+        old_mounts = {(m.source, m.target) for m in old.in_slot(1).mounts if m.source == source}
         for user in (user for user in new if user.spec.Mode.Replicated is not None):
             if not any(
-                m.is_written and (m.source, m.target) in places for m in user.in_slot(1).mounts
+                m.is_written and (m.source, m.target) in old_mounts for m in user.in_slot(1).mounts
             ):
                 continue
             if prunes:
@@ -264,7 +265,7 @@ def _iter_handovers(
 
 
 def _with_mode(spec: ServiceSpec) -> ServiceSpec:
-    """Return a request's spec with the mode that it will be stored with."""
+    """Return the spec with the default mode (one replica) if it has none."""
     has_mode = spec.Mode != ServiceMode()
     return (
         spec

@@ -25,7 +25,7 @@ class StackImages(Struct, frozen=True):
     admissions: Mapping[str, ImageAdmission]
 
     def check_kept(self, tx: Transaction) -> None:
-        """Check that the images that were skipped are still unchanged. Errors: ImageChanged."""
+        """Check that images not re-verified are still unchanged. Errors: ImageChanged."""
         for name, admission in self.admissions.items():
             admission.check_kept(tx.services.find(name=name))
 

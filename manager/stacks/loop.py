@@ -96,7 +96,7 @@ class StackLoop:
 
     async def _reconcile_stack(self, stack: str) -> None:
         view, now_ns, started_s = self._store.view(), self._now_ns(), self._clock.now_s()
-        if list_leftover_pull_tasks(view, stack):  # a client has ended the deploy, or the stack
+        if list_leftover_pull_tasks(view, stack):  # the deploy was aborted, or the stack removed
             await self._store.update(partial(remove_leftover_pull_tasks, stack=stack))
             self._queue.add(stack)
             return
@@ -115,7 +115,8 @@ class StackLoop:
         if advanced.state is not revision.state:
             log.info("stack.changed", stack=stack, state=advanced.state, reason=advanced.reason)
         failed_tasks = None
-        if is_failure(revision, advanced):  # the rollback removes the tasks of new services
+        # Read the failed tasks' output now, before the rollback removes the tasks of new services.
+        if is_failure(revision, advanced):
             tasks = select_failed_tasks(view, revision, services)
             failed_tasks = await read_failed_tasks(self._open_stream, self._clock, view, tasks)
         if advanced is not revision:

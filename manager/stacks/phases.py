@@ -1,7 +1,7 @@
 """Divide the writes of a deploy among its steps, and perform them when each step begins.
 
-The request writes the whole stack as a trial, which makes all checks and finds the changes. If the
-deploy has several steps, the trial is undone, and the revision keeps each step's part of the
+The whole stack is first written tentatively, to validate it and to find the changes. If the
+deploy has several steps, these writes are undone, and the revision stores each step's part of the
 request. That part holds the data of a changed secret until the step stores it as a version.
 """
 
@@ -50,9 +50,9 @@ _ObjectKey = tuple[str, str]
 def divide_into_steps(
     changeset: Changeset, request: StackDeployRequest, baseline: StackSnapshot
 ) -> list[PlannedPhase]:
-    """Give a changeset its steps, undo the writes that must wait, and describe the phases.
+    """Split a changeset into steps, undo the deferred writes, and return the planned phases.
 
-    Call this last in the savepoint in which `apply_spec` has written and returned the request.
+    Call this last in the same savepoint as `apply_spec`, with the request that it returned.
     """
     tx = changeset.tx
     if changeset.faults:
@@ -63,7 +63,7 @@ def divide_into_steps(
     graph = build_graph(changeset.stack, [service.spec for service in services.values()])
     if tx.schema < FIELDS[StackRevision]["next_steps"]:
         return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
-    # An earlier deploy, or another command, may have left a gate running.
+    # Also wait for gate jobs that an earlier deploy or another command has left running.
     running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
     steps = order_steps(graph, [*changed, *(job.spec.Name for job in running)])
@@ -72,7 +72,7 @@ def divide_into_steps(
         return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
     early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
-    shown = [*pulls, *_move_to_first(steps, early & changed.keys())]
+    shown = [*pulls, *_move_to_first_step(steps, early & changed.keys())]
     phases = _describe(tx, shown, changed | {job.spec.Name: job for job in running})
     if pulls or len(steps) > 1:
         steps = _add_writes(changeset, request, steps, changed, early)
@@ -136,7 +136,7 @@ def _list_early_services(
 ) -> set[str]:
     """Return the new services that a gate (see core/phases.py) may need without declaring it.
 
-    They start ahead of their step if the gate retries, or if no release runs yet.
+    They start ahead of their step if the gate retries, or on the stack's first deploy.
     """
     gates = graph.gates.intersection(changed)
     policies = (restart_policy(changed[name].spec.TaskTemplate) for name in gates)
@@ -146,7 +146,7 @@ def _list_early_services(
     return {name for name in new if graph.list_needed([name]).intersection(changed) <= new - gates}
 
 
-def _move_to_first(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
+def _move_to_first_step(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
     """Return the steps as a plan shows them: with each service in the step that writes it."""
     first, *later = steps
     return [
@@ -173,7 +173,7 @@ def _add_writes(
             for kind, name in keys
             if kind == "service" and changed[name].image_checks
         }
-        result.append(replace(step, writes=_select(request, keys), image_checks=checks))
+        result.append(replace(step, writes=_filter_request(request, keys), image_checks=checks))
         unwritten = unwritten - keys
     return result
 
@@ -191,7 +191,9 @@ def _list_used(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
     return keys
 
 
-def _select(request: StackDeployRequest, keys: Collection[_ObjectKey]) -> StackDeployRequest:
+def _filter_request(
+    request: StackDeployRequest, keys: Collection[_ObjectKey]
+) -> StackDeployRequest:
     """Return a request with only these objects."""
     spec = request.Spec
     part = StackSpec(
@@ -210,12 +212,12 @@ def _select(request: StackDeployRequest, keys: Collection[_ObjectKey]) -> StackD
 def _undo_changes(
     changeset: Changeset, request: StackDeployRequest, unchanged: Iterable[str]
 ) -> None:
-    """Undo the trial. Unchanged services still get their new credentials, and may be watched."""
+    """Undo the tentative writes, but still update credentials of unchanged services."""
     changeset.tx.undo()
     for claim in changeset.adopted:
         store_claim(changeset.tx, claim)
     rest = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
-    write_objects(rest, _select(request, {("service", name) for name in unchanged}))
+    write_objects(rest, _filter_request(request, {("service", name) for name in unchanged}))
     changeset.faults += rest.faults
     changeset.watched, changeset.created_ids = rest.watched, []
 
@@ -287,7 +289,7 @@ def _with_changes(
     names = {watched.name for watched in changeset.watched}
     replaced_ids = {c.id for c in before.contents} - {c.id for c in after.contents}
     replaced_ids.difference_update(revision.pruned_ids)
-    # After a replaced deploy, the baseline has older versions than the step has found.
+    # Map these ids to the baseline's versions, which are older if this deploy replaced another.
     replaced_ids = list_versions_of(tx, baseline.contents, replaced_ids)
     own_names = names.difference(revision.inherited_names)
     old_services = {name: before.services[name] for name in own_names & before.services.keys()}

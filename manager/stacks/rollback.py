@@ -49,11 +49,11 @@ async def plan_rollback(
 ) -> StackRollbackPlan:
     """Return the changes and faults of a rollback. Errors: NotFound, DeployInProgress."""
     check_deadline(request.Deadline)
-    trial = partial(_try_rollback, stack=stack, request=request)
-    snapshot, plan = await env.store.dry_run(partial(trial, images=StackImages({})))
+    simulate = partial(_simulate_rollback, stack=stack, request=request)
+    snapshot, plan = await env.store.dry_run(partial(simulate, images=StackImages({})))
     if not plan.IsAborted:
         images = await check_snapshot_images(env, snapshot)
-        _, plan = await env.store.dry_run(partial(trial, images=images))
+        _, plan = await env.store.dry_run(partial(simulate, images=images))
     if env.rights is UNRESTRICTED:
         return plan
     hide = partial(hide_service_names, state=env.store.view(), rights=env.rights)
@@ -70,7 +70,7 @@ async def roll_back_stack(
     check_deadline(request.Deadline)
     check_notes(request.Message)
     snapshot, plan = await env.store.dry_run(
-        lambda tx: _try_rollback(tx, stack, request, StackImages({}))
+        lambda tx: _simulate_rollback(tx, stack, request, StackImages({}))
     )
     images = await check_snapshot_images(env, snapshot)
 
@@ -102,13 +102,13 @@ async def roll_back_stack(
     return await env.store.update(lambda tx: record_notes(tx, stack, change(tx), request))
 
 
-def _try_rollback(
+def _simulate_rollback(
     tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
 ) -> tuple[StackSnapshot, StackRollbackPlan]:
     """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
     latest = find_latest(tx, stack)
     if latest is not None and not latest.state.is_final and not request.Revision:
-        return StackSnapshot(), _try_abort(tx, stack, request)
+        return StackSnapshot(), _simulate_abort(tx, stack, request)
     check_idle(tx, stack)
     changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
     present = take_snapshot(tx, stack, uses_stable_side=True)
@@ -119,8 +119,10 @@ def _try_rollback(
     return target.snapshot, _to_rollback_plan(changeset, target.number)
 
 
-def _try_abort(tx: Transaction, stack: str, request: StackRollbackRequest) -> StackRollbackPlan:
-    """Plan to undo the deploy in progress. That is never refused, so its faults are warnings."""
+def _simulate_abort(
+    tx: Transaction, stack: str, request: StackRollbackRequest
+) -> StackRollbackPlan:
+    """Plan to abort the running deploy. An abort is never refused, so errors become warnings."""
     if request.RestoreSecrets is False:
         keep_deployed_secrets(tx, stack)
     revision = find_latest(tx, stack)

@@ -86,10 +86,10 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     changeset.hazards += check_writers(tx, service, updated)
     rollout = active_rollout(tx, service.id)
     is_empty = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
-    # The autoscaler gives a rollout its first task.
+    # Complete a rollout without replicas at once, unless the autoscaler will add its first task.
     if rollout is not None and is_empty and not is_scaled_automatically(spec):
         store_rollout(tx, replace(rollout, state=RolloutState.COMPLETED, reason="no replicas"))
-        rollout, warnings = None, []  # they are about the rollout
+        rollout, warnings = None, []  # the rollout's warnings no longer apply
     changeset.warn("service", spec.Name, warnings)
     strategy = "" if rollout is None else get_strategy_name(rollout)
     changeset.record("service", spec.Name, "update", fields, strategy)
@@ -97,7 +97,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
 
 
 def restore_service(changeset: Changeset, saved: SavedService) -> None:
-    """Return a service to a saved spec by its rollback config, without a canary.
+    """Restore a service's saved spec, following its rollback config, without a canary.
 
     A job gets its spec, but does not run: an old migration could destroy newer data.
     Errors:  those of `roll_back_service`.
@@ -179,7 +179,7 @@ def _create(changeset: Changeset, saved: SavedService) -> None:
 
 
 def _without_new_run(service: Service) -> Service:
-    """Return a job whose new run has no tasks, and counts as complete. A schedule stays."""
+    """Return the job with its new run skipped (counted as complete), unless it is a cron job."""
     if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return service
     return replace(service, job=replace(service.job, is_waiting=True))

@@ -41,7 +41,7 @@ def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> 
 
 
 _TaskCounts = Mapping[str, tuple[int, int]]
-"""The running and desired tasks by service id, where the caller knows them."""
+"""Precomputed (running, desired) task counts by service id. Missing services are counted later."""
 
 
 def list_stacks(env: ClusterEnv) -> list[StackStatus]:
@@ -50,7 +50,7 @@ def list_stacks(env: ClusterEnv) -> list[StackStatus]:
     now_ns = env.store.now_ns()
     services = view.services.by(label=NAMESPACE_LABEL)
     stacks = sorted({s.spec.Labels[NAMESPACE_LABEL] for s in services if not s.is_removed})
-    # A first deploy has no services while its images are pulled.
+    # Include first deploys, which have no services yet while their images are being pulled.
     stacks = sorted({*stacks, *(r.stack for r in view.stack_revisions if r.has_pending_writes)})
     return [_describe(view, now_ns, stack, find_latest(view, stack), {}) for stack in stacks]
 
@@ -99,7 +99,7 @@ def _describe(
 ) -> StackStatus:
     progress = [] if revision is None else assess_deploy(view, revision, now_ns)
     if revision is not None and revision.state is DeployState.PAUSED:
-        # Directly after a promotion, the loop has yet to store the end of the pause.
+        # The stored state is stale right after a promotion, so check whether the pause has ended.
         advanced, _ = advance(revision, progress, now_ns)
         if advanced.state is not DeployState.PAUSED:
             revision = replace(revision, state=DeployState.DEPLOYING, reason="")

@@ -49,7 +49,7 @@ def start_revision(
     if replaced := changeset.replaced:
         store_revision(tx, replaced, mark_superseded(replaced, changeset.author, tx.now_ns))
     elif baseline.services and changeset.changes and find_matching(tx, stack, baseline) is None:
-        taken_over = StackRevision(
+        drift_revision = StackRevision(
             id="",
             stack=stack,
             summary="changed by other commands",
@@ -57,7 +57,7 @@ def start_revision(
             snapshot=baseline,
             progress_ns=tx.now_ns,
         )
-        add_revision(tx, taken_over)
+        add_revision(tx, drift_revision)
     pending = [service for step in changeset.steps for service in step.pending]
     names = {watched.name for watched in (*changeset.watched, *pending)}
     snapshot = take_snapshot(tx, stack, without_ids=changeset.pruned_ids)
@@ -84,7 +84,7 @@ def start_revision(
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
     """Take the next step of a stack's deploy, if one is due.
 
-    failed_tasks: None unless the caller has predicted a failure, and has read their output.
+    failed_tasks: the failed tasks with their output, if the caller expects a failure; else None.
     """
     revision = find_latest(tx, stack)
     if revision is not None and not revision.state.is_final:
@@ -196,7 +196,7 @@ def _clean_up(tx: Transaction, revision: StackRevision, object_ids: Collection[s
 
 
 def _is_pruned(tx: Transaction, content: Secret | Config) -> bool:
-    """Return whether a version's name is gone. Other older versions are left to their policy."""
+    """Return whether the secret or config was pruned, so that it has no current version."""
     return tx.rows(get_kind(content).table).find(name=get_original_name(content)) is None
 
 

@@ -47,7 +47,7 @@ async def choose_start_mode(
 ) -> ManagerOptions:
     """Decide whether to restart, join or init; return the options adjusted accordingly.
 
-    Except for an init, the manager has a certificate of its cluster afterwards.
+    Unless the result is an init, the manager has a node certificate when this returns.
 
     Errors:  NoManagerToJoin; Conflict for a worker token.
     """

@@ -121,7 +121,7 @@ class StaleNodeRemover:
             if node.ManagerStatus is None:
                 request = ApiRequest("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
             elif node.ManagerStatus.Reachability == Reachability.REACHABLE:
-                continue  # After a quick restart, the leader still counts it as reachable.
+                continue  # retry later: it still looks reachable after a quick restart
             else:
                 labels = {**node.Spec.Labels, REPLACED_AT.name: self._address}
                 spec = replace(node.Spec, Role=NodeRole.WORKER.value, Labels=labels)

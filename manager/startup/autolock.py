@@ -61,7 +61,7 @@ class Unlocker:
 
     async def _unlock_and_wait(self, unlock_key: str) -> None:
         await self.unlock(unlock_key)
-        # A manager that has not finished its join may wait for others that are still locked.
+        # Limit the wait: a manager that is still joining may be blocked by other locked managers.
         with suppress(TimeoutError):
             async with asyncio.timeout(_SERVING_TIMEOUT_S):
                 await self.serving.wait()
@@ -74,7 +74,7 @@ class AutolockWatcher:
     that moment, the cluster could never be unlocked. So it adopts a new key only after some manager
     has sent it to a client, or after a timeout, in case that manager's notification was lost.
 
-    `announce` passes the digest of a shown key to the other managers, and waits for them.
+    `announce` sends that key's digest to the other managers, and waits until they adopt it.
     """
 
     def __init__(

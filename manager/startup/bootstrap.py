@@ -108,10 +108,10 @@ async def _init_cluster(
 
     def create_initial_objects(tx: Transaction) -> None:
         if snapshot is None:
-            # With an older schema, the cluster would count as one of an older release.
+            # Start at the newest schema, or the cluster would look like an older release's.
             tx.raise_schema(SCHEMA)
             tx.clusters.create(replace(cluster, compatibility_level=NEWEST_LEVEL))
-            tx.nodes.create(_locate_first_node(node, init_config, options.advertise))
+            tx.nodes.create(_set_first_node_address(node, init_config, options.advertise))
             add_network(tx, new_ingress_network())
         else:
             remove_former_managers(tx)
@@ -124,7 +124,7 @@ async def _init_cluster(
     return BootstrapResult(identity, raft_log, create_initial_objects)
 
 
-def _locate_first_node(node: Node, init_config: InitConfig, advertise: str) -> Node:
+def _set_first_node_address(node: Node, init_config: InitConfig, advertise: str) -> Node:
     """Set the node's address and host networks, which ingress needs before the node registers."""
     if init_config.Networks is None:
         return node

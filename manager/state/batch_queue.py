@@ -166,7 +166,7 @@ class BatchQueue:
         return self._updates.popleft() if self._updates and self._updates[0].is_slow else None
 
     def fill_entry(self, builder: EntryBuilder, time_slice: TimeSlice) -> list[ChangeBatch]:
-        """Run waiting changes until the entry is full or the slice is over; return its batches."""
+        """Run waiting changes until the entry is full or time is up; return the batches run."""
 
         def is_full() -> bool:
             return builder.is_full or time_slice.is_over()

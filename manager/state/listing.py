@@ -73,7 +73,7 @@ async def select_rows(
 
 
 def iter_rows(view: View, table: Table[T], after: str, **keys: str) -> Iterator[T]:
-    """Return the objects whose ids follow `after`, by id; `keys` are as in `Rows.by`."""
+    """Return the objects whose ids follow `after`, in id order; `keys` are as in `Rows.by`."""
     rows = view.rows(table)
     ids: Iterable[str]
     if not keys:

@@ -82,7 +82,7 @@ def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool
     if service.job is None:
         return active_rollout(view, service.id) is None and is_update_paused(service)
     slots = group_slots(view, service, now_ns) if count_wanted_tasks(view, service) else {}
-    return any(_has_failed_for_good(tasks[-1], now_ns) for tasks in slots.values())
+    return any(_has_failed_permanently(tasks[-1], now_ns) for tasks in slots.values())
 
 
 def _iter_pending_services(
@@ -127,7 +127,7 @@ def _describe_concurrent_change(
     if service.spec_version == pending.spec_version:
         return ""
     if pending.name in revision.inherited_names:
-        # The update of a replaced deploy goes on, and may still roll back to an earlier spec.
+        # Accept any earlier spec: the replaced deploy's update is still running, and may roll back.
         is_same = any(
             earlier.meta.created_ns <= revision.meta.created_ns
             and is_same_release(service.spec, earlier.spec)
@@ -200,7 +200,7 @@ def _check_crash_loop(
 def _assess_later_change(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> tuple[ServiceState, str] | None:
-    """Assess a later change of a service's spec. Scaling and rotations do not affect the deploy."""
+    """Assess a spec change made during the deploy. Scaling and rotations are ignored."""
     status = service.update_status
     if status is not None and status.State in _ROLLBACK_STATES:
         return ServiceState.FAILED, status.Message
@@ -237,16 +237,16 @@ def _assess_tasks(
     failures = [t for t in list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
     started = [task for task in replaced if _has_succeeded(view, task, revision, now_ns)]
-    monitored_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
-    is_monitored = max(monitored_ns, default=0) > now_ns
+    monitor_ends_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
+    is_monitored = max(monitor_ends_ns, default=0) > now_ns
     if len(started) >= wanted and not is_monitored and not is_updating(service):
         return progress
     # Only first attempts count as progress, or a crash loop would defer the deadline for ever.
     times_ns = [max(get_ready_ns(t), t.ended_ns) for t in started if t.reload or not t.attempt]
     quiet_ns = max(policy.monitor_ns, policy.delay_ns)
     pending = _find_unplaced(view, service, tasks)
-    wake_times_ns = [*monitored_ns, *([pending.meta.updated_ns + NO_NODE_NS] if pending else [])]
-    state, message = _find_obstacle(view, revision, service, failures, pending, now_ns) or (
+    wake_times_ns = [*monitor_ends_ns, *([pending.meta.updated_ns + NO_NODE_NS] if pending else [])]
+    state, message = _find_blocker(view, revision, service, failures, pending, now_ns) or (
         ServiceState.STARTING,
         _describe_start(service, tasks, len(started), wanted, _count_old_tasks(view, service)),
     )
@@ -260,7 +260,7 @@ def _assess_tasks(
     )
 
 
-def _find_obstacle(
+def _find_blocker(
     view: View | Transaction,
     revision: StackRevision,
     service: Service,
@@ -307,7 +307,7 @@ def _describe_start(
     if not waiting:
         return text
     status = max((task.status for task in waiting), key=lambda status: bool(status.Err))
-    if status.State is TaskState.FAILED:  # the deploy's result has the error
+    if status.State is TaskState.FAILED:  # the error is reported in the deploy's result
         return f"{text}; one has failed"
     return f"{text}; {status.Err or f'one is {status.State.value}'}"
 
@@ -323,7 +323,7 @@ def _has_succeeded(
     return is_target(task) and is_up(view.nodes.get(task.node_id))
 
 
-def _has_failed_for_good(task: Task, now_ns: int) -> bool:
+def _has_failed_permanently(task: Task, now_ns: int) -> bool:
     return task.status.State is not TaskState.COMPLETE and is_finished(task, now_ns)
 
 
@@ -335,7 +335,7 @@ def _is_current(view: View | Transaction, service: Service, task: Task) -> bool:
 def list_failures(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> list[Task]:
-    """Return the tasks that have exited during the deploy and should not have, newest first."""
+    """Return the tasks that exited unexpectedly during the deploy, newest first."""
     failures = [
         task
         for task in view.tasks.by(service=service.id)

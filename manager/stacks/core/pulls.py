@@ -1,7 +1,7 @@
 """Pre-pull a deploy's new images on the nodes, using tasks that are never started.
 
-A *pull task* has only an image, and belongs to no service. Nodes of every release pull its image,
-or find that they have it, and report READY; or they report REJECTED. Clients do not see it.
+A *pull task* has only an image, and belongs to no service. A node of any release pulls the image
+if it is missing, and reports READY, or REJECTED on failure. Pull tasks are hidden from clients.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from skep.process.times import SECOND_NS, to_api_time
 SLOW_NODE_NS: Final = 30 * SECOND_NS
 """How long a deploy waits for the other nodes once one node has an image."""
 
-_NAMED_NODES: Final = 3
+_MAX_LISTED_NODES: Final = 3
 _MAX_TASKS: Final = 750
 """Maximum number of pull tasks per deploy, since they are all written in one log entry."""
 
 
 def plan_pulls(tx: Transaction, services: Sequence[Service]) -> list[ImagePull]:
-    """Return the pulls for services that are stored with their new images."""
+    """Return the pulls for `services`, whose specs must already have the new images."""
     pulls = []
     for service in services:
         container = service.spec.TaskTemplate.ContainerSpec
@@ -97,24 +97,25 @@ def assess_pulls(
         for task in view.tasks.by(pull=revision.stack)
         if _is_awaited(view, task, revision.id)
     }
-    patience_ns = min(SLOW_NODE_NS, revision.deadline_ns // 2)
+    slow_node_timeout_ns = min(SLOW_NODE_NS, revision.deadline_ns // 2)
     verdicts = {}
     for pull, name in _with_task_names(revision.pulls):
-        own = [tasks[name, node_id] for node_id in pull.node_ids if (name, node_id) in tasks]
-        pulled = [task for task in own if task.status.State is TaskState.READY]
-        refused = [task for task in own if task.status.State is TaskState.REJECTED]
-        busy = [task for task in own if task.status.State < TaskState.READY]
-        due_ns = min((task.meta.updated_ns + patience_ns for task in pulled), default=0)
-        # An image that was built or loaded may be on some nodes only, and the tasks end up there.
-        if refused and (pull.needs_all or not (pulled or busy)):
-            cause = f"{_name_nodes(view, refused)}: {refused[0].status.Err}"
+        pull_tasks = [tasks[name, node_id] for node_id in pull.node_ids if (name, node_id) in tasks]
+        pulled = [task for task in pull_tasks if task.status.State is TaskState.READY]
+        refused = [task for task in pull_tasks if task.status.State is TaskState.REJECTED]
+        pulling = [task for task in pull_tasks if task.status.State < TaskState.READY]
+        due_ns = min((task.meta.updated_ns + slow_node_timeout_ns for task in pulled), default=0)
+        # Fail only if every node needs the image or none can get it: a locally built or loaded
+        # image may exist on only some nodes, and the tasks end up on those nodes.
+        if refused and (pull.needs_all or not (pulled or pulling)):
+            cause = f"{_format_node_names(view, refused)}: {refused[0].status.Err}"
             verdicts[pull.service] = (
                 ServiceState.FAILED,
                 f"cannot pull its image on {cause}",
                 0,
             )
-        elif busy and not 0 < due_ns <= now_ns:
-            message = f"its image is being pulled on {_name_nodes(view, busy)}"
+        elif pulling and not 0 < due_ns <= now_ns:
+            message = f"its image is being pulled on {_format_node_names(view, pulling)}"
             verdicts[pull.service] = ServiceState.STARTING, message, due_ns
     return verdicts
 
@@ -132,7 +133,7 @@ def _with_task_names(pulls: Iterable[ImagePull]) -> Iterator[tuple[ImagePull, st
         yield pull, names.setdefault(key, pull.task_name)
 
 
-def _name_nodes(view: View | Transaction, tasks: Sequence[Task]) -> str:
+def _format_node_names(view: View | Transaction, tasks: Sequence[Task]) -> str:
     names = sorted(view.nodes.require(task.node_id).display_name for task in tasks)
-    more = f" and {len(names) - _NAMED_NODES} more" if len(names) > _NAMED_NODES else ""
-    return ", ".join(names[:_NAMED_NODES]) + more
+    more = f" and {len(names) - _MAX_LISTED_NODES} more" if len(names) > _MAX_LISTED_NODES else ""
+    return ", ".join(names[:_MAX_LISTED_NODES]) + more

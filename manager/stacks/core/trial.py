@@ -43,7 +43,7 @@ _MAX_LIKELY_NODES: Final = 100
 class _Turnover(Struct, frozen=True, kw_only=True):
     """A service's new tasks, which need nodes, and the tasks that it stops.
 
-    overlap: how many of the new tasks must find a node while the old ones still run.
+    overlap: how many of the new tasks must be placed while the old ones still run.
     """
 
     service: Service
@@ -58,12 +58,16 @@ def forecast_tasks(
 ) -> dict[str, TaskForecast]:
     """Return the forecast for each changed service, by name.
 
-    The trial is optimistic: it reports only tasks that find no node even after the tasks that they
-    replace have stopped, and the jobs have completed. `on_placed` receives the other new tasks,
-    each with its node.
+    The dry run is optimistic: it reports only tasks that are unschedulable even after the tasks
+    that they replace have stopped, and the jobs have completed. `on_placed` is called with each
+    new task that is assigned a node.
     """
     turnovers = [_compute_turnover(tx, with_safe_order(tx, service)) for service in services]
-    unplaced = _run_trial(_Trial(tx, on_placed), turnovers) if any(t.new for t in turnovers) else {}
+    unplaced = (
+        _simulate_scheduling(_Trial(tx, on_placed), turnovers)
+        if any(t.new for t in turnovers)
+        else {}
+    )
     return {
         t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))
         for t in turnovers
@@ -165,7 +169,7 @@ def _build_pending_task(tx: Transaction, service: Service, key: SlotKey) -> Task
     return replace(task, endpoint=endpoint, status=TaskStatus(State=TaskState.PENDING))
 
 
-def _run_trial(trial: _Trial, turnovers: Sequence[_Turnover]) -> dict[str, Counter[str]]:
+def _simulate_scheduling(trial: _Trial, turnovers: Sequence[_Turnover]) -> dict[str, Counter[str]]:
     """Return the numbers of unplaced tasks, by service id and reason."""
     jobs = [t for t in turnovers if t.service.job is not None]
     services = [t for t in turnovers if t.service.job is None]
@@ -204,7 +208,7 @@ class _Trial:
             self._scheduler.remove_task(task)
 
     def place(self, tasks: Iterable[Task]) -> None:
-        """Schedule tasks, and count those that find no node."""
+        """Schedule tasks, and count the unschedulable ones."""
         by_id = {task.id: task for task in tasks}
         for task in by_id.values():
             self._scheduler.set_task(pin_to_claim(self._tx, task), self._tx.now_ns)

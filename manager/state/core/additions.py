@@ -76,7 +76,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Claim: {"source": 4, "reserved": 4},
     TaskStatus: {"Reload": 3, "UnnamedVolumes": 4},
 }
-"""The added fields and their schemas, by Struct (stored objects and Structs inside them)."""
+"""The schema version that added each field, by Struct (stored objects and nested Structs)."""
 
 KINDS: Final[dict[str, int]] = {
     "revision": 2,
@@ -94,7 +94,7 @@ KINDS: Final[dict[str, int]] = {
     "node_volume": 4,
     "volume_inventory": 4,
 }
-"""Added kinds of objects and their schemas."""
+"""The schema version that added each object kind."""
 
 
 def compute_required_schema(

@@ -19,7 +19,7 @@ from manager.state.objects.meta import MetaCache, StoredObject
 class StoreEvent(Struct, frozen=True, gc=False):
     """A change of one object by one command.
 
-    `object` is the new state, or the last one after a removal; `old` is None after a creation.
+    `object` is the new state, or the final state if it was removed; `old` is None for a creation.
     """
 
     kind: str

@@ -210,7 +210,7 @@ class FieldReader:
         for name, raw in encoded.own.items():
             last = last_fields.get(name)
             if last is None or last[0] != raw:
-                # Without the copy, a field would keep its whole command in memory.
+                # Copy `raw`: it is a view that would keep the whole command in memory.
                 value = codec.decode(name, raw)
                 last = last_fields[name] = raw.copy(), value, codec.attributes[name]
             values[last[2]] = last[1]
@@ -231,7 +231,7 @@ class FieldReader:
             self._cache.move_to_end(key)
             return self._cache[key]
         value = codec.decode(name, raw)
-        if value is not None:  # another field of this type may not be optional
+        if value is not None:  # never cache None: a required field may share the key
             self._cache[key] = value
         if len(self._cache) > MAX_CACHED_VALUES:
             self._cache.popitem(last=False)

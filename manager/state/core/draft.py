@@ -1,6 +1,6 @@
 """Drafts of the store's state.
 
-Creating a draft is O(1). It keeps its writes in an overlay, and reads them. `freeze` turns it into
+Creating a draft is O(1). Its writes go to an overlay, visible to its reads. `freeze` turns it into
 the next state; the original state does not change.
 """
 
@@ -44,7 +44,7 @@ class TableDraft(Generic[T]):
         return len(self.ids(index, key)) if self._writes else self._base.count(index, key)
 
     def intersect(self, keys: Mapping[str, str]) -> Collection[str]:
-        """Return the ids of the objects that have a key in each of several indexes."""
+        """Return the ids of the objects that match all the given index keys."""
         ids = self._base.intersect(keys)
         return self._overlay.merge_ids(keys, ids) if self._writes else ids
 

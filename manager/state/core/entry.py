@@ -36,7 +36,7 @@ class EntryFull(Exception):
 
 @dataclass(frozen=True, slots=True)
 class EntryLimits:
-    """The maximum size of an entry, and the object count and the time at which it is full.
+    """Limits on one log entry: its size, its object count, and the time spent filling it.
 
     max_change_s:  the CPU time after which an update is moved off the event loop to a thread.
     """

@@ -24,10 +24,10 @@ Step: TypeAlias = Callable[[str, Fields], Fields]
 SCHEMA: Final = CLUSTER_SCHEMA
 
 COPIES_SCHEMA: Final = 3
-"""The first schema in which commands and snapshots may write an object as a copy of the last."""
+"""The first schema in which commands and snapshots may delta-encode consecutive objects."""
 
 STEPS: Final[Mapping[int, Step]] = {}
-"""Steps by the schema that they convert from."""
+"""Migration steps, keyed by source schema."""
 
 
 def needs_migration(schema: int, steps: Mapping[int, Step] = STEPS) -> bool:

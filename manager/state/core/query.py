@@ -60,7 +60,7 @@ class RowSource(Protocol[T_co]):
         ...
 
     def intersect(self, keys: Mapping[str, str]) -> Collection[str]:
-        """Return the ids of the objects that have a key in each of several indexes."""
+        """Return the ids of the objects that match all the given index keys."""
         ...
 
     def all(self) -> Iterable[T_co]:

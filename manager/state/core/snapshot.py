@@ -58,7 +58,7 @@ class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
 class RowChunk(Struct, frozen=True, tag="rows", kw_only=True, omit_defaults=True):
     """A batch of objects of one kind.
 
-    With `has_copies`, each row but the first has the fields that differ from the preceding row's.
+    With `has_copies`, each row after the first stores only its differences from the previous row.
     """
 
     kind: str
@@ -93,7 +93,7 @@ def encode_snapshot(state: StoreState) -> Iterator[bytes]:
     for kind in state.tables:
         if state.tables[kind].size():
             groups_by_kind[kind] = yield from _group_objects(state.tables[kind])
-    # Objects that change from now on are freed group by group, instead of all at the end.
+    # Drop the state, so that superseded objects are freed as each group is encoded, not at the end.
     del state
     for kind, groups in groups_by_kind.items():
         has_copies = schema >= COPIES_SCHEMA and any(group for group, _ in groups)

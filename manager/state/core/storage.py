@@ -39,7 +39,7 @@ class TableStorage(Generic[T]):
         return (ids,) if isinstance(ids, str) else ids
 
     def intersect(self, keys: Mapping[str, str]) -> list[str]:
-        """Return the ids that have a key in each of several indexes."""
+        """Return the ids that match all the given index keys."""
         smallest, *others = sorted(map(self.ids, keys, keys.values()), key=len)
         ids: Iterable[str] = smallest
         for other in others:
@@ -74,7 +74,7 @@ class TableStorage(Generic[T]):
 
 
 def _group_ids(items: list[T], index: TableIndex[T]) -> _IdsByKey:
-    """Return the objects' ids by key. Neighbours with equal fields share one call of `keys`."""
+    """Return the objects' ids by key. Keys are reused for consecutive equal field values."""
     ids_by_key: _IdsByKey = defaultdict(list)
     last_values: object = _NO_VALUES
     for item, values in zip(items, map(index.values, items), strict=True):

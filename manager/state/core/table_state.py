@@ -5,7 +5,7 @@
      undo 1 ────────► undo 2 ────────► (empty)        storage
 
 A commit writes into the storage, and leaves an undo record with the objects that it replaced. An
-earlier version reads the storage through an overlay of the records since. So a write costs the
+earlier version reads the storage through an overlay of the later records. So a write costs the
 same in a table of any size, and a record is freed with the last version that needs it.
 """
 
@@ -93,7 +93,8 @@ class TableState(Generic[T]):
     def get(self, object_id: str) -> T | None:
         """Return the object, or None."""
         item = self._objects.get(object_id)
-        # This needs no lock in this order: `commit` sets the overlay before it writes.
+        # No lock is needed if the object is read before the overlay is checked, because `commit`
+        # sets the overlay before it writes.
         if self._overlay is None:
             return item
         with self._history.lock:
@@ -114,7 +115,7 @@ class TableState(Generic[T]):
         return count if self._overlay is None else len(self.ids(index, key))
 
     def intersect(self, keys: Mapping[str, str]) -> Collection[str]:
-        """Return the ids of the objects that have a key in each of several indexes."""
+        """Return the ids of the objects that match all the given index keys."""
         with self._history.lock:
             ids = self._history.storage.intersect(keys)
             if self._overlay is None:
@@ -224,7 +225,7 @@ def create_table(table: Table[T], items: Collection[T] = (), lock: Lock = NO_LOC
 
 
 class Overlay(Generic[T]):
-    """Objects by id, which hide those of a base table; None hides an object altogether.
+    """Objects by id that shadow those of a base table; None is a tombstone.
 
     Most overlays are never searched, so each index is built when it is read.
     """
@@ -234,7 +235,7 @@ class Overlay(Generic[T]):
     def __init__(self, table: Table[T]) -> None:
         self._table = table
         self.objects: dict[str, T | None] = {}
-        # For each index, the ids that have had each key.
+        # Maps index name -> key -> ids. Stale ids are never removed; `merge_ids` filters them out.
         self._indexes: dict[str, defaultdict[str, set[str]]] = {}
 
     def put(self, object_id: str, item: T | None) -> None:

@@ -100,7 +100,7 @@ class Table(Generic[T]):
         object.__setattr__(self, "indexes", {"bucket": _BUCKET, **self.indexes})
 
     def is_in_same_group(self, other: StoredObject, item: T) -> bool:
-        """Return whether another object, of any kind, is in the same group as one of this table."""
+        """Return whether `other` belongs to this table and to the same group as `item`."""
         return type(other) is self.type and self.group(other) == self.group(item) != ""
 
     def not_found(self, object_id: str) -> NotFound:
@@ -209,7 +209,7 @@ def _endpoints_of_service(service: Service) -> list[str]:
 
 
 def _lost_session(node: Node) -> tuple[str, ...]:
-    """Index nodes that may serve without a session, except UNKNOWN ones, which reconnect soon."""
+    """Index nodes that lost their session but may still serve. UNKNOWN nodes reconnect soon."""
     is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
     return ("lost",) if is_lost else ()
 

@@ -49,7 +49,7 @@ from manager.state.objects.meta import MetaCache, StoredObject
 from skep.api.cluster_errors import NameConflict, StaleVersion
 
 _MAX_QUICK_ROWS: Final = 5_000
-"""A change that reads more rows at once counts as slow: its work on them cannot be interrupted."""
+"""Reading more rows at once marks a change as slow, because processing them is uninterruptible."""
 
 
 class _Journal:
