@@ -84,7 +84,7 @@ def find_dirty_for_task(
 def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return the objects that a node change makes dirty, by network id.
 
-    If a node's address changes, its members change too. A node that goes down, gets out of reach or
+    If a node's address changes, its members change too. A node that goes down, is unreachable or
     returns may remove or add its tasks as targets.
     """
     has_moved = old is None or node is None or old.data_path_address != node.data_path_address

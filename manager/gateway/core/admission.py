@@ -131,7 +131,7 @@ def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
 def _iter_other_specs(
     tx: Transaction, keys: list[str], service_id: str
 ) -> Iterator[tuple[Service, ServiceSpec]]:
-    """Yield the specs of other services with these keys, including their rollback specs."""
+    """Yield the current and rollback specs of other services with these endpoint keys."""
     for other in find_endpoint_users(tx, keys, service_id):
         for spec in specs_in_use(tx, other):
             yield other, spec

@@ -45,7 +45,7 @@ def list_impact(view: View, policy: AccessPolicy) -> list[str]:
 
 
 def _iter_lost_images(view: View, old: AccessPolicy, new: AccessPolicy) -> Iterator[str]:
-    """Describe the services that leave the scope whose image name they use."""
+    """Describe the services that leave their scope and may lose access to its images."""
     old_scopes, new_scopes = ScopeIndex(old.Scopes), ScopeIndex(new.Scopes)
     for scope in old.Scopes:
         for service in list_services(view, scope):
@@ -88,8 +88,8 @@ def _iter_volume_effects(rights: Rights, scope: AccessScope, service: Service) -
     for mount in list_mounts(service.spec.TaskTemplate):
         if mount.Type != "volume" or not mount.Source:
             continue
-        name, is_whole = get_fixed_prefix(mount.Source, service.spec.Name)
-        if is_whole and name in scope.Volumes:
+        name, is_literal = get_fixed_prefix(mount.Source, service.spec.Name)
+        if is_literal and name in scope.Volumes:
             continue
         label = ((mount.VolumeOptions or VolumeOptions()).Labels or {}).get(NAMESPACE_LABEL, "")
         owner = label or rights.scopes.find_reserving_stack(name)
