@@ -70,7 +70,7 @@ class Need(Struct, frozen=True):
     is_met:             tests the labels of the same object.
     is_met_by_service:  tests the rest of a service's spec.
     is_required:        if true, an unmet prerequisite is an error; otherwise it is a warning.
-    may_lapse:          it is required only when the label is set, and not in later updates.
+    may_lapse:          enforced only when the label is added or changed, not in later updates.
     """
 
     text: str

@@ -29,7 +29,7 @@ MAX_PORT: Final = 65535
 class ValueType(Struct, Generic[T_co], frozen=True):
     """The syntax of a label's value.
 
-    kind:     a noun for the reference: switch, duration, integer, choice, list, text, ...
+    kind:     the type's name in the docs: switch, duration, integer, choice, list, text, ...
     hint:     the valid values; completes the sentence "write …".
     parse:    raises ValueError for invalid input. Its message, if any, replaces the hint.
     zero:     the value of an absent label without a default.

@@ -43,8 +43,8 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Ports:       published ports and ranges, as in `8000-8099`.
     VaultPaths:  paths in Vault; `PATH/*` matches the paths below PATH.
     HostPaths:   exact sources of bind mounts; `PATH:ro` allows only reading.
-    Images:      repositories that it may tag, build and remove, besides those named after its
-                 stacks.
+    Images:      repositories that the scope may tag, build and remove, besides those named after
+                 its stacks.
     Networks, Secrets, Configs, Volumes: the names of unowned objects that the scope may use.
     """
 

@@ -88,7 +88,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Defaults: switch the stack to these defaults. If unset, a new stack gets the newest defaults.
     RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
     it, the stack's defaults decide. If false, even a failed deploy keeps its new values.
-    DeniedServices: the services whose registry has refused the client for lack of a login.
+    DeniedServices: the services whose registry denied access because the client is not logged in.
     Project: the settings that later clients use to load the files; null keeps the stored settings.
     """
 

@@ -57,7 +57,7 @@ class NotationSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Signer(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A named signer. Exactly one of Cosign, Keyless and Notation is set.
 
-    Annotations: pairs that a signature must include (`cosign sign -a`, `notation sign -m`).
+    Annotations: key-value pairs that a signature needs (`cosign sign -a`, `notation sign -m`).
     """
 
     Name: str = ""
