@@ -94,7 +94,7 @@ class RolloutLoop:
                 else:
                     self._active_service_ids[service_id] = None
                     self._queue.add(service_id)
-            case Node() if _is_equivalent(event):
+            case Node() if _is_irrelevant_node_update(event):
                 pass
             case _:
                 for service_id in self._active_service_ids:
@@ -137,8 +137,8 @@ def _may_change_counts(event: StoreEvent, task: Task) -> bool:
     return event.action is not Action.UPDATE or task.status.State >= TaskState.RUNNING
 
 
-def _is_equivalent(event: StoreEvent) -> bool:
-    """Return whether a node's change, such as registering with a new leader, affects no count."""
+def _is_irrelevant_node_update(event: StoreEvent) -> bool:
+    """Return whether a node update, such as a re-registration, cannot affect the task counts."""
     old = event.old if event.action is Action.UPDATE else None
     return old is not None and is_equivalent_for_tasks(old, event.object)
 

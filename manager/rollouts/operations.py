@@ -151,7 +151,7 @@ def resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
 def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.require(rollout.id)
     canary_tasks, stable_tasks = split_canary_and_stable(view, service)
-    if rollout.state is RolloutState.ABORTED:  # the service has its old spec again
+    if rollout.state is RolloutState.ABORTED:  # the spec was reverted, which swaps the sides
         canary_tasks, stable_tasks = stable_tasks, canary_tasks
     metrics = get_rollout_metrics(view, rollout, env.rollout_collector())
     return RolloutStatus(

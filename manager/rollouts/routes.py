@@ -28,7 +28,7 @@ from skep.api.types.rollouts import RolloutResult, RolloutSeries, RolloutStatus
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 RetryRollout = Callable[[RolloutsEnv, str, Principal], Awaitable[RolloutStatus]]
-"""A retry is an update of the service, so manager/app.py supplies it from `services/`."""
+"""Retries a rollout. This is a service update, so manager/app.py injects it from `services/`."""
 
 router = APIRouter()
 _RETRY_COMMAND = "retry"

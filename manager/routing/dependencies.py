@@ -26,7 +26,7 @@ DIFF_QUERY = {
 
 
 async def get_cluster_env(request: Request) -> ClusterEnv:
-    """Return the environment, limited to the sender's rights.
+    """Return the environment, restricted to the caller's permissions.
 
     It is an instance of every feature's subclass of `ClusterEnv`: see manager/app.py.
     """

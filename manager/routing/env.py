@@ -36,8 +36,8 @@ class ManagerEnv:
 class ClusterEnv:
     """The replicated store and the Raft members. `node_id` is this manager's own node.
 
-    A feature that needs more declares a subclass with its own components. Getters of the leader's
-    components return None on other managers.
+    A feature that needs other components declares a subclass. Getters for leader-only components
+    return None on followers.
     A restricted user's request has its own `store` and `rights`: see access/store.py.
     """
 

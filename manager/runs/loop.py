@@ -77,7 +77,7 @@ class OneOffLoop:
 
 
 def _write(planned: Task, cleaned: Task | None, tx: Transaction) -> None:
-    """Store a decision, unless the task has changed since; that change causes another check."""
+    """Update or delete a task, unless it changed concurrently; it is then checked again."""
     if tx.tasks.get(planned.id) != planned:
         return
     if cleaned is None:

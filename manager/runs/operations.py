@@ -1,4 +1,4 @@
-"""Create, start, renew and remove one-off tasks, and run jobs on request."""
+"""Create, start, renew and remove one-off tasks, and run jobs on demand."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class RunsEnv(ClusterEnv):
 async def create_one_off(env: RunsEnv, ref: str, request: OneOffRequest) -> RunTask:
     """Create a one-off task, which waits for `start_one_off` once its container exists.
 
-    Errors:  NoSuchService, InvalidArgument, PermissionDenied; Conflict if the data is out of reach.
+    Errors:  NoSuchService, InvalidArgument, PermissionDenied; Conflict if the data is unreachable.
     """
     check_request(request)
     task_id = new_object_id()

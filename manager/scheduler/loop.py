@@ -61,10 +61,10 @@ _CUT_OFF_POLL_S = 1.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimHooks:
-    """The steps by which claims keep a task with its data. `orchestrator/claims/` supplies them.
+    """Hooks that keep a task on the node with its data, implemented in `orchestrator/claims/`.
 
     may_apply:  whether a task can have a claim at all.
-    pin:        returns a pending task with the node of its data, or with `NO_NODE`.
+    pin:        returns the pending task pinned to the node that has its data, or to `NO_NODE`.
     reserve:    claims an assigned task's node; returns None if its data is on another node.
     explain:    rewrites the reason why a task is pending in terms of its data.
     """
@@ -136,7 +136,7 @@ class ScheduleLoop:
             case Node() as node:
                 self._scheduler.set_node(node)
             case Claim() as claim:
-                self._note_claim(claim)
+                self._on_claim_changed(claim)
             case Volume():
                 self._scheduler.note_volume_change()
             case AccessSettings():
@@ -145,7 +145,7 @@ class ScheduleLoop:
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
         if self._unread is not None:
-            self._read(self._unread)
+            self._load_objects(self._unread)
             return 0.0
         if self._may_have_stale_pins:
             self._refresh_pins()
@@ -159,8 +159,8 @@ class ScheduleLoop:
             return self._next_retry_s - self._clock.now_s()
         return _CUT_OFF_POLL_S if cut_off else NEVER
 
-    def _read(self, unread: Iterator[Node | Task]) -> None:
-        """Read objects for one time slice. Each is looked up again, since it may have changed."""
+    def _load_objects(self, unread: Iterator[Node | Task]) -> None:
+        """Load nodes and tasks for one time slice, re-reading each in case it has changed."""
         view, now_ns = self._store.view(), self._now_ns()
         tasks, time_slice = view.tasks, TimeSlice(now_s=self._clock.now_s)
         while batch := list(islice(unread, _CHUNK_SIZE)):
@@ -200,7 +200,7 @@ class ScheduleLoop:
                 self._scheduler.set_task(pinned, self._now_ns())
 
     def _start_round(self) -> list[Decision]:
-        """Give each service with pending tasks its turns; return the first decisions."""
+        """Start a scheduling pass over all pending tasks; return the first decisions."""
         if self._has_more_batches or not self._scheduler.has_work:
             return []
         now_s = self._clock.now_s()
@@ -233,10 +233,10 @@ class ScheduleLoop:
         self._pins.update((id_, NO_NODE) for id_, node_id in [*self._pins.items()] if node_id)
         self._may_have_stale_pins |= bool(self._pins)
 
-    def _note_claim(self, claim: Claim) -> None:
-        """Retry all pinned tasks, since the reasons why they are pending mention claims.
+    def _on_claim_changed(self, claim: Claim) -> None:
+        """Retry all pinned tasks after a claim changes, since their pending reasons cite claims.
 
-        A slot without mounts gets its first pin here, if its image has volumes.
+        A task without mounts, whose image declares volumes, is first marked for pinning here.
         """
         self._retry_pinned_tasks()
         view = self._store.view()
@@ -256,7 +256,7 @@ class ScheduleLoop:
         )
         view = self._store.view()
         for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
-            if (task := view.tasks.get(task_id)) is not None:  # else its event releases it
+            if (task := view.tasks.get(task_id)) is not None:  # else the removal event releases it
                 self._scheduler.undo_decision(self._pin(task))
 
 
@@ -268,7 +268,10 @@ def _may_move_pins(event: StoreEvent) -> bool:
 
 
 def _may_change_serving(view: View, event: StoreEvent) -> bool:
-    """Return whether an event can affect the pending reasons that mention a down node's task."""
+    """Return whether an event involves a node that is down but still serving, or its tasks.
+
+    The pending reasons of pinned tasks mention such nodes, and must then be refreshed.
+    """
     if isinstance(event.object, Task):
         node = view.nodes.get(event.object.node_id)
         return node is not None and node.is_serving

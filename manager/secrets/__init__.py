@@ -1,10 +1,10 @@
 """The life cycle of secrets and configs: versions, reloads, generated values and external stores.
 
-    routes.py                             Docker's routes, and those that Skep adds
+    routes.py                             Docker's routes, and Skep's extensions
     operations.py                         create, list, inspect, update, remove
-    rotate.py  rollback.py                change the current version, or plan that
+    rotate.py  rollback.py                change the current version, or plan the change
     queries.py                            history, usage and progress
-    distribute.py                         gives a new version to the services
+    distribute.py                         updates services to a new version
     kinds.py                              the differences between secrets and configs
     sources.py  complete_spec.py          the table of sources; fetches a spec's value from one
     findings.py  metrics.py               `skep status`; gauges

@@ -38,7 +38,7 @@ async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | Non
 
 
 def move_options_to_labels(spec: SecretSpec) -> SecretSpec:
-    """Return a spec as it is stored: built-in drivers' options are labels. Errors: InvalidSpec."""
+    """Convert a built-in driver's options to labels, their stored form. Errors: InvalidSpec."""
     source = find_source(spec)
     if source is None or source.collect_labels is None or spec.Driver is None:
         return spec
@@ -47,7 +47,7 @@ def move_options_to_labels(spec: SecretSpec) -> SecretSpec:
 
 
 def _predict_owner(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> str:
-    """Return the field `owner` that the secret will have, since Vault is read with its identity."""
+    """Return the owner that the secret will have, whose identity is used to read from Vault."""
     if env.rights is UNRESTRICTED:
         return "" if current is None else current.owner
     if current is not None:

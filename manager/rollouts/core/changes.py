@@ -73,16 +73,16 @@ def record_service_change(
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         if rollout is not None and stable == rollout.stable and keeps_secrets(tx, after):
-            _pass_rotation_to_stable(tx, before, after, stable)
+            _copy_rotation_to_stable(tx, before, after, stable)
         _start_rollout(tx, after, stable, revisions[-1].number)
 
 
-def _pass_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
-    """Apply a superseded rollout's rotation to the stable side, so that an abort keeps it."""
+def _copy_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
+    """Copy a superseded rollout's secret rotation to the stable side, so it survives an abort."""
     revision = get_revision(tx, after, stable)
     spec = with_rotations_of(tx, before.spec, revision.spec)
     if spec != revision.spec and differs_beyond_versions(after.spec, spec):
-        # A negative version cannot collide with those of the service's own specs.
+        # Use a negative spec version, which cannot collide with the service's own spec versions.
         tx.revisions.update(replace(revision, spec=spec, spec_version=-after.spec_version))
 
 
@@ -194,7 +194,7 @@ def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
 def _end_rollout(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
 ) -> None:
-    """End a rollout. The discarded tasks stop receiving traffic with the same log entry."""
+    """End a rollout. The same Raft entry also takes the discarded tasks out of rotation."""
     _stop_discarded_tasks(tx, service, rollout, state)
     if state is RolloutState.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
@@ -242,7 +242,7 @@ def _is_replaceable(tx: Transaction, stable: Service, task: Task) -> bool:
 def split_canary_and_stable(
     view: View | Transaction, service: Service, tasks: Iterable[Task] | None = None
 ) -> tuple[list[Task], list[Task]]:
-    """Return the canary tasks and the stable tasks, among `tasks` or all of the service's."""
+    """Return the canary tasks and the stable tasks, from `tasks` or else from the whole service."""
     canary_tasks: list[Task] = []
     stable_tasks: list[Task] = []
     rollout = active_rollout(view, service.id)
@@ -285,10 +285,10 @@ def _to_update_state(tx: Transaction, rollout: Rollout) -> UpdateState:
     """
     if rollout.state is RolloutState.COMPLETED:
         return UpdateState.COMPLETED
-    has_old_states = is_withheld(tx, ROLLOUT_STATES)
+    uses_legacy_states = is_withheld(tx, ROLLOUT_STATES)
     if rollout.state is RolloutState.ABORTED:
-        return UpdateState.ROLLBACK_COMPLETED if has_old_states else UpdateState.ROLLBACK_PAUSED
-    is_paused = rollout.state is RolloutState.PAUSED if has_old_states else is_halted(rollout)
+        return UpdateState.ROLLBACK_COMPLETED if uses_legacy_states else UpdateState.ROLLBACK_PAUSED
+    is_paused = rollout.state is RolloutState.PAUSED if uses_legacy_states else is_halted(rollout)
     return UpdateState.PAUSED if is_paused else UpdateState.UPDATING
 
 

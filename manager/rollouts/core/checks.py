@@ -98,8 +98,8 @@ def validate_query(label: str, text: str) -> Expr:
     """Reject invalid or too complex PromQL; return the parsed form. Errors: InvalidSpec."""
     from promql_parser import parse  # noqa: PLC0415 - a compiled library of a rare feature
 
-    # The parser gets placeholders for strings. It would compile each regular expression, which
-    # takes 40 ms for `\w{100}`, and it refuses raw strings and some of Go's syntax.
+    # Replace strings with placeholders. Otherwise the parser would compile each regular expression
+    # (40 ms for `\w{100}`), and would reject raw strings and some valid Go syntax.
     numbers = count()
     code = _STRING_OR_COMMENT.sub(lambda match: _replace_string(label, match, next(numbers)), text)
     if len(_OPERATOR.findall(_SELECTOR.sub("", code))) > MAX_OPERATORS:
@@ -168,7 +168,7 @@ def substitute_task_names(
 def _build_name_pattern(tasks: Collection[Task]) -> str:
     if len(tasks) <= _MAX_FULL_NAMES:
         return "|".join(sorted(task.name.replace(".", "[.]") for task in tasks)) or _NO_TASK
-    # Servers limit the length of a query: VictoriaMetrics to 16 KB.
+    # Match id prefixes instead, since servers limit the query length (16 KB in VictoriaMetrics).
     ids = "|".join(sorted(task.id[:_SHORT_ID_LENGTH] for task in tasks))
     task = next(iter(tasks))
     slot = "[0-9]+" if task.slot else "[0-9a-z]+"  # global tasks use the node id as their slot

@@ -82,7 +82,7 @@ class InvalidTransition(Conflict):
 def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Return the rollout in its next state, and the time at which to evaluate it again.
 
-    A time of 0 means that only a change of the rollout or its tasks needs a new evaluation.
+    A time of 0 means no timer: re-evaluate only when the rollout or its tasks change.
     """
     if not is_monitored(rollout) and rollout.state is not RolloutState.STARTING:
         return rollout, 0
@@ -102,7 +102,7 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
 def _resume_if_enough_requests(
     rollout: Rollout, verdict: Verdict, now_ns: int
 ) -> tuple[Rollout, int]:
-    """With `resume=auto`, end a pause for too few requests once enough have arrived."""
+    """With `resume=auto`, resume a rollout paused for lack of requests once it has enough."""
     if not rollouts.lacks_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
@@ -234,7 +234,7 @@ def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[
     if transition := _wait_for_requests(rollout, counts.requests, now_ns):
         return transition
     if _awaits_analysis(rollout):
-        return rollout, 0  # until the analysis has a result
+        return rollout, 0  # wait until the analysis has a result
     return _enter_state(rollout, RolloutState.COMPLETED, now_ns), 0
 
 

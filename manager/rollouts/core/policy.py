@@ -57,7 +57,7 @@ _OLD_SYNTAX: Final = {
     ),
     **dict.fromkeys((ROLLOUT_PROMETHEUS.name, ROLLOUT_WEBHOOK.name), "https?://[^/?]++(?:/.*)?"),
 }
-# The labels that make up the policy. Labels about HTTP requests are read on use instead.
+# The labels that make up the policy. HTTP-related labels are read on demand instead.
 _POLICY_LABELS: Final = [label for label in list_labels(ROLLOUTS) if NEEDS_STRATEGY in label.needs]
 
 

@@ -33,7 +33,7 @@ _CANARY, _STABLE = "new", "old"  # part of the ids that nodes receive
 _MAX_TOTAL_WEIGHT: Final = 5100
 """The limit for the sum of a service's weights: each unit is an entry in a node's backend table."""
 _MAX_MEAN_WEIGHT: Final = 5
-"""The limit for the mean weight per task, used if it allows a sum above `_MAX_TOTAL_WEIGHT`."""
+"""Large services may exceed `_MAX_TOTAL_WEIGHT`, up to this mean weight per task."""
 _TOLERANCE: Final = 0.002
 
 
@@ -137,7 +137,7 @@ def is_sticky(labels: Mapping[str, str]) -> bool:
     """Return whether sticky sessions are on, which pin each user to the canary or stable side."""
     try:
         return ROLLOUT_STICKY.parse_text(labels.get(ROLLOUT_STICKY.name, "off")) is not None
-    except InvalidSpec:  # the analysis's wider margins are the safe choice
+    except InvalidSpec:  # assume sticky sessions, for which the analysis has wider margins
         return True
 
 

@@ -147,7 +147,7 @@ class NotificationSender:
                 event_log.info("rollout.notification_delayed", attempt=attempt, reason=reason)
                 await self._clock.sleep(_BACKOFF.delay_s(attempt, random=0))
             except Exception as error:  # one notification must not block the queue
-                # The error's text may contain the URL, which is often a credential.
+                # Do not log the message: it may contain the URL, which is often a credential.
                 event_log.error(
                     "rollout.notification_broke", traceback=format_tb(error.__traceback__)
                 )
@@ -164,7 +164,7 @@ class NotificationSender:
         notify_labels = None if service is None else labels.find_webhook_labels(view, service)
         if service is None or notify_labels is None:
             return
-        # Older releases did not validate the labels.
+        # Parsing may raise, because older releases stored the labels without validation.
         address, secret = NOTIFY.parse(notify_labels), NOTIFY_SECRET.parse(notify_labels)
         format_name = (
             NOTIFY_FORMAT.parse(notify_labels) if NOTIFY_FORMAT.is_set(notify_labels) else ""

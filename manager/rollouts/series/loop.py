@@ -34,7 +34,7 @@ MAX_FINISHED_SERIES: Final = 50
 
 @dataclass(slots=True)
 class _Recording:
-    """An active rollout. The ids of its tasks are known only if its connections are counted."""
+    """The recording of an active rollout. Task ids are set only if connections are counted."""
 
     recorder: SeriesRecorder
     stable_ids: Collection[str] = ()
@@ -43,7 +43,7 @@ class _Recording:
 
 
 class SeriesLoop:
-    """Fills `collector.series`.
+    """Records the traffic of each rollout in `collector.series`.
 
     inherited: the service id and canary revision of each rollout that began before this term.
     """
@@ -80,7 +80,8 @@ class SeriesLoop:
 
     async def reconcile(self) -> float:
         """Start, sample, finish and drop series."""
-        if not self._active:  # a step of the wall clock must not distort a series
+        # Resync with the wall clock only while idle, so that a clock jump cannot distort a series.
+        if not self._active:
             self._epoch_offset_s = self._now_ns() / 1e9 - self._clock.now_s()
         view, series, delay_s = self._store.view(), self._collector.series, NEVER
         for service_id in self._changed_ids | self._active.keys():
@@ -91,7 +92,8 @@ class SeriesLoop:
             elif not rollout.is_finished:
                 delay_s = min(delay_s, self._sample(view, rollout))
             elif self._active.pop(service_id, None):
-                series[service_id] = series.pop(service_id)  # the last to end is dropped last
+                # Move the series to the end, so that the oldest finished series is evicted first.
+                series[service_id] = series.pop(service_id)
                 series[service_id].finish(self._now_s())
         self._changed_ids.clear()
         for service_id in [key for key in series if key not in self._active][:-MAX_FINISHED_SERIES]:

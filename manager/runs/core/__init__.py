@@ -1,1 +1,1 @@
-"""The decisions about one-off tasks and requested runs of jobs."""
+"""The logic of one-off tasks and on-demand job runs, free of I/O."""

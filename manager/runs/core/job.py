@@ -1,4 +1,4 @@
-"""Start a run of a job on request, and report its result."""
+"""Start a job run on demand, and report its result."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
-_OWN_ENDS = (TaskState.COMPLETE, *_FAILED_STATES)
+_EXITED_STATES = (TaskState.COMPLETE, *_FAILED_STATES)
 # A run without tasks counts as active for this long, since the orchestrator is about to add them.
-_FIRST_TASK_NS = 5 * SECOND_NS
+_FIRST_TASK_GRACE_NS = 5 * SECOND_NS
 
 
 def require_run(service: Service) -> JobRun:
@@ -69,7 +69,7 @@ def describe_run(view: View, service: Service, iteration: int | None, now_ns: in
 def _is_active(run: JobRun, tasks: Iterable[Task], now_ns: int) -> bool:
     current = _list_run_tasks(tasks, run.iteration)
     if not current:
-        return not run.is_waiting and now_ns - run.started_ns < _FIRST_TASK_NS
+        return not run.is_waiting and now_ns - run.started_ns < _FIRST_TASK_GRACE_NS
     return any(
         task.status.State <= TaskState.RUNNING and task.desired_state <= TaskState.COMPLETE
         for task in current
@@ -94,15 +94,15 @@ def _compute_run_state(
         newest = [
             task
             for task in newest
-            if task.desired_state <= TaskState.COMPLETE or task.status.State in _OWN_ENDS
+            if task.desired_state <= TaskState.COMPLETE or task.status.State in _EXITED_STATES
         ]
     if len(newest) >= total and all(is_finished(task, now_ns) for task in newest):
         is_complete = all(task.status.State is TaskState.COMPLETE for task in newest)
         return JobRunState.COMPLETE if is_complete else JobRunState.FAILED
-    is_endless = any(
+    retries_forever = any(
         task.status.State in _FAILED_STATES
         and not is_finished(task, now_ns)
         and not restart_policy(task.spec).max_attempts
         for task in tasks
     )
-    return JobRunState.RETRYING if is_endless else JobRunState.RUNNING
+    return JobRunState.RETRYING if retries_forever else JobRunState.RUNNING

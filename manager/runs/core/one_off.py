@@ -31,7 +31,7 @@ from skep.process.times import to_api_time
 _REPLICA_LABELS: Final = (HTTP.prefix, STATEFUL.name, "traefik.")
 # Disable logging: the output may be a database dump or a secret, meant only for the client.
 _NO_LOG: Final = Driver(Name="none")
-_RELEASES_WITHOUT_END_OF_INPUT: Final = ("0.1.", "0.2.", "0.3.")
+_RELEASES_WITHOUT_STDIN_EOF: Final = ("0.1.", "0.2.", "0.3.")
 
 
 def check_request(request: OneOffRequest) -> None:
@@ -54,7 +54,7 @@ def check_node(task: Task, node: Node) -> None:
     """Reject piped input on an older node, which never closes stdin. Errors: Conflict."""
     container, version = task.spec.ContainerSpec, node.description.Engine.EngineVersion
     is_piped = container is not None and container.OpenStdin and not container.TTY
-    if is_piped and version.startswith(_RELEASES_WITHOUT_END_OF_INPUT):
+    if is_piped and version.startswith(_RELEASES_WITHOUT_STDIN_EOF):
         raise Conflict(
             f"node {node.display_name} runs Skep {version}, which cannot pipe input to a task: "
             "upgrade it, or add `< /dev/null`"
@@ -68,7 +68,7 @@ def build_one_off(
     return Task(
         id=task_id,
         spec=_build_spec(service, request),
-        # Use a version that no spec has, because the scheduler caches requirements by version.
+        # Use a unique negative version, because the scheduler caches requirements by version.
         spec_version=-1 - crc32(task_id.encode()),
         service_id=service.id,
         service_name=service.spec.Name,
@@ -136,13 +136,13 @@ def _build_container(container: ContainerSpec, request: OneOffRequest) -> Contai
         TTY=request.Tty,
         OpenStdin=request.OpenStdin,
         Healthcheck=HealthConfig(Test=["NONE"]),
-        # Proxies that read containers' labels must not find the task.
+        # Strip routing labels, so that reverse proxies do not discover the container.
         Labels={k: v for k, v in container.Labels.items() if not k.startswith(_REPLICA_LABELS)},
     )
 
 
 def _escape(text: str) -> str:
-    """Return a template that expands to the text."""
+    """Escape Go template delimiters, so that the text is taken literally."""
     return text.replace("{{", '{{"{{"}}')
 
 
@@ -162,14 +162,14 @@ def _get_exit_code(task: Task) -> int | None:
     if task.status.State is TaskState.COMPLETE:
         return 0
     if task.status.State is TaskState.FAILED and container is not None:
-        return container.ExitCode or None  # a container that could not start has 0
+        return container.ExitCode or None  # 0 means that the container never started
     return None
 
 
 def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
     """Return a one-off task as it should be stored; None to delete it.
 
-    A task that the managers stop stays until its client has gone, so that the client learns why.
+    A task stopped by the managers is kept until its client is gone, so that it can read the reason.
     """
     if is_abandoned or task.desired_state is TaskState.REMOVE:
         return None if _may_delete(view, task) else replace(task, desired_state=TaskState.REMOVE)
@@ -180,7 +180,7 @@ def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
 
 
 def _may_delete(view: View, task: Task) -> bool:
-    """Return whether no node will report on a task.
+    """Return whether a task can be deleted without waiting for a status report from its node.
 
     A lost node removes the container when it reconnects. Only tasks with cluster volumes wait.
     """

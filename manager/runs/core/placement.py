@@ -30,7 +30,7 @@ _STARTED_STATES = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE, Ta
 
 
 class Position(Struct, frozen=True):
-    """The slot as the API numbers it, the node ("" for any), and labels that guard the data."""
+    """Where a task runs: API slot number, node ("" for any), and labels for claimed volumes."""
 
     slot: int = 0
     node_id: str = ""
@@ -38,9 +38,9 @@ class Position(Struct, frozen=True):
 
 
 def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
-    """Return where a one-off task runs. `suffix` follows `SERVICE.`: a slot, a node, or "".
+    """Return where a one-off task runs. `suffix` is the slot or node in `SERVICE.SUFFIX`, or "".
 
-    Errors:  InvalidArgument for a wrong or missing slot; Conflict if the data is out of reach.
+    Errors:  InvalidArgument for a wrong or missing slot; Conflict if the data is unreachable.
     """
     tasks = tx.tasks.by(service=service.id)
     is_slot = suffix.isascii() and suffix.isdecimal() and not is_global(service)
@@ -51,11 +51,11 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
     started.sort(key=lambda task: _rank(tx, task))
     if slot is None:
         slot = started[0].api_slot if started else int(service.spec.Mode.Replicated is not None)
-    position = _find_claimed(tx, service, slot)
+    position = _locate_claimed_data(tx, service, slot)
     if named_node is not None:
         _check_has_data(tx, service, slot, named_node, position, started)
         position = position or Position(slot, named_node.id)
-    position = position or _find_data(tx, service, slot, started)
+    position = position or _locate_unclaimed_data(tx, service, slot, started)
     if position is not None:
         return _require_node(tx, service, position)
     for task in started:
@@ -65,7 +65,7 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
     return Position(slot)
 
 
-def _find_claimed(tx: Transaction, service: Service, slot: int) -> Position | None:
+def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> Position | None:
     """Locate a slot's claimed data. Errors: Conflict if that data is on several nodes."""
     user = get_service_user(tx, service)
     home = Home() if user is None else find_home(tx, user.in_slot(slot))
@@ -77,7 +77,7 @@ def _find_claimed(tx: Transaction, service: Service, slot: int) -> Position | No
     return Position(slot, home.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
 
 
-def _find_data(
+def _locate_unclaimed_data(
     tx: Transaction, service: Service, slot: int, started: list[Task]
 ) -> Position | None:
     """Return the node that holds the service's unclaimed data; None if any node will do.
@@ -85,7 +85,7 @@ def _find_data(
     Errors:  Conflict if several nodes have a volume, and no task shows which one is in use.
     """
     volumes = _list_node_volumes(service, slot)
-    if started and _is_running(tx, started[0]) and (volumes or _has_host_data(service)):
+    if started and _is_running(tx, started[0]) and (volumes or _has_writable_bind_mount(service)):
         return Position(slot, started[0].node_id)
     for volume in volumes:
         copies = locate_volume(tx, get_owner(service), volume.name, started)
@@ -97,7 +97,9 @@ def _find_data(
             )
         if copies and (copies[0].is_local or is_up(tx.nodes.get(copies[0].node_id))):
             return Position(slot, copies[0].node_id)
-    if started and (_has_host_data(service) or (volumes and started[0].node_id not in tx.nodes)):
+    if started and (
+        _has_writable_bind_mount(service) or (volumes and started[0].node_id not in tx.nodes)
+    ):
         return Position(slot, started[0].node_id)
     return None
 
@@ -164,8 +166,8 @@ def _list_node_volumes(service: Service, slot: int) -> list[VolumeMount]:
     return sorted(on_nodes, key=lambda mount: not mount.is_writable)
 
 
-def _has_host_data(service: Service) -> bool:
-    """Return whether a service writes to a path of its host."""
+def _has_writable_bind_mount(service: Service) -> bool:
+    """Return whether a service has a writable bind mount."""
     mounts = list_mounts(service.spec.TaskTemplate)
     return any(mount.Type in ("bind", "") and not mount.ReadOnly for mount in mounts)
 

@@ -11,10 +11,10 @@ Invariants:
 - Keys in the heaps only grow while tasks are placed; an outdated key is corrected when it reaches
   the top.
 - The heaps choose the same node as a scan of all nodes (test_scheduler_properties.py).
-- A task prefers the nodes that have its volumes, among those that spreading allows. It waits only
-  for its slot's old task to stop there, or for the node to reach a new leader.
+- Among the nodes that spreading allows, a task prefers a node that has its volumes. It waits for
+  that node only while the slot's old task is stopping there, or while the node is reconnecting.
 - A task avoids the nodes that are cut off from its networks, unless it is bound to them.
-- After a registry outage, a task without data prefers nodes that have its image over spreading.
+- After a registry outage, image locality takes precedence over spreading for a task without data.
 - A task holds its resources and ports until it has ended; for spreading, only tasks that should run
   count.
 

@@ -28,7 +28,7 @@ class ClusterView:
         self._unconfirmed: dict[str, NodeInfo] = {}
         self._by_service: dict[str, dict[NodeInfo, int]] = {}
         self._by_failure: dict[ServiceVersion, set[NodeInfo]] = {}
-        # The number of each node's last change, in ascending order.
+        # The sequence number of each node's last change, in ascending order.
         self._changes: dict[NodeInfo, int] = {}
         self._last_change = 0
         # The trees, least recently used first, each with the last change that it has seen.

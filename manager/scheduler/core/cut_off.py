@@ -14,7 +14,7 @@ from skep.api.types.tasks import TaskState
 class CutOffNodes(Struct, frozen=True, kw_only=True):
     """The ids of the nodes whose tunnels are broken; `manager.health` decides which they are.
 
-    encrypted_node_ids:  the nodes that are cut off from the `encrypted_network_ids`.
+    encrypted_node_ids:  the nodes that are cut off from the networks in `encrypted_network_ids`.
     """
 
     node_ids: frozenset[str] = frozenset()

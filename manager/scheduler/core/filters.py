@@ -55,7 +55,7 @@ class ReadyFilter(Filter):
 
 
 class VersionFilter(Filter):
-    """The node's agent is recent enough for all fields and labels of the task, and its ports."""
+    """The node's agent version supports all fields, labels and port bindings of the task."""
 
     is_static = True
     reason = "this task is too new for the Skep version of {nodes}"
@@ -234,7 +234,7 @@ def mentions_cut_off_node(explanation: str) -> bool:
 
 
 def is_lack_of_room(explanation: str) -> bool:
-    """Return whether the scheduler's explanation names a node that other tasks have filled."""
+    """Return whether the scheduler's explanation cites a lack of capacity on some node."""
     filters = (ResourceFilter, HostPortFilter, MaxReplicasFilter, VolumeStateFilter)
     return any(kind.reason.partition("{")[0] in explanation for kind in filters)
 

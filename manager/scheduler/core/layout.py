@@ -97,7 +97,7 @@ class EligibleNodeTree:
         return self._root
 
     def update(self, info: NodeInfo) -> None:
-        """Record a new node, or a change of a node or of its load."""
+        """Add a node, or update its attributes or load."""
         pool = self._pools.get(self._paths.get(info, ()))
         load = None if pool is None else pool.loads.get(info)
         if self._nodes.get(info) is not info.node:
@@ -114,7 +114,7 @@ class EligibleNodeTree:
     def group_by_path(
         self, counts: Mapping[NodeInfo, int]
     ) -> Mapping[LabelPath, Mapping[NodeInfo, int]]:
-        """Split numbers of tasks by the paths of their nodes."""
+        """Group per-node task counts by label path."""
         if not self._preferences:
             return {(): counts}
         groups: dict[LabelPath, dict[NodeInfo, int]] = {}

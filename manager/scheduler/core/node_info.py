@@ -120,7 +120,8 @@ class NodeInfo:
         if record.is_active:
             self._count_active(record.requirements.service_id, -1)
         if any(resource.NamedResourceSpec for resource in record.generic_resources):
-            self._compute_resources()  # the task's replacement may have the same names
+            # Recompute, since the task's replacement may hold the same named resources.
+            self._compute_resources()
         return record.requirements
 
     def record_failure(self, version: ServiceVersion, now_ns: int) -> None:

@@ -53,7 +53,7 @@ def place_tasks(
 
     node_tree:  the nodes that pass the static filters.
     all_nodes:  used to explain why a task could not be placed.
-    preferred:  by task id, the nodes that have the task's data, the best first.
+    preferred:  maps each task id to the nodes that have the task's data, best first.
 
     Runs in O(tasks * log(nodes) + the nodes that have tasks of the service).
     """

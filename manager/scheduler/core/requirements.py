@@ -21,7 +21,7 @@ from skep.api.types.nodes import Platform
 from skep.api.types.tasks import Placement
 
 HostPort = tuple[str, int]
-"""Protocol and number."""
+"""A protocol and a port number."""
 
 ServiceVersion = tuple[str, int]
 """A service's id and the version of the tasks' spec."""
@@ -42,7 +42,7 @@ class Requirements(Struct, frozen=True, kw_only=True):
     privileges:    the privileges that the node must allow.
     wire_version:  the minimum agent protocol version that can run the task.
     binds_address: a host-mode port is limited to some addresses, which older nodes would ignore.
-    writes_volume: it mounts a named volume for writing, and so prefers the nodes that have it.
+    writes_volume: the task writes to a named volume, and so prefers nodes that have the volume.
     scope_constraints: the nodes that the access policy allows for the service's scope.
     """
 

@@ -62,7 +62,7 @@ def holds_same_resources(old: Task | None, task: Task) -> bool:
 
 
 def _is_replacement(new: Task, old: Task) -> bool:
-    """Return whether a task of a slot starts only after the other one has ended."""
+    """Return whether `new` is a stop-first replacement for `old`, a task in the same slot."""
     if not new.replaced_task_id or new.desired_state is not TaskState.READY:
         return False
     is_restart = old.attempt > 0 and old.spec_version < new.spec_version
@@ -74,7 +74,7 @@ class Scheduler:
 
     `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
     tasks that it replaces are not counted, since they will stop once it is running.
-    `get_scope_constraints` is asked once for each spec, until `forget_requirements`.
+    `get_scope_constraints` is called once per spec, and cached until `forget_requirements`.
     `explain_volumes` returns why a task cannot have its cluster volumes on a node, or "".
     `list_data_nodes` returns the ids of the nodes that have a task's volumes, the best first.
     `find_image_nodes` returns the ids of the nodes that probably have a task's image.
@@ -116,12 +116,12 @@ class Scheduler:
         return errors
 
     def estimate_retry_steps(self) -> int:
-        """Return about how many nodes and tasks a retry of the unschedulable tasks would visit."""
+        """Estimate how many nodes and tasks a retry of the unschedulable tasks would visit."""
         version_count, task_count = self._pending.count_unschedulable()
         return version_count * len(self._view) + task_count
 
     def forget_requirements(self) -> None:
-        """Compute the requirements of pending tasks again, after the access policy has changed."""
+        """Invalidate the cached requirements, after the access policy has changed."""
         self._requirements.clear()
         self._request_retry()
 
@@ -136,7 +136,7 @@ class Scheduler:
         self._cut_off = cut_off
 
     def node(self, node_id: str) -> Node | None:
-        """Return a node in the state that decisions are based on."""
+        """Return the scheduler's cached copy of a node."""
         info = self._view.info(node_id)
         return None if info is None else info.node
 
@@ -148,7 +148,7 @@ class Scheduler:
     def remove_node(self, node_id: str) -> None:
         """Remove a node and its tasks."""
         self._view.remove_node(node_id)
-        self._request_retry()  # the reasons of waiting tasks may name the node
+        self._request_retry()  # refresh pending reasons that may mention the node
 
     def set_task(self, task: Task, now_ns: int) -> None:
         """Add or update a task. A failure counts against its node.
@@ -385,11 +385,14 @@ class Scheduler:
         return decisions
 
     def _keep_in_place(self, sample: Task, task_ids: list[str]) -> list[Decision]:
-        """Place the tasks that would otherwise leave their volumes, or take another slot's room."""
+        """Keep tasks on their slot's node if it is full, by sharing the slot's reservation.
+
+        They would otherwise be moved away from their volumes, or use another slot's capacity.
+        """
         if not self._get_requirements(sample).writes_volume:
             tasks = filter(None, map(self._pending.task, task_ids))
             task_ids = [task.id for task in tasks if task.attempt and not task.replaced_task_id]
-        return [*filter(None, map(self._place_in_place, task_ids))]
+        return [*filter(None, map(self._assign_with_shared_reservation, task_ids))]
 
     def _place_pull_retries(self, sample: Task, task_ids: list[str], now_ns: int) -> list[Decision]:
         """Place retries of failed pulls on a node with the image, or else on any untried node.
@@ -412,12 +415,15 @@ class Scheduler:
 
     def _retry_in_place(self, decisions: list[Decision]) -> list[Decision]:
         return [
-            (isinstance(decision, Unschedulable) and self._place_in_place(decision.task_id))
+            (
+                isinstance(decision, Unschedulable)
+                and self._assign_with_shared_reservation(decision.task_id)
+            )
             or decision
             for decision in decisions
         ]
 
-    def _place_in_place(self, task_id: str) -> Assignment | None:
+    def _assign_with_shared_reservation(self, task_id: str) -> Assignment | None:
         """Let a task and its stop-first replacement share their reservations, if they need to.
 
         Either may be the pending task: the old task can be restarted while its replacement waits.

@@ -37,7 +37,7 @@ def _parse(*texts: str) -> tuple[Constraint, ...]:
 
 
 def get_task_constraints(state: View | Transaction, task: Task) -> tuple[Constraint, ...]:
-    """Return the constraints that a task has from the scope of its service."""
+    """Return the constraints that a task inherits from its service's access scope."""
     return list_scope_constraints(find_scope(state, state.services.get(task.service_id)))
 
 

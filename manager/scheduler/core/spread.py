@@ -2,8 +2,8 @@
 
 At each preference level, a task goes to the branch with the fewest tasks of the service; ties go to
 the less loaded branch. Nodes are ordered by recent failures, then by tasks of the service, then by
-total load. One choice takes O(depth * log(width)). A task's preferred node wins every tie that the
-load would decide, so a preference never makes the spread less even.
+total load. One choice takes O(depth * log(width)). A task's preferred node takes precedence only
+over load as a tie-breaker, so a preference never makes the spread less even.
 
 Heap keys only increase while tasks are placed, so the heaps are updated lazily: a stale entry at
 the top is reinserted with its current key.
@@ -23,14 +23,14 @@ from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements
 
 _Candidates = Sequence[tuple[NodeInfo, LabelPath]]
-"""Preferred nodes that have room, the best first, each with the rest of its path."""
+"""Preferred nodes with free capacity, best first, each with its remaining label path."""
 
 
 class ServiceLoad(Struct, frozen=True):
     """One service's task and failure counts per node; a node without an entry has 0.
 
     tasks:     the active tasks, which count for spreading even if the node is full.
-    leaving:   the tasks among them that are about to be replaced, and so do not count.
+    leaving:   the active tasks that are about to be replaced, and so do not count.
     failures:  the recent failures.
     """
 
@@ -132,7 +132,7 @@ class _Branch:
         return None
 
     def _pick_tied(self, preferred: _Candidates, fewest_tasks: int) -> NodeInfo | None:
-        """Pick in the first child that has a preferred node, and no more tasks than any other."""
+        """Pick from the first child that has a preferred node and is tied for the fewest tasks."""
         for _, (value, *_) in preferred:
             if (child := self._children[value]).tasks == fewest_tasks:
                 below = [(info, path[1:]) for info, path in preferred if path[0] == value]
@@ -164,7 +164,8 @@ class _Leaf:
         self._failures = load.failures
         self._leaving = {info: count for info, count in load.leaving.items() if info in load.tasks}
         self._popped: set[NodeInfo] = set()
-        # Skipping the service's nodes in the shared pool pays only while they are the minority.
+        # Use the shared pool, skipping the service's nodes, if they are at most half of it.
+        # Otherwise it is cheaper to build a private pool without them.
         is_minority = 2 * len(counts) <= self._size
         self._pool = pool if is_minority else NodePool(pool.loads.keys() - counts.keys())
         self._heap = [
@@ -186,7 +187,7 @@ class _Leaf:
         return info
 
     def pick_preferred(self, preferred: _Candidates) -> NodeInfo | None:
-        # The first of the nodes that have the fewest failures and tasks.
+        # Choose the first preferred node with the fewest failures, then the fewest tasks.
         info = min((info for info, _ in preferred), key=self._get_rank, default=None)
         if info is None:
             return self.pick_node()

@@ -35,14 +35,14 @@ def to_version_event(event: StoreEvent) -> ObjectEvent | None:
 
 
 def to_reload_event(task: Task, old: Task | None) -> ObjectEvent | None:
-    """Return an event if the node has just answered the request for a task's reload."""
-    if old is None or not _is_answered(task) or _is_answered(old):
+    """Return an event if the node has just reported the result of a task's reload."""
+    if old is None or not _has_reload_result(task) or _has_reload_result(old):
         return None
     if error := get_reload_error(task):
         return ObjectEvent("task", "reload_failed", task.id, {"name": task.name, "error": error})
     return ObjectEvent("task", "reloaded", task.id, {"name": task.name})
 
 
-def _is_answered(task: Task) -> bool:
+def _has_reload_result(task: Task) -> bool:
     report = task.status.Reload
     return report is not None and report.Number == get_reload_number(task)

@@ -31,7 +31,7 @@ from skep.process.times import DAY_NS, SECOND_NS
 MAX_CERTIFICATES: Final = 500
 
 _PEM_BODY: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*)")
-# A SEQUENCE with a length of one or two bytes.
+# A DER certificate starts with an ASN.1 SEQUENCE whose length takes one or two bytes.
 _DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 
 _MAX_WARNING_NS: Final = 14 * DAY_NS
@@ -66,7 +66,7 @@ def _iter_candidates(data: bytes) -> Iterator[bytes]:
         try:
             yield binascii.a2b_base64(body)
         except binascii.Error:
-            yield b""  # it counts towards the limit
+            yield b""  # an invalid block still counts towards `MAX_CERTIFICATES`
 
 
 class Expiry(Struct, frozen=True, kw_only=True):
@@ -78,7 +78,7 @@ class Expiry(Struct, frozen=True, kw_only=True):
 
     @property
     def warning_ns(self) -> int:
-        """The start of the warnings: the last 14 days, or the last quarter of a short period."""
+        """When warnings start: 14 days before expiry, or in the last quarter of a short period."""
         return self.end_ns - min(_MAX_WARNING_NS, max(self.end_ns - self.start_ns, 0) // 4)
 
     def describe(self, subject: str, now_ns: int) -> str:
@@ -89,7 +89,7 @@ class Expiry(Struct, frozen=True, kw_only=True):
 
 
 def get_expiry(version: Secret | Config) -> Expiry | None:
-    """Return the earlier of the expiries in a version's label and in its certificates."""
+    """Return a version's expiry, from its label or its certificates, whichever is earlier."""
     label, created_ns = EXPIRES.find(version.spec.Labels), version.meta.created_ns
     if label == EXPIRES.type.zero:
         return None
@@ -132,14 +132,14 @@ def _get_validity(version: Secret | Config) -> tuple[int, int] | None:
 
 
 def has_date(labels: Mapping[str, str]) -> bool:
-    """Return whether the label is a date, and therefore describes only one version."""
+    """Return whether `skep.expires` is an absolute date, which applies to only one version."""
     return bool(EXPIRES.read(labels).date_ns)
 
 
 def inherit_labels(current: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
-    """Return the current version's labels for its successor, whose labels so far are `own`.
+    """Return the labels that a new version inherits from `current`; `own` are its own labels.
 
-    A duration applies to every version, but a date stays with the version that it was given for.
+    A duration in `skep.expires` is inherited, but a date is not. Only a date is taken from `own`.
     """
     labels = dict(current)
     if has_date(current):

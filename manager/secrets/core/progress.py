@@ -1,7 +1,7 @@
 """Assess the progress of a rotation in each service that uses the secret or config.
 
-Every service reaches a state other than UPDATING and ROLLING_BACK by itself, so that no wait lasts
-for ever: an update that makes no progress counts as halted.
+Every service eventually leaves the states UPDATING and ROLLING_BACK, so that clients never wait
+forever: an update that makes no progress counts as halted.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ SILENCE_TIMEOUT_NS: Final = 10 * MINUTE_NS
 def assess_rotation(
     view: View, version_id: str, other_ids: Collection[str], now_ns: int
 ) -> list[ServiceRotation]:
-    """Return the progress of a version, by service name. `other_ids` are the other versions."""
+    """Return each service's progress towards a version. `other_ids` are the other versions."""
     all_ids = {version_id, *other_ids}
     services = sorted(list_services_using(view, all_ids), key=lambda service: service.spec.Name)
     return [
@@ -93,19 +93,21 @@ def _compute_state(
     # Do not wait for an unrelated rollout to end, only for its tasks to get the new version.
     if ready == len(tasks) and not is_new and (rollout is not None or not is_updating(service)):
         return RotationState.DONE, summary
-    obstacle = _find_obstacle(view, service, tasks)
-    is_stuck = idle_ns > (OBSTACLE_TIMEOUT_NS if obstacle else SILENCE_TIMEOUT_NS)
-    reason = obstacle or ("no progress" if is_stuck else "")
+    stall_reason = _find_stall_reason(view, service, tasks)
+    is_stuck = idle_ns > (OBSTACLE_TIMEOUT_NS if stall_reason else SILENCE_TIMEOUT_NS)
+    reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     return state, "; ".join(filter(None, (summary, reason)))
 
 
 def _summarize(tasks: list[Task], ready: int) -> str:
-    """Describe the progress. Ignore a stopping or waiting task if its slot has another."""
+    """Describe the progress. Stopping and waiting tasks never make a slot count twice."""
     running = [task for task in tasks if task.desired_state is TaskState.RUNNING]
-    taken = {task.slot or task.node_id for task in running}
+    running_slots = {task.slot or task.node_id for task in running}
     waiting = [task for task in tasks if task.desired_state < TaskState.RUNNING]
-    wanted = len(running) + sum((task.slot or task.node_id) not in taken for task in waiting)
+    wanted = len(running) + sum(
+        (task.slot or task.node_id) not in running_slots for task in waiting
+    )
     if not tasks:
         return "no tasks"
     summary = f"{min(ready, wanted)} of {wanted} tasks run with this version"
@@ -124,21 +126,27 @@ def _is_relevant(view: View, task: Task) -> bool:
 
 
 def _is_ready(service: Service, task: Task, other_ids: set[str], now_ns: int) -> bool:
-    """Return whether a task is healthy with the version; after a crash, for the monitor period."""
+    """Return whether a task is healthy and uses the new version.
+
+    After a crash, the task must also have stayed up for the update's monitor period.
+    """
     monitor_ns = update_policy(service.spec, is_rollback=False).monitor_ns
-    has_lasted = not task.consecutive_early_exits or now_ns >= task.running_ns + monitor_ns
-    is_settled = has_lasted and not is_reloading(task)
+    is_stable = not task.consecutive_early_exits or now_ns >= task.running_ns + monitor_ns
+    is_settled = is_stable and not is_reloading(task)
     return is_healthy(task) and is_settled and other_ids.isdisjoint(list_notified_ids(task))
 
 
 def _get_last_progress_ns(service: Service, tasks: list[Task]) -> int:
-    """Return the end of the last change's delay and monitoring. Crash loops do not count."""
+    """Return the time of the last change, plus the longer of update delay and monitor period.
+
+    Restarts in a crash loop do not count as changes.
+    """
     policy = update_policy(service.spec, is_rollback=False)
     times_ns = [task.meta.updated_ns for task in tasks if not task.consecutive_early_exits]
     return max([service.meta.updated_ns, *times_ns]) + max(policy.delay_ns, policy.monitor_ns)
 
 
-def _find_obstacle(view: View, service: Service, tasks: list[Task]) -> str:
+def _find_stall_reason(view: View, service: Service, tasks: list[Task]) -> str:
     for task in tasks:
         if error := task.status.Err or get_reload_error(task):
             return error

@@ -55,7 +55,7 @@ def _check_targets(targets: list[str]) -> None:
 
 
 def check_variable_templates(tx: Transaction, spec: ServiceSpec) -> None:
-    """Reject a template as a variable, which would go stale when a file that it includes changes.
+    """Reject a templated environment variable, which would go stale if an included file changes.
 
     Errors:  InvalidSpec.
     """

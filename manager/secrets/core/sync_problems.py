@@ -1,4 +1,4 @@
-"""Report why a secret is out of sync with its external store: on tasks, as findings and events.
+"""Report why a secret is out of sync with its external store, in task errors, findings and events.
 
 A source's loop stores each reason as a `SyncProblem`. An outage of the whole store is one problem,
 whose id is the name of the secrets' driver.
@@ -30,7 +30,7 @@ def format_problem_id(secret_name: str) -> str:
 
 def find_problem(view: View, secret: Secret) -> SyncProblem | None:
     """Return why a secret, in any version, is out of sync with its store."""
-    if not (driver := _get_copying_driver(secret)):
+    if not (driver := _get_sync_driver(secret)):
         return None
     rows = view.sync_problems
     return rows.get(driver) or rows.get(format_problem_id(get_original_name(secret)))
@@ -79,8 +79,8 @@ def to_sync_event(event: StoreEvent) -> ObjectEvent:
     return ObjectEvent("secret", action, problem.secret_id or problem.id, attributes)
 
 
-def _get_copying_driver(secret: Secret) -> str:
-    """Return the driver of a secret whose value the cluster stores, or ""."""
+def _get_sync_driver(secret: Secret) -> str:
+    """Return the secret's driver name if the cluster stores a copy of the value; else ""."""
     return secret.spec.Driver.Name if secret.spec.Driver is not None and secret.spec.Data else ""
 
 
@@ -88,7 +88,7 @@ def _list_affected_names(view: View, outage: SyncProblem) -> list[str]:
     return [
         secret.spec.Name
         for secret in view.secrets
-        if _get_copying_driver(secret) == outage.id and not is_older_version(secret)
+        if _get_sync_driver(secret) == outage.id and not is_older_version(secret)
     ]
 
 

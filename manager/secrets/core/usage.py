@@ -45,7 +45,7 @@ def list_services_using(view: View | Transaction, ids: Collection[str]) -> list[
 
 
 def collect_label_uses(view: View | Transaction) -> LabelUses:
-    """Return the uses by labels, which name a secret instead of holding its id."""
+    """Return the references from labels, which refer to a secret by name instead of by id."""
     uses: dict[str, list[tuple[str, str]]] = {}
     for id_, referrer, use in _iter_label_uses(view):
         uses.setdefault(id_, []).append((referrer, use))
@@ -62,7 +62,7 @@ def iter_certificate_uses(view: View | Transaction) -> Iterator[tuple[str, str]]
 
 
 def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[VersionUse]:
-    """Return the uses of one name, newest version first, given the result of `list_versions`."""
+    """Return the uses of a secret's or config's `versions` (see `list_versions`), newest first."""
     base_uses: dict[str, VersionUse] = {
         version.id: VersionUse(
             Name=get_original_name(version),

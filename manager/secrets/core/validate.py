@@ -1,6 +1,7 @@
 """Validate specs of secrets and configs.
 
-A scope must not obtain an administrator's secret or config by taking its name first.
+The ownership checks prevent name squatting: an access scope must not obtain an administrator's
+secret or config by taking its name first.
 A scope may take any name that no other scope reserves. Without the ownership checks here, an
 administrator's new value would inherit the scope's owner, and a rotation would give that value to
 the scope's services.
@@ -76,7 +77,7 @@ def _check_templating(driver: Driver | None, data: bytes, *, is_secret: bool) ->
         with suppress(CallError):  # the call may succeed with a real task's values
             context = SAMPLE_CONTEXT.to_record()
             render(TEMPLATE_NAME, data, context, functions, Budget(), is_secret=is_secret)
-    except UnicodeDecodeError:  # it holds the data
+    except UnicodeDecodeError:  # suppress the cause, which contains the secret data
         raise InvalidSpec("a payload that is not text cannot be a template") from None
     except TemplateError as error:
         raise InvalidSpec(error.message) from error
@@ -91,7 +92,7 @@ def check_older_versions(tx: Transaction, spec: SecretSpec | ConfigSpec) -> None
 
 
 def check_relabelling(view: View, stored: Secret | Config, spec: SecretSpec | ConfigSpec) -> None:
-    """Refuse a stack label that contradicts a stored owner, which it cannot change.
+    """Reject a stack label that conflicts with the stored owner, which is immutable.
 
     Errors:  Conflict.
     """

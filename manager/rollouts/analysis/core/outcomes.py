@@ -39,7 +39,7 @@ def result_names(rollout: Rollout) -> set[str]:
 
 
 def build_comparison_outcome(check: Check, left: float, right: float) -> CheckOutcome:
-    """Return the outcome of a check whose two queries have values."""
+    """Return the outcome of a check after both of its queries have returned a value."""
     is_true = evaluate_check(check, left, right)
     message = f"{left:g} {'' if is_true else 'is not '}{check.comparison} {right:g}"
     result = CheckResult(

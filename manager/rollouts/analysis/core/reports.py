@@ -35,7 +35,7 @@ class GatewayReports:
     latest: the most recent report, by node id.
     analyzers: the analyzer of each rollout, by (service id, canary revision).
     on_report: called after each report that contains request counts.
-    on_requests: called with the node's id and each report that has totals for autoscaling.
+    on_requests: called with the node id and the report, if it has request totals for autoscaling.
     """
 
     def __init__(self) -> None:

@@ -2,7 +2,7 @@
 
 The analyzer compares the canary (new) tasks with the stable (old) tasks, and enforces absolute
 limits. Requests are counted by period: a new period starts whenever the canary weight
-(`Rollout.share`) changes or the rollout is resumed. The `chosen_*` counts are requests that were
+(`Rollout.share`) changes or the rollout is resumed. The `matched_*` counts are requests that were
 routed by a header, cookie or preview host instead of by weight.
 
 The gateways report cumulative counts, which are grouped by side (canary or stable) and by period.

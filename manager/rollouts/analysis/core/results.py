@@ -51,7 +51,7 @@ class CheckResultCache:
         if rollout.canary > revision:
             results = {}
             self._results[rollout.id] = rollout.canary, results
-        # JSON has no infinity.
+        # Drop infinite and NaN values, which JSON cannot represent.
         values = {name: float(value) for name, value in result.values.items() if isfinite(value)}
         results[result.name] = replace(result, message=sanitize_line(result.message), values=values)
 
@@ -60,7 +60,7 @@ class CheckResultCache:
         self._get_results(rollout).pop(name, None)
 
     def results(self, rollout: Rollout) -> list[CheckResult]:
-        """Return a rollout's results, in the order of their first recording."""
+        """Return a rollout's results, in the order in which they were first recorded."""
         return [*self._get_results(rollout).values()]
 
     def retain(self, service_ids: Collection[str]) -> None:

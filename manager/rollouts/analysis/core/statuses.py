@@ -1,6 +1,6 @@
 """Canary analysis: compare the rates of HTTP status classes other than 5xx.
 
-A version that has lost its files, rejects every login or redirects to itself never answers with
+A version with missing files, broken logins or a redirect loop is faulty, although it returns no
 5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as a
 scanner's, reach both sides in proportion to their weights, and so cancel out.
 """
@@ -33,9 +33,9 @@ _NAMES: Final = {
     StatusClass.SERVER_ERROR: "5xx",
 }
 _THRESHOLD: Final = 10_000.0
-"""Together, the four tests abort at most 0.04 % of good versions."""
+"""Limits the combined false positive rate of the four tests to 0.04 %."""
 _MIN_HITS: Final = 10
-# With sticky sessions, one scanner or one user with a wrong password stays on one side.
+# Sticky sessions need a wider margin: all errors of one misbehaving client hit the same side.
 _STICKY_MARGIN: Final = 0.2
 _STICKY_MAX_GAIN: Final = 1.0
 _MIN_BASELINE_RESPONSES: Final = 20
@@ -43,9 +43,9 @@ _MIN_OUTAGE_NS: Final = 3 * SECOND_NS
 
 
 class StatusComparison:
-    """Tests whether a class of status is more frequent among the canary's responses.
+    """Tests whether a status class is more frequent among the canary's responses.
 
-    Nodes before release 0.4.0 report no classes, and their requests are left out.
+    Nodes before release 0.4.0 report no status classes, so their requests are ignored.
     """
 
     def __init__(self, *, is_sticky: bool) -> None:
@@ -53,17 +53,17 @@ class StatusComparison:
         max_gain = _STICKY_MAX_GAIN if is_sticky else inf
         self._tests = {kind: Evidence(max_gain, _THRESHOLD) for kind in _MARGINS}
         self._canary = self._stable = RequestCount()
-        self._alone_since_ns: int | None = None
+        self._canary_only_since_ns: int | None = None
         self._is_outage = False
 
     @property
     def has_data(self) -> bool:
-        """Whether a node has reported classes for the canary."""
+        """Whether any node has reported status classes for the canary."""
         return any(self._canary.statuses)
 
     @property
     def is_failing(self) -> bool:
-        """Whether the canary answers with some class significantly more often."""
+        """Whether the canary returns some status class significantly more often."""
         return self._is_outage or bool(self._list_failing_classes())
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
@@ -89,15 +89,15 @@ class StatusComparison:
             return
         self._canary += RequestCount(statuses=canary.statuses)
         self._stable = RequestCount(statuses=baseline.statuses)
-        if self._alone_since_ns is None:
-            self._alone_since_ns = now_ns
-        refusals = sum(map(self._canary.count_status, _MARGINS))
+        if self._canary_only_since_ns is None:
+            self._canary_only_since_ns = now_ns
+        non_success_count = sum(map(self._canary.count_status, _MARGINS))
         responses = sum(baseline.statuses)
         self._is_outage = (
             not self._canary.count_status(StatusClass.SUCCESS)
-            and min(refusals, responses) >= _MIN_BASELINE_RESPONSES
+            and min(non_success_count, responses) >= _MIN_BASELINE_RESPONSES
             and 2 * baseline.count_status(StatusClass.SUCCESS) > responses
-            and now_ns >= self._alone_since_ns + _MIN_OUTAGE_NS
+            and now_ns >= self._canary_only_since_ns + _MIN_OUTAGE_NS
         )
 
     def result(self) -> CheckResult:
@@ -129,7 +129,7 @@ class StatusComparison:
 
 
 def _describe(count: RequestCount) -> str:
-    """Format a side's classes, such as `2xx (97 %), 404 (3 %)`."""
+    """Format the distribution of status classes, such as `2xx (97 %), 404 (3 %)`."""
     total = sum(count.statuses)
     return ", ".join(
         f"{name} ({100 * count.count_status(kind) / total:.3g} %)"

@@ -43,7 +43,7 @@ def find_webhook_labels(view: View | Transaction, service: Service) -> Mapping[s
 
 
 def parse_webhook_secret(data: bytes, labels: Mapping[str, str]) -> HttpCredentials:
-    """Parse the webhook's secret. Exactly one of the secret and the label must set the URL.
+    """Parse the webhook's secret. The URL must be set in the secret or the label, but not both.
 
     Errors:  ValueError.
     """

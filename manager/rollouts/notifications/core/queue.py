@@ -108,7 +108,7 @@ def render(
         text = "\n".join(
             [text, *(_describe_side(side) for side in sides if side.Requests or side.Connections)]
         )
-        # Without escapes, a task's error could mention a whole channel or fake a link.
+        # Escape the text, or a task's error message could inject a channel mention or a link.
         return {"text": text.translate(_SLACK_ESCAPES), "mrkdwn": False}
     return {
         "ID": f"{service.id}-{notification.canary}-{notification.state}-{notification.time_ns}",

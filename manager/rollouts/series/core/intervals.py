@@ -16,7 +16,7 @@ from skep.api.types.rollouts import RolloutSeries, SideSeries
 class Traffic(Struct, frozen=True, gc=False):
     """Requests or connections to one side. Fractional if a report spans two intervals.
 
-    by_weight: the part of `total` that no header, cookie or preview host has routed.
+    by_weight: the part of `total` routed by weight, not by a header, cookie or preview host.
     """
 
     total: float = 0
@@ -26,7 +26,7 @@ class Traffic(Struct, frozen=True, gc=False):
 
     @classmethod
     def from_requests(cls, by_weight: RequestCount, by_match: RequestCount) -> Traffic:
-        """Convert the counts of a gateway."""
+        """Create an instance from a gateway's request counts."""
         count = by_weight + by_match
         return cls(count.requests, by_weight.requests, count.errors, count.latencies)
 

@@ -1,8 +1,8 @@
-"""Record one rollout's traffic from the increases that nodes report.
+"""Record one rollout's traffic from the counter deltas that nodes report.
 
-Reports do not arrive in step with samples, so sampling their sum would draw a saw-tooth. Each
-increase is instead spread over the time that it covers, and an interval is shown only when every
-node has had the time to report it.
+Reports are not aligned with the sampling interval, so sampling their sum would produce a sawtooth.
+Each delta is instead spread over the time that it covers, and an interval is shown only after every
+node has had time to report it.
 """
 
 from __future__ import annotations
@@ -40,12 +40,15 @@ UNCOUNTED: Final = ReportSource("connections", 0, None)
 
 
 def build_connection_source(heartbeat_period_s: float) -> ReportSource:
-    """Return the source for connection counts in heartbeats, smoothed over their 2 s of jitter."""
+    """Return the source for connection counts, which heartbeats carry.
+
+    The counts have 2 s of jitter, so rates are averaged over a longer window.
+    """
     return ReportSource("connections", heartbeat_period_s + 1, 20)
 
 
 class SeriesRecorder:
-    """The series of the rollout of `revision`. Times never go backwards.
+    """Records the time series of one revision's rollout. `now_s` must never decrease.
 
     is_inherited: the rollout began under another leader, so the first report of each node covers
     an unknown time.
@@ -57,9 +60,10 @@ class SeriesRecorder:
         self.revision = revision
         self.source = source
         self._is_inherited = is_inherited
-        # Nodes need time to find a new leader, and a heartbeat to start counting connections.
-        gaps = 2 if is_inherited else 0 if source is REQUESTS else 1
-        self._open = Interval(now_s + gaps * source.max_gap_s, inf)
+        # Delay the first interval: nodes need time to find a new leader, and start counting
+        # connections only after their next heartbeat.
+        skipped_periods = 2 if is_inherited else 0 if source is REQUESTS else 1
+        self._open = Interval(now_s + skipped_periods * source.max_gap_s, inf)
         self._intervals = [self._open]
         self._settled_s = now_s
         self._last_reports: dict[str, Interval] = {}
@@ -74,7 +78,7 @@ class SeriesRecorder:
         self._spread(report, now_s)
 
     def sample(self, share: int, now_s: float) -> float:
-        """End the open interval if it is due or the share changes; return the time to the next."""
+        """Close the interval if it is due or `share` changed; return the delay to the next call."""
         if share != self._open.share or now_s >= self._open.start_s + SAMPLE_INTERVAL_S:
             self._close_interval(now_s)
         self._open.share = share
