@@ -49,7 +49,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
-"""Time zone files do not count as writable data, since Compose files often omit `ro` for them."""
+"""Not counted as writable data, since Compose files often omit `ro` for them. Devices do count."""
 
 
 def with_safe_order(state: State, service: Service) -> Service:

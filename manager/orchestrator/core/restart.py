@@ -84,7 +84,7 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             continue
         if may_serve_until_replaced(draft, task) and not has_healthy_successor(draft, tasks):
             if task.id in draft.view.anchored_task_ids:
-                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # the anchor is in another service
+                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # poll the anchor's service
             elif not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
                 reschedule(draft, task, TaskState.READY, task.id)
             has_live_task = True

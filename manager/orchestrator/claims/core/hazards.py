@@ -44,7 +44,7 @@ def iter_hazards(
                 yield from _iter_changes(state, slot, after[name], claim)
             elif claim.id not in kept and claim.volumes:
                 message = f"it is removed, and leaves {_locate(state, claim, claim.volumes[0])}"
-                yield _build(name, message, _advise_on_name(claim.volumes[0]))
+                yield _build_hazard(name, message, _suggest_keeping_data(claim.volumes[0]))
     for name in declared:
         if (new := after[name]) is not None:
             yield from _iter_missing(state, before.get(name), new)
@@ -64,7 +64,7 @@ def iter_global_hazards(
         is_global = spec.Mode.Global is not None or spec.Mode.GlobalJob is not None
         for mount in list_data_mounts(spec, 0) if is_global else ():
             if mount.source in writers:
-                yield _build(
+                yield _build_hazard(
                     spec.Name,
                     f"it is global, so it gets the volume {mount.source} of {writers[mount.source]}"
                     " on one node, and another, empty one on all others",
@@ -117,11 +117,11 @@ def _iter_changes(
     mounts = [mount for mount in old.mounts if mount.source in claim.volumes]
     if not mounts and claim.slot and claim.volumes and not is_followed:
         message = f"its tasks no longer get {_locate(state, claim, claim.volumes[0])}"
-        yield _build(old.name, message, _advise_on_name(claim.volumes[0]))
+        yield _build_hazard(old.name, message, _suggest_keeping_data(claim.volumes[0]))
     for mount in mounts:
         data = _locate(state, claim, mount.source)
         if change := _describe_change(new, mount, data, is_followed=is_followed):
-            yield _build(old.name, *change)
+            yield _build_hazard(old.name, *change)
 
 
 def _describe_change(
@@ -145,8 +145,8 @@ def _describe_change(
     successor = next((m for m in new.mounts if m.target == mount.target), None)
     if successor is not None:
         message = f"it gets {describe_data(successor.source)} at {mount.target}, instead of {data}"
-        return message, _advise_on_name(mount.source)
-    return f"it no longer mounts {data}", _advise_on_name(mount.source)
+        return message, _suggest_keeping_data(mount.source)
+    return f"it no longer mounts {data}", _suggest_keeping_data(mount.source)
 
 
 def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iterator[Hazard]:
@@ -156,7 +156,7 @@ def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iter
         is_reported = inventory is not None and inventory.meta.updated_ns > claim.meta.updated_ns
         is_volume = claim.source in claim.volumes and not claim.source.startswith("/")
         if is_volume and is_reported and has_volume(state, claim.node_id, claim.source) is False:
-            yield _build(
+            yield _build_hazard(
                 new.name,
                 f"{_locate(state, claim, claim.source)} was deleted, so its tasks cannot start",
                 f"restore it, or use `skep claim release {claim.name}` to start on an empty volume",
@@ -166,7 +166,7 @@ def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iter
         claimed = {claim.source for claim in list_followed_claims(state, slot)}
         for mount in slot.mounts:
             if mount.kind is DataKind.UNNAMED and mount.source not in claimed:
-                yield _build(
+                yield _build_hazard(
                     new.name,
                     f"its unnamed volume at {mount.target} is empty once more in its next task",
                     f"copy the data out first: `docker cp {new.name}.1:{mount.target} .`",
@@ -177,12 +177,12 @@ def _locate(state: State, claim: Claim, source: str) -> str:
     return f"{describe_data(source)} on {get_hostname(state, claim)}"
 
 
-def _advise_on_name(source: str) -> str:
+def _suggest_keeping_data(source: str) -> str:
     if source.startswith("/"):
         return f"to keep the data, mount {source}, or copy it first"
     return f"to keep the data, mount a volume with `name: {source}`; it is not deleted"
 
 
-def _build(service_name: str, message: str, remedy: str) -> Hazard:
+def _build_hazard(service_name: str, message: str, remedy: str) -> Hazard:
     kind = HazardKind.DATA.value
     return Hazard(Kind=kind, Object=f"service {service_name}", Message=message, Remedy=remedy)

@@ -71,7 +71,7 @@ def list_data_mounts(spec: ServiceSpec, slot: int) -> list[DataMount]:
 
 
 def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | None:
-    """Return the data of a mount; None if each node may have its own, or all nodes share it."""
+    """Convert a mount to a `DataMount`; None if it needs no claim, as for a cache or NFS."""
     kind, use = _classify(mount), get_volume_use(mount)
     if kind is None or use in (VolumeUse.CACHE, VolumeUse.REMOTE):
         return None
