@@ -29,7 +29,7 @@ _SCHEDULE_HEADINGS = ("NAME", "SCHEDULE", "TIME ZONE", "NEXT RUN")
 
 
 class _ScheduledJob(Struct, frozen=True):
-    """`NextRun` is "" if the schedule has stopped, or the manager is older than 0.4.0."""
+    """A scheduled job. `NextRun` is "" if the schedule stopped or the manager predates 0.4.0."""
 
     Name: str
     Schedule: str

@@ -55,7 +55,7 @@ def _read_folder(root: Path) -> LocalTree:
                 continue
             if path.name == ".git":
                 raise _Obstacle("it is a Git repository")
-            # In a container, such a link would not lead to the client's file.
+            # A symlink that escapes the directory would resolve differently in a container.
             if path.is_symlink() and not path.resolve().is_relative_to(real_root):
                 raise _Obstacle(f"the link {name} leads out of it")
             if path.is_dir():

@@ -24,7 +24,7 @@ def run_secret_commands(
     announce: Callable[[str], None],
     timeout_s: float = TIMEOUT_S,
 ) -> StackSpec:
-    """Return a stack with the output of the commands as its secrets. Errors: ComposeError."""
+    """Return the stack with each command's output as secret data. Errors: ComposeError."""
     secrets = [
         replace(secret, Data=_run(secret.Name, commands[secret.Name], announce, timeout_s))
         if secret.Name in commands

@@ -1,4 +1,4 @@
-"""Readers that state how far a key is supported, and the report of keys that have no effect."""
+"""Mark keys as Compose-only, ignored or rejected, and report the unsupported keys."""
 
 from __future__ import annotations
 
