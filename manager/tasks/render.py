@@ -34,7 +34,7 @@ def to_api(task: StoredTask, view: View) -> Task:
         ServiceID=task.service_id,
         Slot=0
         if task.one_off
-        else task.api_slot,  # clients take a slot's newest task for its replica
+        else task.api_slot,  # clients would mistake a one-off task for the slot's replica
         NodeID=task.node_id,
         Status=get_displayed_status(task, view),
         DesiredState=task.desired_state,
@@ -85,11 +85,11 @@ def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
     name = node.display_name
     reason = f"node {name} is down, and the task fits no other node"
     if node.is_serving and task.slot and gets_traffic(view, task):
-        reason = f"node {name} is down{_explain_stay(view, task)}; its container keeps its traffic"
+        reason = f"node {name} is down{_explain_stuck(view, task)}; its container keeps its traffic"
     return replace(task.status, State=TaskState.PENDING, Err=reason)
 
 
-def _explain_stay(view: View, task: StoredTask) -> str:
+def _explain_stuck(view: View, task: StoredTask) -> str:
     """Return why a task of a down node has no replacement; "" if it has one."""
     others = view.tasks.by(slot=slot_key(task.service_id, task.slot))
     if any(other.id != task.id and other.desired_state <= TaskState.RUNNING for other in others):

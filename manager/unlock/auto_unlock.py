@@ -95,7 +95,7 @@ class AutoUnlock:
 
     @asynccontextmanager
     async def change_key(self, key: bytes) -> AsyncIterator[None]:
-        """Store a new unlock key beside the current one; the block then locks the keys with it."""
+        """Store a new unlock key beside the current one, before the block switches to it."""
         async with self._lock:
             if key:
                 await self._store(key, keep_current=True)

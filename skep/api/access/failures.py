@@ -1,7 +1,7 @@
 """Limit the rate of failed logins, by the client's address.
 
-An address with recent failures must wait for a turn before each attempt is checked, and only a
-failure consumes the turn. This slows down guessing, while a valid credential from the same
+An address with recent failures must wait for a time slot ("turn") before each attempt is checked.
+Only a failure uses it up. This slows down guessing, while a valid credential from the same
 address is delayed rather than locked out.
 """
 

@@ -73,7 +73,7 @@ class ObjectState(Struct, frozen=True, kw_only=True):
 
     name:          "" for a cluster-wide singleton.
     fields:        its settings, as a value that msgspec can encode. They may be secret.
-    references:    the things that it uses, as in `secret:shop_key`. They must not be secret.
+    references:    the objects it uses, such as `secret:shop_key`. They must not be secret.
     entitlements:  the entitlements that a restricted user needs to write it.
     """
 

@@ -31,7 +31,7 @@ _KINDS_CHECKED_IN_ROUTES = {
 
 
 class AccessQuestion(Struct, frozen=True):
-    """A right and some entitlements, in a stack; in any scope if `stack` is ""."""
+    """A `can-i` query: a right and entitlements to check in `stack`, or in any scope if ""."""
 
     verb: Action
     kind: Resource

@@ -55,7 +55,7 @@ def body(kind: type[Any], *, optional: bool = False, has_ports: bool = False) ->
     """Return the dependency that decodes a request's JSON body into `kind`, a Struct.
 
     Null means absent, and field names ignore case; conflicting duplicate keys fail. An optional
-    body defaults to `kind()`. With `has_ports`, a container's ports do not count for the limits.
+    body defaults to `kind()`. With `has_ports`, a container's ports are exempt from the limits.
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
     """

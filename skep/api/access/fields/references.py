@@ -60,5 +60,5 @@ def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
 
 
 def is_reserved_label(key: str) -> bool:
-    """Return whether only Skep may set a label on a node's objects, since programs trust it."""
+    """Return whether only Skep may set a label on a node's objects, since other tools trust it."""
     return key.startswith(_RESERVED_LABEL_PREFIXES)
