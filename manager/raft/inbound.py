@@ -59,7 +59,7 @@ class PeerReceiver:
         self._is_deactivated = False
         self._streams: set[_Stream] = set()
         self.slowly_received_bytes = 0
-        """Progress counter: bytes received of messages that take longer than a tick to arrive."""
+        """A progress counter: the bytes received so far in messages that span several ticks."""
 
     def deactivate(self) -> None:
         """Stop participating: another member reported that this one was removed.

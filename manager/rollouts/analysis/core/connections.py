@@ -56,7 +56,7 @@ class ConnectionReports:
     def record(self, node_id: str, counts: ConnectionCounts | None) -> None:
         """Replace a node's counts, by task and port.
 
-        `counts` is None if the node cannot count connections, for example in an older release.
+        `counts` is None if the node cannot count connections, as with older releases.
         """
         if counts is None:
             self.nodes_without_counts.add(node_id)
