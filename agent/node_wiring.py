@@ -101,7 +101,7 @@ def new_node(
         engine.overlay,
         clock,
         list_interfaces,
-        lambda: (nodes[0].data_path_address, nodes[0].state.local),  # the first may be NATed
+        lambda: (nodes[0].data_path_address, nodes[0].state.local),  # the data path may be NATed
     )
     health.set_path_source(mtu.list_broken_paths, partial(probe_paths, engine.overlay))
     health.add_problem_source("the MTU", mtu.list_problems)
@@ -231,8 +231,8 @@ def _create_health_monitor(engine: Engine, clock: Clock, random: RandomSource) -
     health.add_problem_source("the host's network", engine.keeper.list_problems)
     health.add_check("the tasks' processes", partial(check_stopped_processes, list_pids))
     health.add_check("paused tasks", partial(check_paused_tasks, engine.containers))
-    ask_gateway = EngineOverlay(engine.overlay).gateway_report
-    health.add_check("the gateway", partial(check_gateway, ask_gateway, clock))
+    fetch_gateway_report = EngineOverlay(engine.overlay).gateway_report
+    health.add_check("the gateway", partial(check_gateway, fetch_gateway_report, clock))
     health.add_check("the host's firewall", partial(check_host_firewall, engine.overlay.state))
     return health
 

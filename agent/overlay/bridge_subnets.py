@@ -13,7 +13,7 @@ from skep.api.types.node_health import NodeProblem
 
 
 class BridgeSubnets:
-    """Passes the swarm's address ranges to the engine, and finds bridges that hide other nodes."""
+    """Passes the swarm's address ranges to the engine, and finds bridges that shadow nodes."""
 
     def __init__(self, env: NetworksEnv) -> None:
         self._store = env.store
@@ -21,7 +21,7 @@ class BridgeSubnets:
         self._own_address = ""
 
     def set_ranges(self, pools: Sequence[str], node_blocks: Sequence[str], own: str) -> None:
-        """Let new bridges avoid the swarm's pools and its nodes. `own` is this node's address."""
+        """Exclude the swarm's pools and node subnets from new bridges. `own` is this node's IP."""
         self._store.avoided_subnets[:] = [*pools, *node_blocks]
         self._node_blocks, self._own_address = node_blocks, own
 

@@ -140,7 +140,7 @@ async def _send_report(
 
 
 async def check_gateway(ask: Callable[[], Awaitable[object]], clock: Clock) -> list[NodeProblem]:
-    """Return a problem if `ask`, a call to the gateway, does not return."""
+    """Return a problem if the gateway call `ask` times out."""
     try:
         await wait_first(ask(), expire(clock, _HANG_TIMEOUT_S))
     except NoAnswer:

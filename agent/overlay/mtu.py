@@ -1,4 +1,4 @@
-"""Follow the link MTU: the size of the largest packet that passes between any two nodes.
+"""Track the link MTU: the size of the largest packet that passes between any two nodes.
 
     the node's interface ─┐                  ┌─► the routes of its containers
     its probes of paths ──┼─► the smallest ──┘
@@ -73,7 +73,7 @@ class MtuFollower:
             self._changed.notify()
 
     async def run(self) -> Never:
-        """Follow the link MTU until cancelled."""
+        """Track the link MTU until cancelled."""
         while True:
             seen = self._cluster_bytes, list_broken_paths(self._env)
             await self.update()
@@ -107,26 +107,28 @@ class MtuFollower:
         for path in list_broken_paths(self._env):
             if path.fault is not PathFault.LOSES_LARGE_PACKETS or self._has_failed:
                 paths.append(path)
-            elif unfit := tuple(id_ for id_ in path.network_ids if not self._can_fit(id_, path)):
-                paths.append(replace(path, network_ids=unfit))
+            elif oversized := tuple(
+                id_ for id_ in path.network_ids if not self._can_fit(id_, path)
+            ):
+                paths.append(replace(path, network_ids=oversized))
         return paths
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return a problem for each network whose own MTU is too large for the interface."""
+        """Return a problem for each network whose configured MTU is too large for the interface."""
         return [
             NodeProblem(reason="mtu-too-large", message=message, is_error=False)
             for message in diagnose_mtu(self._env.store.all(), self._interfaces)
         ]
 
     def _measure(self) -> int:
-        own = (
+        interface_mtus = (
             interface.mtu
             for address in self._get_addresses()
             for interface in self._interfaces
             if address in map(str, interface.addresses)
         )
         probed = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
-        smallest = min([next(own, _ETHERNET_MTU), *probed])
+        smallest = min([next(interface_mtus, _ETHERNET_MTU), *probed])
         return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
 
     def _can_fit(self, network_id: str, path: BrokenPath) -> bool:

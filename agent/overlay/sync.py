@@ -2,8 +2,8 @@
 
 The managers announce the networks that this node needs. A network that is no longer announced is
 removed ("dropped") once no container uses it. Each applied update is acknowledged, so that a task
-stops only after all nodes have removed it from load balancing. It is saved first, so that the next
-daemon has the networks' state even if it reaches no manager.
+stops only after all nodes have removed it from load balancing. Updates are saved before they are
+acknowledged, so that a restarted daemon can restore the networks without reaching a manager.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class OverlaySync:
 
     @property
     def is_connected(self) -> bool:
-        """Whether managers send network updates, and accept requests."""
+        """Whether the stream of overlay updates from the managers is established."""
         return self._session is not None
 
     def list_startup_problems(self) -> list[NodeProblem]:
@@ -204,7 +204,7 @@ class OverlaySync:
             if not self._attaches_in_flight:
                 self._no_attach_pending.set()
         if is_node_local(attachment.network.Spec):
-            # Not counted as in flight, since other containers must not wait for a plugin.
+            # Do not count this step as in flight, so that a slow plugin blocks no other container.
             key = container_id, attachment.network.ID
             self._awaiting_instance.add(key)
             try:
@@ -241,7 +241,7 @@ class OverlaySync:
     async def put(self, network: ClusterNetwork) -> None:
         """Create an overlay network that a task needs. Errors: SkepError.
 
-        Other networks wait for `pin_networks`, so that a slow plugin delays only its own tasks.
+        Node-local networks are left to `pin_networks`, so a slow plugin delays only its own tasks.
         """
         if is_node_local(network.Spec):
             return
@@ -292,13 +292,13 @@ class OverlaySync:
             update = add_certificates(update, self._data_plane.list_certificates)
             try:
                 await self.apply_update(update)
-            except SkepError as error:  # the managers' first update repeats all of it
+            except SkepError as error:  # the managers' first update resends the full state
                 log.warning("overlay.not_restored", error=error.message)
             else:
                 log.info("overlay.restored", networks=len(networks))
 
     async def run(self) -> None:
-        """Delete outdated flows and repair the gateway, with or without a session."""
+        """Delete stale conntrack entries and repair the gateway, with or without a session."""
         await wait_first(self._age_flows(), self._gateway.repair())
 
     def session_loops(
@@ -433,7 +433,7 @@ class OverlaySync:
         # Wait for pending attach calls: their addresses are not listed yet, and would be released.
         await self._no_attach_pending.wait()
         self._release_needed.clear()
-        covered = self._unreleased.copy()
+        pending_releases = self._unreleased.copy()
         try:
             await dispatcher.keep_attachments(
                 session_id, self._data_plane.attachments() | self._awaiting_instance
@@ -441,7 +441,7 @@ class OverlaySync:
         except BaseException:
             self._release_needed.set()
             raise
-        self._unreleased -= covered
+        self._unreleased -= pending_releases
         self._changed.notify()
 
     async def _age_flows(self) -> None:

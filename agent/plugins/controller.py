@@ -72,13 +72,13 @@ class PluginController:
         return []
 
     async def prepare(self) -> None:
-        """Install the plugin if it is missing. An upgrade waits for the task's turn to start."""
+        """Install the plugin if it is missing. Upgrades are deferred until the task starts."""
         env = await self._tasks.load_env()
         async with self._tasks.locks[self._name]:
             await self._ensure_installed(env)
 
     async def start(self) -> None:
-        """Apply the spec to the plugin, and remove the service's plugins with earlier names."""
+        """Apply the spec to the plugin, and remove plugins installed under previous names."""
         env = await self._tasks.load_env()
         async with self._tasks.locks[self._name]:
             record = await self._ensure_installed(env)
@@ -177,7 +177,7 @@ async def reconcile(
                 await upgrade(env, record.id, spec.remote, list_granted_privileges(spec), auth)
             await configure(env, record.id, variables=spec.env)
         except BaseException:
-            with suppress(SkepError):  # report the first error
+            with suppress(SkepError):  # do not mask the original error
                 await run_to_completion(_set_enabled(env, record, is_enabled=record.is_enabled))
             raise
     await _set_enabled(env, record, is_enabled=not spec.disabled)

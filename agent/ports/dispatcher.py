@@ -35,7 +35,7 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
     manager_address: str = ""
     data_path_address: str = ""
     host_networks: HostNetworks | None = None
-    is_probe: bool = False  # only asks for the leader
+    is_probe: bool = False  # only look up the leader, without opening a session
 
 
 class LeaderRedirect(Struct, frozen=True):
@@ -105,7 +105,7 @@ class PublishLogsMessage:
 class HeartbeatReply(Struct, frozen=True):
     """The interval until the next heartbeat, and the services to count connections for.
 
-    usage_period_s: the minimum time between two reports with samples.
+    usage_period_s: the minimum interval between usage samples.
     leader_time_ns: the leader's wall clock; 0 from a leader before 0.4.0.
     """
 
@@ -242,11 +242,11 @@ class DispatcherClient(Protocol):
         ...
 
     def watch_volumes(self) -> AsyncIterator[list[AssignedVolume]]:
-        """Yield all of this node's cluster volumes, and again after each change."""
+        """Yield the full list of this node's cluster volumes, initially and after each change."""
         ...
 
     async def report_volume(self, report: VolumeReport) -> None:
-        """Report on one of this node's cluster volumes."""
+        """Report the status of one of this node's cluster volumes."""
         ...
 
     async def report_inventory(self, report: InventoryReport) -> InventoryReply:
@@ -258,7 +258,7 @@ class DispatcherClient(Protocol):
         ...
 
     def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
-        """Yield log subscriptions for this node's tasks, and orders to open a tunnel."""
+        """Yield log subscriptions for this node's tasks, and requests to open a tunnel."""
         ...
 
     async def publish_logs(

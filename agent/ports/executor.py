@@ -17,7 +17,7 @@ from skep.api.types.logs import LogOptions, LogPosition
 class ExitStatus(Struct, frozen=True):
     """A container's exit code, and the engine's error message, if any.
 
-    was_interrupted:  it exited with 0 because a command such as `docker stop` asked it to.
+    was_interrupted:  the container exited with 0 in response to a command such as `docker stop`.
     """
 
     code: int
@@ -118,7 +118,7 @@ class Executor(Protocol):
         ...
 
     async def wait_next_check(self, container_id: str) -> bool:
-        """Wait until a health check that starts from now on passes; False if the container exits.
+        """Wait for a health check started after this call to pass; False if the container exits.
 
         Returns immediately without a health check.
         """

@@ -63,7 +63,7 @@ class ManagerProcess(Protocol):
         ...
 
     def follow_auto_unlock(self) -> AsyncIterator[str]:
-        """Yield why a locked manager fails to unlock itself, and "" once it is unlocked.
+        """Yield the error of each failed auto-unlock, and "" once the manager is unlocked.
 
         Yields nothing if automatic unlocking is off, and ends if the manager exits.
         """
@@ -79,7 +79,7 @@ class ManagerProcess(Protocol):
 
 
 class ManagerLauncher(Protocol):
-    """Starts managers, all with the same socket."""
+    """Starts manager processes, which all listen on the same socket path."""
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
         """Start a manager. Errors: ManagerFailed if the process cannot be created."""

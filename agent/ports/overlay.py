@@ -16,7 +16,7 @@ from skep.api.types.overlay import NetworkUpdate, OverlayKey, OverlayUpdate
 
 
 class SavedOverlays(Protocol):
-    """The applied updates, kept for the next daemon. Failures are only logged."""
+    """Persists the applied updates across daemon restarts. Failures are only logged."""
 
     async def load(self, node_id: str) -> OverlayUpdate | None:
         """Return this node's saved state as a complete update, without keys and certificates."""
@@ -37,7 +37,7 @@ class OverlayDataPlane(Protocol):
         ...
 
     def is_adopted(self) -> bool:
-        """Return whether sandboxes on overlay networks have outlived the previous daemon."""
+        """Return whether sandboxes on overlay networks survived the daemon's restart."""
         ...
 
     def attachments(self) -> set[tuple[str, str]]:
@@ -63,7 +63,7 @@ class OverlayDataPlane(Protocol):
         ...
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that have been retired or removed since before the last call.
+        """Delete flows to targets that were already retired or removed at the previous call.
 
         A retired target loses its UDP flows and unanswered TCP flows; a removed target loses all.
         """

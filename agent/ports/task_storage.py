@@ -141,5 +141,5 @@ class TaskSockets(Protocol):
         ...
 
     async def close_all(self) -> None:
-        """Close all sockets, and delete those that an earlier daemon has left."""
+        """Close all sockets, and delete stale socket files from previous daemon runs."""
         ...

@@ -18,7 +18,7 @@ from skep.process import linux
 from skep.process.gc_tuning import freeze_imports
 
 # RootlessKit replaces /etc and /run by tmpfs, with a symlink for each entry of the host.
-# These entries belong to the system's daemons.
+# These entries belong to the rootful daemons, so their symlinks are removed.
 _SYSTEM_PATHS = (
     "/etc/docker",
     "/etc/skep",
@@ -34,13 +34,13 @@ def main() -> int:
     source = msgspec.json.decode(os.environ.pop(SOURCE_VARIABLE), type=ConfigSource)
     fd_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (fd_limit, fd_limit))
-    os.umask(0o022)  # as under systemd; the users of containers must read /etc/hosts
+    os.umask(0o022)  # systemd's default; non-root container users must be able to read /etc/hosts
     try:
         channel_fd = _open_channel()
         _prepare_paths(source)
         config = read_rootless_config(source)
         Path("/run/skep.sock").symlink_to(str(config.addresses[0]).removeprefix("unix://"))
-        data_root = _resolve_stably(config.settings.data_root)  # runc rejects symlinks
+        data_root = _resolve_stable_path(config.settings.data_root)  # runc rejects symlinks
         settings = replace(config.settings, data_root=data_root, host_sockets_fd=channel_fd)
         with freeze_imports():
             from agent import daemon  # noqa: PLC0415 - as in `skep daemon`
@@ -70,10 +70,10 @@ def _prepare_paths(source: ConfigSource) -> None:
     Path("/etc/docker").symlink_to(Path(source.config_dir).with_name("docker"))
     # Read-only, or `-v /etc/app:/data` would create its source in the tmpfs and lose the data.
     linux.mount(None, "/etc", None, linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, None)
-    _resolve_stably(Path(source.runtime_dir))
+    _resolve_stable_path(Path(source.runtime_dir))
 
 
-def _resolve_stably(path: Path) -> Path:
+def _resolve_stable_path(path: Path) -> Path:
     """Return a real path that is the same at each start, since containers record such paths.
 
     RootlessKit links /run/NAME to /run/.roRANDOM/NAME; that link is replaced by a bind mount.

@@ -36,7 +36,7 @@ class ConfigSource(Struct, frozen=True, kw_only=True):
 
     @property
     def default_data_root(self) -> Path:
-        """The default data root. It is group-traversable, so it is below private `data_dir`."""
+        """The default data root, nested in the private `data_dir` as it is group-traversable."""
         return Path(self.data_dir, "data")
 
 

@@ -52,7 +52,7 @@ def check_host() -> None:
 
 
 def check_file_system(data_root: Path) -> None:
-    """Raise Unsupported without `user.*` attributes; overlayfs would mount, but fail later."""
+    """Raise Unsupported if `user.*` xattrs are unavailable: overlayfs would fail after mounting."""
     directory = next(filter(os.path.exists, (data_root, *data_root.parents)))
     try:
         os.getxattr(directory, "user.overlay.opaque")

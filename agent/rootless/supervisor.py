@@ -1,4 +1,4 @@
-"""`skep daemon --rootless`: run the daemon under RootlessKit, and stay on the host to serve it.
+"""`skep daemon --rootless`: run the daemon under RootlessKit, and supervise it from the host.
 
     supervisor ── rootlesskit ─┬─ slirp4netns
                                └─ rootlesskit (pid 1) ── daemon, monitors, containers, manager
@@ -84,7 +84,7 @@ def run(file: Path | None, flags: dict[str, Any], *, only_validate: bool) -> int
 
 @contextmanager
 def lock_instance(source: ConfigSource) -> Iterator[None]:
-    """Lock and write the pid file. Errors: Conflict; Internal for an OSError, even the block's."""
+    """Lock and write the pid file. Errors: Conflict; Internal for any OSError in the block too."""
     try:
         for directory in (Path(source.runtime_dir), source.state_dir):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -106,7 +106,7 @@ def lock_instance(source: ConfigSource) -> Iterator[None]:
 
 def _supervise(source: ConfigSource, *, has_cgroups: bool) -> int:
     state_dir = source.state_dir / "rootlesskit"
-    shutil.rmtree(state_dir, ignore_errors=True)  # a killed RootlessKit leaves it
+    shutil.rmtree(state_dir, ignore_errors=True)  # left behind if RootlessKit was killed
     command = [
         *("setpriv", "--pdeathsig=KILL", *ROOTLESSKIT, f"--state-dir={state_dir}"),
         *_NAMESPACE_FLAGS,
@@ -124,7 +124,7 @@ def _supervise(source: ConfigSource, *, has_cgroups: bool) -> int:
             command, stdin=child_end.fileno(), env=environment, start_new_session=True
         )
     with channel:
-        # Until the daemon runs, a signal ends this process, and thereby all others.
+        # Until the daemon runs, a signal terminates this process, and with it all its descendants.
         _, pidfds, _, _ = socket.recv_fds(channel, 1, 1)
         has_network = True
         if pidfds:
@@ -189,5 +189,5 @@ def _owns_cgroup() -> bool:
     files = (directory, directory / "cgroup.procs", directory / "cgroup.subtree_control")
     if not all(os.access(file, os.W_OK) for file in files):
         return False
-    # The user may also write a terminal's cgroup, but its other processes must not be moved.
+    # Require sole membership: a terminal's cgroup is writable too, but its processes must stay.
     return (directory / "cgroup.procs").read_text().split() == [str(os.getpid())]

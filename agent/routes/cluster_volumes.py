@@ -1,4 +1,4 @@
-"""Pass the requests of `docker volume` that concern cluster volumes to the local manager."""
+"""Forward `docker volume` requests for cluster volumes to the local manager."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class ManagerVolumes:
         return replace(local, Volumes=[*local.Volumes, *sorted(matching, key=lambda v: v.Name)])
 
     async def find(self, ref: str) -> Volume | None:
-        """Return a cluster volume; None if there is none, or if the manager does not answer."""
+        """Return a cluster volume; None if it is not found or the manager does not respond."""
         if not ref or get_rights(self.request.scope) is not UNRESTRICTED:
             return None
         return await self._read(f"/volumes/{quote(ref, safe='')}", Volume)

@@ -1,7 +1,7 @@
 """Reverse proxy that forwards swarm API requests to the local manager.
 
 Requests and responses pass through unchanged, except that the daemon pins the service images of
-old clients (see `image_pinning`), and holds the response to a role change until it is carried out.
+old clients (see `image_pinning`), and delays the response to a role change until it completes.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ async def relay_to_manager(
             return _RelayedUpgrade(response, response.hijacked, stack.pop_all())
         body = response.buffered_body()
         if env.wait_for_role_change and (node_id := dict(response.headers).get(_ROLE_CHANGE)):
-            # Read it now: a demotion may end the local manager.
+            # Read the body now, because a demotion may stop the local manager.
             body = (
                 b"".join([chunk async for chunk in response.iter_chunks()])
                 if body is None

@@ -71,11 +71,13 @@ Networks = Annotated[NodeNetworksEnv, Depends(_from_app)]
 @router.get("/networks", openapi_extra=describe_list(Network))
 async def get_networks(env: Networks, query: Query, request: Request) -> Response:
     """List the node's networks and, on a manager, the cluster's."""
-    wanted = parse_page(query, "network")
+    page_request = parse_page(query, "network")
     page = Page(await list_node_networks(env, query.filters()))
-    if not wanted.is_whole_list:
+    if not page_request.is_whole_list:
         by_id = sorted(page.items, key=_get_id)
-        page = await select_page(by_id, lambda network: network.Id > wanted.after, wanted, _get_id)
+        page = await select_page(
+            by_id, lambda network: network.Id > page_request.after, page_request, _get_id
+        )
     if get_api_version(request) < _LISTS_CONTAINERS_BEFORE:
         page = Page([await _with_containers(env, network) for network in page.items], page.cursor)
     return PageResponse(page)
@@ -91,7 +93,7 @@ async def create_network(
     if get_api_version(request) < _ENABLE_IPV4_SINCE:
         spec = replace(spec, EnableIPv4=None)
     level = get_compatibility_level(request)
-    created = await create_node_network(_share_audit(env, request), spec, level)
+    created = await create_node_network(_delegate_audit(env, request), spec, level)
     return JsonResponse(created, status=201)
 
 
@@ -108,8 +110,8 @@ async def prune_networks(
 @router.get("/skep/networks/differences", openapi_extra=describe(list[str]))
 async def get_differences(env: Networks) -> JsonResponse:
     """Compare the node's overlay networks with the state that the managers sent."""
-    misfits = diagnose_mtu(env.overlay.store.all(), await env.list_interfaces())
-    return JsonResponse(await diagnose(env.overlay) + misfits)
+    mtu_problems = diagnose_mtu(env.overlay.store.all(), await env.list_interfaces())
+    return JsonResponse(await diagnose(env.overlay) + mtu_problems)
 
 
 @router.get("/networks/{ref:path}")
@@ -124,11 +126,11 @@ async def get_network(ref: str, env: Networks, query: Query, request: Request) -
 @router.delete("/networks/{ref:path}")
 async def remove_network(ref: str, env: Networks, request: Request) -> EmptyResponse:
     """Remove a network; respond with 403 if it is predefined or in use."""
-    await remove_node_network(_share_audit(env, request), ref)
+    await remove_node_network(_delegate_audit(env, request), ref)
     return EmptyResponse()
 
 
-def _share_audit(env: NodeNetworksEnv, request: Request) -> NodeNetworksEnv:
+def _delegate_audit(env: NodeNetworksEnv, request: Request) -> NodeNetworksEnv:
     """Delegate auditing of swarm network changes to the manager, which alone knows the owner."""
     if get_annotations(request.scope) is None:
         return env

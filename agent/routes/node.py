@@ -42,7 +42,7 @@ async def get_node_health(request: Request, query: Query) -> JsonResponse:
     env: SwarmEnv = request.app.state.swarm_env
     if (node := env.membership.node) is None:
         return JsonResponse(NodeDiagnosis([]))
-    problems, own = await asyncio.gather(
+    problems, manager_problems = await asyncio.gather(
         node.diagnose(probes_paths=query.boolean("probe")), _check_own_manager(env)
     )
     findings = [
@@ -54,7 +54,7 @@ async def get_node_health(request: Request, query: Query) -> JsonResponse:
             Message=sanitize_line(problem.message),
             Command="skep doctor",
         )
-        for problem in (*own, *problems)
+        for problem in (*manager_problems, *problems)
     ]
     return JsonResponse(NodeDiagnosis(findings))
 

@@ -41,7 +41,7 @@ class _Holder:
 
 
 class TaskCredentials:
-    """Holds the credentials of a node's tasks. A task that uses none costs nothing.
+    """Holds the credentials of a node's tasks. Tasks without credentials have no overhead.
 
     on_notice:  called with a task's id when the result of `annotate` changes.
     """
@@ -74,7 +74,7 @@ class TaskCredentials:
                 await self._env.files.remove(entry)
 
     async def close(self) -> None:
-        """Close the connections to Vault. Leases stay valid for the next daemon."""
+        """Close the connections to Vault. Leases stay valid across a daemon restart."""
         if self._pool is not None:
             await self._pool.aclose()
 
@@ -86,12 +86,12 @@ class TaskCredentials:
     def set_pull_notice(self, task_id: str, text: str) -> None:
         """Set the notice that explains why a task's image pull hangs; "" clears it."""
         if text or task_id in self._holders:
-            self._open_holder(task_id).notices.set_problem("pull", text, "task.pull_hangs")
+            self._ensure_holder(task_id).notices.set_problem("pull", text, "task.pull_hangs")
 
     async def resolve(
         self, task: AssignedTask, node: TemplateNodeInfo, assigned: Mapping[str, AssignedSecret]
     ) -> Mapping[str, AssignedSecret]:
-        """Return a task's secrets by id, with the values of leased ones.
+        """Return a task's secrets by id, with the values of leased secrets filled in.
 
         Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
         """
@@ -145,7 +145,7 @@ class TaskCredentials:
         if holder.token_file is not None:
             self._spawn(self._env.files.remove(task_id + IDENTITY_SUFFIX))
 
-    def _open_holder(self, task_id: str) -> _Holder:
+    def _ensure_holder(self, task_id: str) -> _Holder:
         if task_id not in self._holders:
             env = self._env
             notices = TaskNotices(task_id, env.clock, env.random, lambda: self._on_notice(task_id))
@@ -158,7 +158,7 @@ class TaskCredentials:
 
     def _open_leases(self, task_id: str, stored: bytes | None) -> TaskLeases:
         self._pool = self._pool or VaultPool()
-        holder = self._open_holder(task_id)
+        holder = self._ensure_holder(task_id)
         holder.leases = TaskLeases(self._env, self._pool, task_id, holder.notices, stored)
         self._spawn(holder.leases.run())
         return holder.leases
@@ -166,7 +166,7 @@ class TaskCredentials:
     def _open_token_file(self, task: AssignedTask) -> TokenFile | None:
         if not IDENTITY_AUDIENCE.is_set(task.ServiceLabels):
             return None
-        holder = self._open_holder(task.ID)
+        holder = self._ensure_holder(task.ID)
         if holder.token_file is None and (settings := parse_token_settings(task.ServiceLabels)):
             holder.token_file = TokenFile(self._env, task.ID, settings, holder.notices)
         return holder.token_file

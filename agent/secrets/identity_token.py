@@ -16,9 +16,9 @@ from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 from skep.process.tasks import race, wait_first
 
-# A token is replaced after this fraction of its lifetime. The rest covers an outage of managers.
+# A token is replaced after this fraction of its lifetime. The remainder covers a manager outage.
 _REFRESH_MIN: Final = 0.4
-_REFRESH_SPREAD: Final = 0.1
+_REFRESH_JITTER: Final = 0.1
 
 _SESSION_TIMEOUT_S: Final = 5.0
 
@@ -65,7 +65,7 @@ class TokenFile:
         self._entry = task_id + IDENTITY_SUFFIX
         self._settings = settings
         self._notices = notices
-        self._refresh_s = 0.0  # a new daemon does not know the token's age
+        self._refresh_s = 0.0  # refresh at once: the token's age is unknown after a restart
 
     async def prepare(self) -> TaskFileMount:
         """Write a token unless the file has a recent one; return the directory's mount.
@@ -87,5 +87,5 @@ class TokenFile:
         settings, now_s = self._settings, self._env.clock.now_s()
         token = await self._env.issue_token(self._task_id, settings.audience, settings.lifetime_s)
         await self._env.files.write(f"{self._entry}/{settings.file_name}", token.value.encode())
-        share = _REFRESH_MIN + _REFRESH_SPREAD * self._env.random()
-        self._refresh_s = now_s + token.lifetime_s * share
+        fraction = _REFRESH_MIN + _REFRESH_JITTER * self._env.random()
+        self._refresh_s = now_s + token.lifetime_s * fraction

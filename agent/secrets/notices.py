@@ -26,7 +26,7 @@ _MAX_ERROR_LENGTH: Final = 1000
 
 
 class TaskNotices:
-    """The current problems of one task. They are not stored: a new daemon finds them again."""
+    """The current problems of one task. They are not persisted, but redetected after a restart."""
 
     def __init__(
         self, task_id: str, clock: Clock, random: RandomSource, on_change: Callable[[], None]

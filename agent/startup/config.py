@@ -114,7 +114,7 @@ def build_with_flags(
     notes = [
         f"{key}: a flag of the command line overrides this key of {file}"
         for key, value in flags.items()
-        if _is_hidden(key, file_values.get(key), value)
+        if _is_overridden(key, file_values.get(key), value)
     ]
     try:
         config = build({**file_values, **flags})
@@ -125,7 +125,7 @@ def build_with_flags(
     return replace(config, warnings=(*notes, *config.warnings))
 
 
-def _is_hidden(key: str, in_file: object, in_flag: object) -> bool:
+def _is_overridden(key: str, in_file: object, in_flag: object) -> bool:
     """Return whether a flag overrides or drops any value that the file sets."""
     if isinstance(in_file, list) and isinstance(in_flag, list):
         return any(item not in in_flag for item in in_file)

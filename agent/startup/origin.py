@@ -100,7 +100,7 @@ async def follow_cluster_level(settings: LiveSettings, name: str) -> None:
     if level is not settings.compatibility_level:
         try:
             await set_node_level(settings, level)
-        except Internal as error:  # the managers send it again after a restart
+        except Internal as error:  # apply it anyway; the managers resend it after a restart
             settings.compatibility_level = level
             log.warning("daemon.origin_not_recorded", error=error.message)
 

@@ -1,4 +1,4 @@
-"""Find the parts of the standard library that Skep needs, and this build of Python lacks."""
+"""Find required standard library features that are missing from this Python build."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from agent.core.requirements import PYTHON_FEATURES, HostRequirement, find_missi
 
 
 def find_missing_python_features() -> list[HostRequirement]:
-    """Return the requirements on Python that are not met. This imports the modules."""
+    """Return the unmet Python requirements. Imports the modules as a side effect."""
     names = [name for requirement in PYTHON_FEATURES for name in requirement.any_of]
     return find_missing(PYTHON_FEATURES, set(filter(_is_available, names)))
 

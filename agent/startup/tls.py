@@ -35,7 +35,7 @@ def choose_tls(options: DaemonOptions, origin: Origin) -> tuple[TlsFiles | None,
     if options.tlsverify is False and options.tls is not True and _is_missing(files.cert):
         return None, f"tlsverify: there is no certificate {files.cert}, so TCP has no TLS"
     if options.tlsverify is True and not options.tlscacert and _is_missing(files.ca):
-        return replace(files, ca=None), ""  # only users who log in are admitted
+        return replace(files, ca=None), ""  # without a CA, clients must log in to authenticate
     if options.tlsverify is UNSET and _is_missing(files.ca):
         reason = f"tls: there is no CA file {files.ca} to verify clients"
         if origin.allows_anonymous_tls:

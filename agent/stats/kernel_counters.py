@@ -47,12 +47,12 @@ def list_task_processes(containers: Iterable[ContainerRecord]) -> list[TaskProce
 
 
 class KernelCounters:
-    """Reads four files for each task, all in one thread call."""
+    """Reads the counters of all tasks (four files each) in a single worker thread call."""
 
     def __init__(self, list_processes: Callable[[], Sequence[TaskProcess]], clock: Clock) -> None:
         self._list_processes = list_processes
         self._clock = clock
-        # The cgroup files of the last reading's processes, by name.
+        # Caches the cgroup file paths, by file name, of each process in the last reading.
         self._paths: dict[TaskProcess, dict[str, str]] = {}
 
     async def read(self) -> CounterReading:
@@ -110,7 +110,7 @@ def _find_cgroup_files(process: TaskProcess) -> dict[str, str]:
 
 
 def _read_text(path: str) -> str:
-    # `open` would add three system calls for each file.
+    # Use `os.open`, because the built-in `open` costs three more system calls per file.
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         chunks = iter(lambda: os.read(descriptor, _READ_BYTES), b"")

@@ -96,7 +96,7 @@ async def _inspect_machine(env: SwarmEnv, source: str) -> Machine:
 
 
 async def _would_lock(env: SwarmEnv, node: SwarmNode) -> bool:
-    """Return whether a restart would lock a manager that still answers its clients."""
+    """Return whether a restart would lock a manager that is currently serving clients."""
     if env.has_auto_unlock or node.status.manager is not ManagerPhase.SERVING:
         return False
     try:
@@ -130,6 +130,6 @@ async def _save_change(env: SwarmEnv, old: SavedNodeState, new: SavedNodeState) 
         )
         try:
             await env.file.save(new)
-        except SkepError as error:  # the next start makes the same choice
+        except SkepError as error:  # harmless: the next startup selects the same addresses
             log.warning("swarm.address_not_saved", error=error.message)
     return new

@@ -18,7 +18,7 @@ log = structlog.get_logger(__name__)
 
 _CHECK_INTERVAL_S = 1.5
 # Consecutive successful checks needed to leave the relay, so that a flapping link is not used.
-_CHECKS_TO_RETURN = 3
+_SUCCESS_THRESHOLD = 3
 
 
 class RelayUnavailable(Unavailable):
@@ -73,7 +73,7 @@ class Detour:
     ) -> None:
         """Wait until the direct link passes several consecutive checks."""
         successes = 0
-        while successes < _CHECKS_TO_RETURN:
+        while successes < _SUCCESS_THRESHOLD:
             await self._clock.sleep(_CHECK_INTERVAL_S + spread_s)
             successes = successes + 1 if await is_leader_reachable() else 0
         log.info("session.direct_again")

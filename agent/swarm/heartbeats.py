@@ -25,7 +25,7 @@ class Heartbeats:
 
     send:                   takes a timeout; returns the seconds until the next heartbeat.
     before_send:            receives the seconds until a heartbeat is sent.
-    ping:                   takes a timeout; None if the connection crosses no network.
+    ping:                   takes a timeout; None for a connection to the local manager.
     wait_for_other_leader:  takes the expected response time; returns if the leader has changed.
     """
 
@@ -40,7 +40,7 @@ class Heartbeats:
     async def run(self, period_s: float, response_s: float) -> LeaderRedirect:
         """Send heartbeats; return if a response is late because the cluster has another leader.
 
-        response_s:  how long the leader took for its last response.
+        response_s:  the latency of the leader's last response.
         """
         while True:
             delay_s = period_s * (1 - _JITTER * self.random())

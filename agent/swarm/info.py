@@ -32,7 +32,7 @@ class SharedCall(Generic[T]):
         self._latest: tuple[int, T] | None = None  # the last finished call's number and result
 
     async def run(self) -> T:
-        """Return the result of a call that started after this one. Errors are not shared."""
+        """Return the result of a call started after `run` was invoked. Errors are not shared."""
         earlier_count = self._started_count
         async with self._lock:
             if self._latest is None or self._latest[0] <= earlier_count:

@@ -146,8 +146,8 @@ async def _find_foreign_source(env: SwarmEnv, remote: str, token: str, own: Coll
         return ""
     seen = ""
     for address in first.direct_addresses:
-        answer = first if address == remote else await env.ask_source_address(address, token)
-        if answer.source in own:
+        response = first if address == remote else await env.ask_source_address(address, token)
+        if response.source in own:
             return ""
-        seen = answer.source
+        seen = response.source
     return seen

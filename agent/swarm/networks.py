@@ -133,7 +133,7 @@ async def inspect_node_network(
         network = await _inspect_on_node(env, ref)
         if network.Scope != SWARM:
             raise NoSuchNetwork(ref)
-        if is_verbose and env.guard is UNRESTRICTED:  # a worker does not know the services' scopes
+        if is_verbose and env.guard is UNRESTRICTED:  # workers cannot filter services by access
             return replace(network, Services=describe_services(env.overlay.state, network.Id))
         return network
     path = f"/networks/{quote(ref, safe='')}?verbose={str(is_verbose).lower()}"
@@ -146,7 +146,7 @@ async def inspect_node_network(
     record = env.engine.store.find(cluster_network.Id)
     network = replace(cluster_network, Containers={})
     if record is not None:
-        on_node = await inspect(_get_whole(env), record.id)  # authorized by the manager
+        on_node = await inspect(_get_unrestricted_env(env), record.id)  # authorized by the manager
         network = replace(network, Containers=on_node.Containers)
         if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
             network = replace(on_node, Created=network.Created, Services=network.Services)
@@ -187,7 +187,7 @@ async def create_node_network(
 async def _check_driver(env: NodeNetworksEnv, request: NetworkCreateRequest) -> str:
     """Reject a swarm network that no node could create; return a warning."""
     driver, options = request.Driver, request.Options or {}
-    # The manager refuses plugins to restricted users, who must not learn which exist.
+    # Skip restricted users: the manager denies them plugins, and they must not learn which exist.
     if (
         driver not in {"", _OVERLAY}
         and env.guard is UNRESTRICTED
@@ -210,7 +210,7 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
         for other in env.engine.store.whole.all():
             # Remove unused instances first: they outlive their last container by a few seconds.
             if other.is_instance and other.config_from == local_record.name:
-                await swarm_scope.remove_instance(_get_whole(env), other)
+                await swarm_scope.remove_instance(_get_unrestricted_env(env), other)
         await remove(env.engine, local_record.id)
         return
     if not is_control_available(env.status()):
@@ -256,7 +256,7 @@ async def _inspect_on_node(env: NodeNetworksEnv, ref: str) -> Network:
     return env.guard.hide_other_containers(network) if env.guard is not UNRESTRICTED else network
 
 
-def _get_whole(env: NodeNetworksEnv) -> NetworksEnv:
+def _get_unrestricted_env(env: NodeNetworksEnv) -> NetworksEnv:
     return dataclasses.replace(env.engine, store=env.engine.store.whole)
 
 

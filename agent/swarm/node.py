@@ -206,7 +206,7 @@ class SwarmNode:
         return await diagnose(env, probes_paths=probes_paths)
 
     def is_own_manager(self, address: str) -> bool:
-        """Return whether this node's own manager answers at an address."""
+        """Return whether an address belongs to this node's own manager."""
         own_addresses = self.state.advertise, local_address(self.state.listen)
         return self.status.is_manager and address in own_addresses
 
@@ -448,7 +448,7 @@ class SwarmNode:
         )
 
     async def _on_session_message(self, message: SessionMessage) -> None:
-        # This comes first: the node must not count as joined while it enforces no policy.
+        # Enable access control first: the node must not count as joined before it enforces it.
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
         await self._env.set_trust_policy(message.trust_policy)
         await self._env.follow_compatibility_level(message.compatibility_level)

@@ -1,4 +1,4 @@
-"""Wait until a promotion or demotion that a client has requested is carried out.
+"""Wait until a promotion or demotion that a client has requested is complete.
 
 The daemon waits instead of the manager, since a demotion may stop the leader or the local manager.
 """
@@ -38,9 +38,9 @@ class _ClusterStatus(msgspec.Struct, frozen=True):
 async def wait_for_role_change(
     membership: SwarmMembership, manager: LocalManagerClient, clock: Clock, node_id: str
 ) -> None:
-    """Wait until a promoted node has a vote, or a demoted node has left the managers.
+    """Wait until a promoted node is a Raft voter, or a demoted node has left the Raft cluster.
 
-    After a time-out, the change continues in the background.
+    After a timeout, the change continues in the background.
     """
 
     async def poll() -> None:
@@ -65,7 +65,7 @@ async def _is_settled(manager: LocalManagerClient, node_id: str) -> bool:
     except NotFound:
         return True
     if node.Spec.Role != NodeRole.MANAGER:
-        # A node learns of its role in a session, which it lacks while its state is unknown.
+        # A node in the unknown state has no session, so it has not learned of its new role yet.
         return node.ManagerStatus is None and node.Status.State != NodeState.UNKNOWN
     if node.Status.State == NodeState.DOWN:
         return True

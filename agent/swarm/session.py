@@ -44,7 +44,7 @@ from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
-# After this many failures in a row, the log gets one line a minute.
+# After this many failures in a row, logging is limited to one line per minute.
 _LOGGED_FAILURES = 10
 _LOG_INTERVAL_S = 60.0
 # How many times in a row managers may redirect an agent before it backs off.
@@ -56,9 +56,9 @@ _DESCRIPTION_CHECK_INTERVAL_S = 20.0
 # An unreachable manager fails much sooner, at the channel's connect timeout.
 _REGISTRATION_TIMEOUT_S = 60.0
 _BUSY_REGISTRATION_S = 4.0  # the expected time to connect and register with a busy leader
-_FAILURES_PER_DETOUR = 4
+_FAILURES_PER_FOLLOWER_CHECK = 4
 # All nodes reconnect to a new leader within about this many reconnect windows.
-_RETURN_WINDOWS = 3
+_RECONNECT_BURST_WINDOWS = 3
 _STANDBY_CHECK_INTERVAL_S = 300.0
 _PAUSE_TIMEOUT_S = 1.0
 _LEAVE_TIMEOUT_S = 5.0
@@ -298,8 +298,8 @@ class ManagerSession:
         same leader. Every few attempts it asks a follower anyway, in case the leader is dead.
         """
         has_timed_out = self._env.clock.now_s() - started_s >= _BUSY_REGISTRATION_S
-        is_turn_of_follower = self._failures % _FAILURES_PER_DETOUR == 0
-        return has_timed_out and self._reconnect_window_s > 0 and not is_turn_of_follower
+        should_ask_follower = self._failures % _FAILURES_PER_FOLLOWER_CHECK == 0
+        return has_timed_out and self._reconnect_window_s > 0 and not should_ask_follower
 
     def _resolve(self, address: str) -> str:
         return address if self._env.detour is None else self._env.detour.resolve(address)
@@ -413,9 +413,9 @@ class ManagerSession:
         checks = 0
         while True:
             checks += 1
-            spread_s = self._reconnect_window_s * self._env.random()
+            jitter_s = self._reconnect_window_s * self._env.random()
             delay_s = max(_LEADER_CHECK_BACKOFF.delay_s(checks, 0), min_delay_s)
-            await self._env.clock.sleep(delay_s + spread_s)
+            await self._env.clock.sleep(delay_s + jitter_s)
             others = [other for other in self.peers.addresses if other != address]
             if others:
                 other = others[int(self._env.random() * len(others))]
@@ -438,7 +438,7 @@ class ManagerSession:
 
     async def _keep_standby(self, credentials: Credentials) -> Never:
         """Connect to the likely next leader of a large cluster, after the reconnect burst."""
-        delay_s = _RETURN_WINDOWS * self._reconnect_window_s or _STANDBY_CHECK_INTERVAL_S
+        delay_s = _RECONNECT_BURST_WINDOWS * self._reconnect_window_s or _STANDBY_CHECK_INTERVAL_S
         while True:
             await self._env.clock.sleep(delay_s * (1 + self._env.random()))
             address, delay_s = self._successor_address, _STANDBY_CHECK_INTERVAL_S
@@ -447,7 +447,7 @@ class ManagerSession:
                 client = await self._standby.open(address, credentials)
                 if await self._ask_for_leader(client, address) is not None:
                     continue
-            await self._standby.close()  # or gRPC would keep dialling a dead manager
+            await self._standby.close()  # otherwise gRPC would keep dialling a dead manager
 
     async def _ask_for_leader(
         self, client: DispatcherClient, address: str
@@ -474,9 +474,9 @@ class ManagerSession:
                 return
 
     async def _is_outdated(self, request: SessionRequest) -> bool:
-        present = await self._env.build_request("")
-        return present.description != request.description or has_moved(
-            request.host_networks, present.host_networks
+        current = await self._env.build_request("")
+        return current.description != request.description or has_moved(
+            request.host_networks, current.host_networks
         )
 
     def _record_failure(self, address: str, error: SkepError) -> None:

@@ -1,4 +1,4 @@
-"""Keep the managers' list of this node's named volumes current."""
+"""Report this node's named volumes to the managers whenever they change."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from skep.api.errors import InvalidArgument
 
-# A subordinate gid, which has no members on the host. The user's own group may have some.
+# Use a subordinate gid, which has no members on the host; the user's group may include others.
 _SOCKET_GROUP = "65535"
 _NOT_REACHABLE = "the host cannot reach ports in the daemon's network namespace"
 _REASON_BY_KEY = {

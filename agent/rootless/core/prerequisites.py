@@ -75,7 +75,7 @@ def list_problems(host: UserHost, also_required: tuple[HostRequirement, ...] = (
 
 
 def explain_namespace_failure(host: UserHost, error: str) -> str:
-    """Return the message for a RootlessKit that failed, although no prerequisite is missing."""
+    """Return the error message for a RootlessKit failure when all prerequisites are met."""
     if host.sysctls.get(APPARMOR_SYSCTL) == "1":
         hint = (
             f"AppArmor restricts user namespaces ({APPARMOR_SYSCTL}): have root load a profile "

@@ -26,7 +26,7 @@ from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.process.tasks import wait_first
 
 WriteFiles: TypeAlias = Callable[[], Awaitable[object]]
-"""Builds a task's files, which calls `resolve`, and puts them in place."""
+"""Builds a task's files (which calls `resolve`) and writes them."""
 
 _PROBE_INTERVAL_S: Final = 15.0
 
@@ -113,14 +113,14 @@ async def _switch_when_due(
 async def _fetch_changes(leases: TaskLeases, lease: Lease) -> bool:
     """Acquire a replacement lease; return whether the task's files need updating."""
     prefix = f"{lease.request.subject}: cannot get new credentials"
-    await leases.notices.retry(prefix, partial(_take_successor, leases, lease))
+    await leases.notices.retry(prefix, partial(_acquire_successor, leases, lease))
     newest = find_newest(leases.in_use, lease.request)
     is_same = lease.may_repeat and newest is not None and newest.values == lease.values
     return not is_same or any(other.phase is Phase.REPLACED for other in leases.in_use)
 
 
-async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
-    # Between two attempts, a reload may deliver a version with another path.
+async def _acquire_successor(leases: TaskLeases, lease: Lease) -> None:
+    # Check on every retry: a reload may have delivered a secret version with a different path.
     if _needs_successor(leases, lease):
         await leases.take(lease.request)
 
@@ -128,15 +128,15 @@ async def _take_successor(leases: TaskLeases, lease: Lease) -> None:
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
     """Ask for a new task while a lease is due. A late successful renewal withdraws the request."""
 
-    async def ask_if_changed(lease: Lease) -> None:
+    async def request_if_changed(lease: Lease) -> None:
         if lease.may_repeat and lease.phase is Phase.ACTIVE:
             if not await _fetch_changes(leases, lease):
                 leases.retire([lease])
                 return
             newest = find_newest(leases.in_use, lease.request)
             if newest is not None and newest.number != lease.number:
-                leases.retire([newest])  # the next task fetches its own
-        await _ask_while_login_works(leases, lease.request)
+                leases.retire([newest])  # the replacement task acquires its own lease
+        await _request_while_login_works(leases, lease.request)
 
     async def wait_for_other_leases(numbers: list[int]) -> None:
         while [lease.number for lease in _list_due(leases, is_fixed)] == numbers:
@@ -147,12 +147,12 @@ async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], b
         due = await _wait_until_due(leases, is_fixed)
         # Prefer a lease that certainly needs a new task: re-reading another may fail indefinitely.
         lease = min(due, key=lambda lease: lease.may_repeat)
-        await wait_first(ask_if_changed(lease), wait_for_other_leases([d.number for d in due]))
+        await wait_first(request_if_changed(lease), wait_for_other_leases([d.number for d in due]))
         if not _list_due(leases, is_fixed):
             leases.notices.set_lease_ending(False)
 
 
-async def _ask_while_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
+async def _request_while_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
     """Request a new task only while Vault login works: the managers may stop this task first."""
 
     async def probe() -> None:

@@ -1,4 +1,4 @@
-"""Take, renew and revoke the leases of one task, and keep them across restarts of the daemon."""
+"""Acquire, renew and revoke one task's leases, and persist them across daemon restarts."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class TaskLeases:
 
     @property
     def in_use(self) -> list[Lease]:
-        """The leases whose values the task may have."""
+        """The leases whose values the task may still be using."""
         return list(machine.iter_in_use(self._leases.values()))
 
     async def run(self) -> None:
@@ -211,7 +211,7 @@ class TaskLeases:
                 self._update(lease, machine.record_renewal, action, granted_s, sent_s, random)
 
     async def _call(self, action: LeaseAction, lease: Lease) -> int:
-        """Send an action to Vault; return the seconds that a renewal has granted."""
+        """Send an action to Vault; return the granted TTL in seconds, or 0 for a revocation."""
         client = self._pool.connect(lease.vault)
         if action is LeaseAction.RENEW_TOKEN:
             return (await client.renew_self(lease.token)).ttl_s
@@ -255,7 +255,7 @@ class VaultPool:
 
 
 async def revoke_all(files: CredentialFiles, entries: Iterable[str]) -> None:
-    """Try once to revoke the leases in these entries. The others expire by their TTL."""
+    """Try once to revoke the leases in these entries. On failure, they are left to expire."""
     leases = [lease for entry in entries for lease in decode_leases(await files.read(entry))]
     async with aclosing(VaultPool()) as pool, asyncio.TaskGroup() as group:
         for lease in leases:

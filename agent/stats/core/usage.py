@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from skep.api.types.usage import Usage, UsageReport, UsageSample
 
-# Rates over a shorter time are mostly noise.
+# The minimum sampling window; rates over a shorter window are mostly noise.
 _MIN_WINDOW_S = 1.0
 
 

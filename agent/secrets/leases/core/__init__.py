@@ -1,1 +1,1 @@
-"""Pure decisions about leases: the requests that a task needs, and the state machine of a lease."""
+"""Pure lease logic: the requests that a task needs, and the state machine of a lease."""

@@ -32,14 +32,14 @@ BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 
 # The fraction of the TTL after which to renew, plus jitter so that replicas do not renew at once.
 _DUE_MIN: Final = 0.6
-_DUE_SPREAD: Final = 0.1
-# One failure is often just an idle connection that Vault has closed.
+_DUE_JITTER: Final = 0.1
+# Do not report a single failure: it is often just an idle connection that Vault has closed.
 _TOLERATED_FAILURES: Final = 1
 # How long to tolerate refused renewals before replacing the lease: a Vault standby may lag, or a
 # policy may be mid-update. Most of the remaining TTL is reserved for the replacement.
 _MAX_REFUSED_S: Final = 15.0
-_REFUSED_SHARE: Final = 1 / 3
-# The time to fetch a static role's next password, before the old one is reported as expired.
+_REFUSED_FRACTION: Final = 1 / 3
+# Grace period for fetching a static role's next password before the old one is reported expired.
 _ROTATION_SLACK_S: Final = 15.0
 _MIN_REREAD_S: Final = 1.0
 _EXPIRED_REREAD_S: Final = 60.0
@@ -55,7 +55,7 @@ class Phase(StrEnum):
 
 
 class LeaseAction(Enum):
-    """The next thing to do for a lease."""
+    """The next action to perform on a lease."""
 
     RENEW_TOKEN = auto()
     RENEW_LEASE = auto()
@@ -107,7 +107,7 @@ class Lease(Struct, frozen=True, kw_only=True):
 
     @property
     def ending_s(self) -> float:
-        """When the task needs a successor; infinite while Vault grants full renewals."""
+        """When the lease must be replaced; infinite while Vault renews it for its full TTL."""
         return min(term.give_up_s if term.is_renewable else term.due_s for term in self._terms)
 
     @property
@@ -131,10 +131,10 @@ class Lease(Struct, frozen=True, kw_only=True):
 
 
 def start_term(ttl_s: float, now_s: float, random: float, *, is_renewable: bool) -> Term:
-    """Return the term of a new token or lease; a `ttl_s` of 0 never ends."""
+    """Return the term of a new token or lease; a `ttl_s` of 0 means no expiry."""
     if not ttl_s:
         return Term()
-    due_s = now_s + ttl_s * (_DUE_MIN + _DUE_SPREAD * random)
+    due_s = now_s + ttl_s * (_DUE_MIN + _DUE_JITTER * random)
     return Term(ttl_s, now_s + ttl_s, due_s, is_renewable)
 
 
@@ -181,11 +181,11 @@ def _start_value_term(
         return replace(term, due_s=max(term.due_s, now_s + _MIN_REREAD_S))
     if not is_stored(response):
         raise UnusableValue(f"the value from {request.path} has expired by this node's clock")
-    return Term(0, now_s, now_s + _EXPIRED_REREAD_S)  # until someone stores a new value
+    return Term(0, now_s, now_s + _EXPIRED_REREAD_S)  # poll until a new value is stored
 
 
 def retire(lease: Lease, revoke_s: float) -> Lease:
-    """Return a lease that the task no longer needs, and that is revoked by `revoke_s`."""
+    """Mark a lease as no longer needed, to be revoked no later than `revoke_s`."""
     return replace(lease, phase=Phase.RETIRED, values={}, revoke_s=min(lease.revoke_s, revoke_s))
 
 
@@ -208,7 +208,7 @@ def plan_action(lease: Lease, now_s: float) -> tuple[float, LeaseAction]:
 def record_renewal(
     lease: Lease, action: LeaseAction, granted_s: float, now_s: float, random: float
 ) -> Lease:
-    """Return a lease after a renewal that was sent at `now_s`."""
+    """Return the lease updated with a renewal that was sent at `now_s`."""
     term = _get_term(lease, action)
     if granted_s >= term.ttl_s:
         term = replace(start_term(granted_s, now_s, random, is_renewable=True), ttl_s=term.ttl_s)
@@ -218,7 +218,7 @@ def record_renewal(
 
 
 def record_revocation(lease: Lease) -> Lease:
-    """Return a lease whose token is no longer valid."""
+    """Return the lease with its token marked as revoked."""
     return replace(lease, token="", failures=0, retry_s=0, error="")
 
 
@@ -233,9 +233,9 @@ def record_refusal(
     term = _get_term(failed, action)
     if action is LeaseAction.REVOKE or not term.is_renewable:
         return failed
-    patience_s = min((term.expires_s - now_s) * _REFUSED_SHARE, _MAX_REFUSED_S)
+    tolerance_s = min((term.expires_s - now_s) * _REFUSED_FRACTION, _MAX_REFUSED_S)
     # Vault is reachable, so back off only this action, not the lease's other actions.
-    term = replace(term, due_s=failed.retry_s, give_up_s=min(term.give_up_s, now_s + patience_s))
+    term = replace(term, due_s=failed.retry_s, give_up_s=min(term.give_up_s, now_s + tolerance_s))
     return replace(_with_term(failed, action, term), retry_s=0)
 
 
@@ -248,9 +248,12 @@ def record_failure(
         return _record_expiry(lease, action, error, now_s)
     failures = lease.failures + 1
     delay_s = min(BACKOFF.delay_s(failures, random), max(remaining_s / 2, BACKOFF.initial_s))
-    is_shown = failures > _TOLERATED_FAILURES and action is not LeaseAction.REVOKE
+    should_report = failures > _TOLERATED_FAILURES and action is not LeaseAction.REVOKE
     return replace(
-        lease, failures=failures, retry_s=now_s + delay_s, error=error if is_shown else lease.error
+        lease,
+        failures=failures,
+        retry_s=now_s + delay_s,
+        error=error if should_report else lease.error,
     )
 
 
@@ -268,12 +271,12 @@ def find_newest(leases: Iterable[Lease], request: LeaseRequest) -> Lease | None:
 
 
 def iter_in_use(leases: Iterable[Lease]) -> Iterator[Lease]:
-    """Yield the leases whose values the task may have."""
+    """Yield the leases whose values the task may still be using."""
     return (lease for lease in leases if lease.phase in (Phase.ACTIVE, Phase.REPLACED))
 
 
 def describe_problem(leases: Iterable[Lease], now_s: float) -> str:
-    """Return why a task's credentials are at risk, or "". Times are omitted to keep it stable."""
+    """Return why a task's credentials are at risk, or "". Omits times, so the text is stable."""
     for lease in sorted(iter_in_use(leases), key=lambda lease: lease.expires_s):
         if lease.expires_s <= now_s:
             return f"{lease.request.subject}: {CREDENTIALS_EXPIRED}"
