@@ -23,7 +23,7 @@ from skep.process.tasks import finish_in_thread
 T = TypeVar("T")
 
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
-_KEPT_FLAGS = linux.MS_NOSUID | linux.MS_NODEV | linux.MS_NOEXEC  # statvfs(3) has the same bits
+_KEPT_FLAGS = linux.MS_NOSUID | linux.MS_NODEV | linux.MS_NOEXEC  # same values as in statvfs(3)
 
 
 class BindMountPinner:
@@ -105,7 +105,7 @@ def _pin(base: Path, subpath: str, target: Path, *, is_root: bool) -> None:
 
 
 def _pin_read_only(source: str, target: Path, *, is_recursive: bool) -> None:
-    """Mount a copy as a slave, so that its unmount does not propagate to the host's submounts."""
+    """Clone a mount as a read-only slave, so unmounting it does not affect host submounts."""
     flags = linux.OPEN_TREE_CLONE | os.O_CLOEXEC | (linux.AT_RECURSIVE if is_recursive else 0)
     tree = linux.open_tree(linux.AT_FDCWD, source, flags)
     try:

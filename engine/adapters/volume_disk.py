@@ -62,7 +62,7 @@ class LocalVolumeDisk:
             return await asyncio.to_thread(_contains_files, self._root / name)
 
     async def list_filled(self) -> list[str]:
-        """Return the names of the directories that hold a volume's files. Errors: Internal."""
+        """Return the names of the non-empty volume directories. Errors: Internal."""
 
         def list_names() -> list[str]:
             # Skip mount points, such as NFS shares: their files are not stored in the volume.
@@ -146,7 +146,7 @@ class LocalVolumeDisk:
         await finish_in_thread(delete_leftovers)
 
     async def close(self) -> None:
-        """Wait until all deletions in the background are done."""
+        """Wait for all background deletions to finish."""
         while self._deletions:
             await asyncio.wait(set(self._deletions))
 

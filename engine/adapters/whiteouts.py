@@ -1,4 +1,4 @@
-"""How overlayfs marks deletions in a layer. Worker processes import this, so it imports little."""
+"""Detect overlayfs whiteouts. Workers load this module, so its imports are kept minimal."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ class ForeignTable(Conflict):
 class Nftables:
     """Implements `Firewall` with one `inet` table, plus accept rules in foreign chains.
 
-    Its state changes only in the ruleset's thread, in the order of the transactions.
+    Its state is modified only on the ruleset's thread, in transaction order.
     """
 
     def __init__(

@@ -16,7 +16,7 @@ log = structlog.get_logger(__name__)
 
 
 class NoFirewall:
-    """Implements `Firewall`; only removes rules that an earlier daemon with other settings left."""
+    """Implements `Firewall`; only removes rules left over from a run with the firewall enabled."""
 
     def __init__(self, table: str) -> None:
         self._table = table

@@ -45,7 +45,7 @@ class RulesetWatch:
         self._has_overflowed = False
 
     def ignore_writer(self, run: Callable[[str], object]) -> None:
-        """Ignore the transactions of `run`. Call this before `start`. Errors: OSError.
+        """Ignore transactions made through `run`. Call this before `start`. Errors: OSError.
 
         libnftables does not expose its socket, so a no-op transaction is used to find its port id.
         """

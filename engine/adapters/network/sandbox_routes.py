@@ -57,7 +57,7 @@ def _delete_default_routes(connection: NetlinkSocket, family: int) -> None:
             raise
 
 
-# Set the MTU of the routes over one link of a sandbox.
+# Set the MTU of the routes that use one of a sandbox's interfaces.
 #
 # Source:  linux/rtnetlink.h (struct rtmsg, RTA_METRICS, RTAX_*).
 
@@ -99,9 +99,9 @@ def _build_change(
     if version == 6 and attributes.get(_DST, b"").startswith(_LINK_LOCAL_PREFIX):
         return None  # all links have this route, and the kernel could replace the wrong one
     metrics = dict(parse_attributes(attributes.get(_METRICS, b"")))
-    (present,) = struct.unpack("=I", metrics.pop(_METRIC_MTU, pack_u32(0)))
+    (current_mtu,) = struct.unpack("=I", metrics.pop(_METRIC_MTU, pack_u32(0)))
     mtu = mtus[version]
-    if mtu == present or (present and not may_raise and not 0 < mtu < present):
+    if mtu == current_mtu or (current_mtu and not may_raise and not 0 < mtu < current_mtu):
         return None
     metrics.pop(_METRIC_LOCK, None)
     if mtu:

@@ -63,7 +63,7 @@ class KernelEsp:
         await self.block_unknown_peers(ports)
 
     async def block_unknown_peers(self, ports: Collection[int]) -> bool:
-        """Set the block policies of these UDP ports; return whether one was missing."""
+        """Install XFRM block policies for these UDP ports; return whether any were missing."""
         return await run_in_new_thread(lambda: _sync_block_policies(ports))
 
     async def read_encrypted_vnis(self) -> set[int]:
@@ -75,7 +75,7 @@ class KernelEsp:
         return await run_in_new_thread(_read_associations)
 
     async def max_packets_sent(self) -> int:
-        """Return the highest packet count of our sending states. Errors: Internal."""
+        """Return the highest packet count of our outbound states. Errors: Internal."""
         return await run_in_new_thread(_read_max_packets_sent)
 
     async def update_associations(self, change: AssociationsChange) -> None:

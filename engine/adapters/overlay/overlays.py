@@ -246,7 +246,7 @@ def _ensure_bridge(connection: NetlinkSocket, spec: OverlayNamespaceSpec) -> int
             raise
     index = connection.index_of(OVERLAY_BRIDGE)
     connection.send(netlink.set_up(netlink.LOOPBACK_INDEX), netlink.set_up(index))
-    # A kernel without snooping forwards all multicast anyway.
+    # A kernel without multicast snooping floods all multicast traffic anyway.
     connection.send(netlink_overlay.disable_snooping(OVERLAY_BRIDGE), ignore={errno.EOPNOTSUPP})
     return index
 

@@ -159,7 +159,7 @@ class SandboxNft:
                 self._contexts[key] = context
         while len(self._contexts) > _MAX_CONTEXTS:
             self._contexts.popitem(last=False)[1].close()
-        schedule_malloc_trim()  # libnftables has freed megabytes
+        schedule_malloc_trim()  # return the megabytes that libnftables freed to the OS
 
 
 def _format_concat(parts: Sequence[object]) -> str:

@@ -1,7 +1,7 @@
 """Start the archive worker (`engine/adapters/trees/worker.py`), and exchange tars with it.
 
 asyncio's subprocesses are not used: their fork blocks the event loop for 10 ms, and their streams
-copy each byte twice more.
+add two extra copies of the data.
 """
 
 from __future__ import annotations

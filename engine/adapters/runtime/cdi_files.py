@@ -35,7 +35,7 @@ def _read(file: Path) -> CdiSpec | None:
         if file.suffix == ".json":
             spec = msgspec.json.decode(_read_limited(file), type=CdiSpec)
         elif file.suffix in {".yaml", ".yml"}:
-            # PyYAML is only necessary on hosts whose vendor writes YAML.
+            # PyYAML is optional: it is needed only if a device vendor ships YAML specs.
             spec = msgspec.yaml.decode(_read_limited(file), type=CdiSpec)
         else:
             return None

@@ -48,7 +48,7 @@ class MigrationWarmup:
 
 
 def _migrate_self_twice() -> None:
-    # If the host does not permit this, starts are only slower.
+    # Best effort: without the warm-up, containers just start more slowly.
     with contextlib.suppress(OSError):
         procs_file = _get_own_procs_file()
         own_pid = str(os.getpid())
@@ -84,7 +84,7 @@ def list_hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
 
 def memory_cgroup(pid: int) -> str:
     """Return the directory of the cgroup that accounts a process's memory, "" if there is none."""
-    if not linux.HAS_CGROUPS:  # the cgroup covers the user's whole session
+    if not linux.HAS_CGROUPS:  # the process shares the cgroup of the user's session
         return ""
     try:
         lines = Path(f"/proc/{pid}/cgroup").read_text().splitlines()
@@ -201,7 +201,7 @@ def _set_frozen_v1(cgroup: Path, *, frozen: bool) -> bool:
     deadline = time.monotonic() + _TIMEOUT_S
     try:
         while True:
-            # A new process can escape the first write, so it is repeated.
+            # A newly forked process can escape the freeze, so write the state on every attempt.
             state.write_text(target)
             if state.read_text().strip() == target:
                 return True

@@ -57,7 +57,7 @@ from skep.process.tasks import finish_in_thread, run_to_completion
 
 log = structlog.get_logger(__name__)
 
-_MAX_TMPDIR_LENGTH = 80  # conmon creates its console socket there, and socket paths are short
+_MAX_TMPDIR_LENGTH = 80  # conmon's console socket is in TMPDIR, and must fit in sun_path
 _MAX_TTY_DIMENSION = 1000
 # Message types on conmon's control fifo.
 _CTL_RESIZE, _CTL_REOPEN_LOG = 1, 2

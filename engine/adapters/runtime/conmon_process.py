@@ -1,4 +1,4 @@
-"""Start conmon, follow it over its pipes, and access the files in its directory."""
+"""Start conmon, talk to it over its pipes, and access the files in its directory."""
 
 from __future__ import annotations
 

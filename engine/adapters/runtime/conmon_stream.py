@@ -83,7 +83,7 @@ class ConmonStream:
         return stream, payload
 
     async def write(self, data: bytes) -> None:
-        """Send to stdin; an exited process ignores it."""
+        """Write to the process's stdin. The data is discarded if the process has exited."""
         view = memoryview(data)
         while view and not self._is_closed:
             try:

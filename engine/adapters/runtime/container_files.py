@@ -69,11 +69,11 @@ class DiskContainerFiles:
         return self.shm(container_id)
 
     async def close_shm(self, container_id: str) -> None:
-        """Unmount the tmpfs of `open_shm`, if it is mounted."""
+        """Undo `open_shm`, if the tmpfs is mounted."""
         await finish_in_thread(_unmount_shm, self.shm(container_id))
 
     def shm(self, container_id: str) -> Path:
-        """Return the mount path of `open_shm`."""
+        """Return the mount point of the container's shareable /dev/shm."""
         return self.directory(container_id) / "shm"
 
     async def list_ids(self) -> set[str]:
@@ -108,7 +108,7 @@ class DiskContainerFiles:
             raise Internal(f"cannot mount {source} at {destination}: {error.strerror}") from error
 
     async def mount_links(self, pid: int, links: Mapping[str, str]) -> None:
-        """Mount the host's symbolic links on files in the container of `pid`. Errors: Internal."""
+        """Mount host symlinks over files in the container of `pid`. Errors: Internal."""
         try:
             await run_in_new_thread(lambda: mount_links(pid, links))
         except OSError as error:
@@ -127,7 +127,7 @@ class DiskContainerFiles:
         return _read_text(Path("/etc/hosts"))
 
     def read_text(self, path: Path) -> str:
-        """Return a small file of the host, "" if it cannot be read."""
+        """Return the contents of a small host file, or "" if it cannot be read."""
         return _read_text(path)
 
     async def read_files(self, paths: Sequence[str]) -> list[bytes]:

@@ -64,7 +64,7 @@ class OomWatcher:
 
 
 def _watch_v1(cgroup: Path, on_oom: Callable[[], None], stack: ExitStack) -> None:
-    """Register an eventfd. It also fires if the OOM killer is disabled, and the cgroup hangs."""
+    """Register an eventfd. It also fires when a cgroup stalls with the OOM killer disabled."""
     eventfd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
     stack.callback(os.close, eventfd)
     with (cgroup / "memory.oom_control").open("rb") as control:

@@ -32,7 +32,7 @@ def _read_stat_fields(pid: int) -> list[bytes]:
             content = file.read()
     except OSError:
         return []
-    # The command's name, in parentheses, may contain any character; the fields after it are plain.
+    # The command name, in parentheses, may contain any character, so split after the last ")".
     fields = content[content.rindex(b")") + 2 :].split()
     return [] if fields[0] in {b"Z", b"X"} else fields
 

@@ -208,7 +208,7 @@ def _delete_directly(directory: Path) -> bool:
 
 
 def _apply_block_io_limits(cgroup_paths: Mapping[str, str], block_io: Mapping[str, Any]) -> None:
-    """Set the limits of block devices, which runc before 1.2 does not update."""
+    """Write the block I/O limits directly, which runc before 1.2 does not update."""
     cgroup = Path(cgroup_paths.get("blkio") or cgroup_paths.get("", ""))
     for name, line in cgroup_writes(block_io, unified="blkio" not in cgroup_paths):
         try:

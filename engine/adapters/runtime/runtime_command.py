@@ -10,7 +10,7 @@ from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.settings import RuntimeBinary
 
 PRIVATE_STATE_DIRECTORY = "state"
-"""A bundle with this subdirectory keeps the runtime's state there."""
+"""If a bundle has this subdirectory, the runtime stores its state there."""
 
 
 @lru_cache(maxsize=64)

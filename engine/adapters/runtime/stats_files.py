@@ -78,7 +78,7 @@ class KernelStatsFiles:
         )
 
     def _find_paths(self, target: StatsTarget) -> dict[str, Path]:
-        """Return the files by name, cached for the life of the process."""
+        """Return the counter file paths by name, cached until the container's pid changes."""
         cached = self._paths_by_id.get(target.container_id)
         if cached is None or cached[0] != target.pid:
             paths = parse_counter_paths(
@@ -93,7 +93,7 @@ def parse_counter_paths(proc_cgroup_text: str, container_id: str) -> dict[str, P
 
     If the process moved to a child of the container's cgroup, the container's cgroup is used.
     """
-    if not linux.HAS_CGROUPS:  # the cgroup covers the user's whole session
+    if not linux.HAS_CGROUPS:  # the process shares the cgroup of the user's session
         return {}
     cgroups: dict[str, str] = {}
     for line in proc_cgroup_text.splitlines():

@@ -122,7 +122,7 @@ class ChangeScanner:
 
 
 def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes = b"") -> None:
-    """Write a layer: the scanned changes, whiteouts and opaque marks as in the OCI image spec."""
+    """Write a layer: the scanned changes, whiteouts and opaque markers as in the OCI image spec."""
     for filename, info in list_entries(upper):
         child_path = path + b"/" + os.fsencode(filename)
         if child_path not in scanner.included:

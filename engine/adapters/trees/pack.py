@@ -78,7 +78,7 @@ class Packer:
         self._output.add(member)
 
     def add_leaf(self, parent: int, filename: str, name: bytes, info: os.stat_result) -> None:
-        """Write an entry other than a directory; sockets are skipped, as by tar."""
+        """Write an entry other than a directory; sockets are skipped, as in tar."""
         kind = stat.S_IFMT(info.st_mode)
         if kind == stat.S_IFSOCK:
             return

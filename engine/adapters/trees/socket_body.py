@@ -26,7 +26,7 @@ class BodyError(ValueError):
 
 
 class BodyDecoder:
-    """Removes the framing of a body, in place.
+    """Strips the HTTP transfer framing from a request body, in place.
 
     `remaining_bytes` is the rest of the body, or of the current chunk and its CRLF if `is_chunked`.
     """

@@ -41,7 +41,7 @@ class TarMember:
 
 
 def encode_header(member: TarMember) -> bytes:
-    """Return the blocks before a member's content."""
+    """Return a member's header blocks, including any PAX extended header."""
     records = b""
     name, link = member.name, member.link
     if len(name) > _NAME_BYTES:

@@ -85,7 +85,7 @@ def _pack_rootfs(ids: str, root: str) -> None:
     output.finish()
 
 
-def _place(
+def _extract_upload(
     ids: str, root: str, path: str, no_overwrite: str, owner: str, zstd_path: str, body: str = ""
 ) -> None:
     from itertools import chain  # noqa: PLC0415 per operation
@@ -218,7 +218,7 @@ def _describe_error(error: OSError) -> str:
 _OPERATIONS: dict[str, Callable[..., None]] = {
     "pack": _pack,
     "tree": _pack_rootfs,
-    "place": _place,
+    "place": _extract_upload,
     "changes": _list_changes,
     "layer": _pack_layer,
 }

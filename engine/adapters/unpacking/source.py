@@ -158,7 +158,7 @@ def read_in_place(fd: int) -> Iterator[memoryview]:
 
 
 def detect_compression(head: bytes) -> str:
-    """Return the compression of a stream by its first bytes: gzip, zstd, bzip2, xz or ""."""
+    """Detect a stream's compression from its magic number: gzip, zstd, bzip2, xz or ""."""
     if head.startswith(b"\x1f\x8b\x08"):
         return "gzip"
     # A zstd stream starts with a regular frame or a skippable frame.
@@ -253,7 +253,7 @@ class _PrefixedReader:
         self._read = read
 
     def read(self, count: int = -1) -> bytes:
-        """Return some bytes, b"" at the end."""
+        """Return the next chunk, or b"" at EOF."""
         if self._head:
             head, self._head = self._head, b""
             return head

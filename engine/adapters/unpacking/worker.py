@@ -94,13 +94,13 @@ def _format_error(kind: str, message: str) -> str:
 
 
 class _ProgressReader:
-    """Reads stdin, and reports the position."""
+    """Reads stdin, and periodically reports the number of bytes read to the daemon."""
 
     def __init__(self) -> None:
         self._position = 0
 
     def read(self, count: int) -> bytes:
-        """Return some bytes, b"" at the end."""
+        """Return up to `count` bytes, or b"" at EOF."""
         chunk = os.read(0, count)
         self._position += len(chunk)
         if self._position % _PROGRESS_BYTES < len(chunk):

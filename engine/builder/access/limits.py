@@ -20,7 +20,7 @@ from skep.api.errors import PermissionDenied
 
 @dataclass(frozen=True, slots=True)
 class BuildAccess:
-    """The limits of one user's builds.
+    """The access restrictions on one user's builds.
 
     `stacks` holds one representative stack per scope in which the user may build. A build does not
     name a stack, so it is admitted if any single scope meets all of its requirements.
@@ -58,13 +58,13 @@ class BuildAccess:
         return list_option_requirements(options, default_ulimits.values())
 
     def _choose_stack(self, requirements: Sequence[Requirement]) -> str:
-        refusals = []
+        denials = []
         for stack in self.stacks:
             try:
                 self.guard.check_node(stack, "builds")
                 self.guard.rights.require_entitlements(stack, requirements)
             except PermissionDenied as refusal:
-                refusals.append(refusal)
+                denials.append(refusal)
             else:
                 return stack
-        raise refusals[0]
+        raise denials[0]

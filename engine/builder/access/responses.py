@@ -53,7 +53,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, FieldClass]]] = {
 
 
 def has_text(field: FieldDescriptor) -> bool:
-    """Return whether a field can hold text, other than in the fields of a nested message."""
+    """Return whether a field holds text directly: a string, bytes or map field."""
     return field.type in (field.TYPE_STRING, field.TYPE_BYTES) or _is_map(field)
 
 

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class ClientBuild:
-    """One build: its request, its progress, its results, and the result passed to `Return`.
+    """The state of one build: its request, progress and results, and the client's `Return` call.
 
     `readable_refs` are the remote sources that the client may read, by ref. `cleanup` releases them
     when the build ends.

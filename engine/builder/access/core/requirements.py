@@ -48,7 +48,7 @@ OPTION_RULES: Final[Mapping[str, FieldRule]] = {
         (
             "target", "build_args", "labels", "platforms", "no_cache", "pull", "add_hosts",
             "hostname", "context_kind", "export_stages",
-            # These become images and sources of the plan, which are checked there.
+            # These resolve to images and sources, which are checked as part of the plan.
             "named_contexts", "sbom_generator",
             # These flags only permit steps, which are checked individually. Also, buildx allows
             # host networking in every build.

@@ -1,4 +1,4 @@
-"""The record of how an image was built, kept until a provenance is requested."""
+"""The record of how an image was built, kept in case a provenance attestation is requested."""
 
 from __future__ import annotations
 
