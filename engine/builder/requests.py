@@ -44,7 +44,7 @@ class BuildRequest:
     dockerfile: a path in the client's local directory named `dockerfile_dir`. If that name is
         "context", the Dockerfile is part of the build context.
     context: the URL of a remote context, or "" for the client's local directory "context".
-    inputs: results of other builds by KEY, which named contexts refer to as `input:KEY`. Their
+    inputs: results of other builds, by key. Named contexts refer to them as `input:KEY`. Their
         layers are kept while this build runs.
     frontend, attributes: the request as the client sent it, for the provenance.
     parsed: the Dockerfile, if the caller has already parsed it.
@@ -70,7 +70,7 @@ class BuildRequest:
 class BuiltImage:
     """The solved target of a build, for one platform.
 
-    layers: its `LayerChain`, base first.
+    layers: the image's `LayerChain`, base layer first.
     has_inline_cache: whether the image config gets an inline cache.
     capture: the inputs and steps of the build, for the provenance.
     sbom_layers: the output of the SBOM scanner, or () if there was no scan.

@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 async def redirect_docker_socket(
     env: ContainersEnv, mounts: list[MountRecord], *, is_task: bool
 ) -> tuple[list[MountRecord], list[str]]:
-    """Return the mounts with Docker's socket replaced by the daemon's, and warnings.
+    """Replace Docker's socket with this daemon's socket; return the mounts and any warnings.
 
     A task always gets the daemon's socket, because a service must see the same engine on every
     node. If another engine on this host listens on Docker's socket, a standalone container keeps

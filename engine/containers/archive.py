@@ -124,7 +124,7 @@ async def _drain_body(chunks: AsyncIterator[bytes]) -> None:
         async with asyncio.timeout(_DRAIN_TIMEOUT_S):
             async for _ in chunks:
                 pass
-    except Exception as error:  # the response is an error in any case
+    except Exception as error:  # the request has already failed
         log.debug("container.upload_dropped", reason=repr(error))
 
 

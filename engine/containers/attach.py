@@ -105,7 +105,7 @@ async def _serve(
         )
         end_reason = await copy_streams(client, output, stream, streams)
         if end_reason is StreamEndReason.OUTPUT_ENDED and query.stream and not exited.done():
-            # The client requests the exit code as soon as the stream ends.
+            # Wait until the exit is recorded: clients request the exit code when the stream ends.
             conditions: list[Awaitable[object]] = [
                 exited,
                 client.closed(),

@@ -22,9 +22,10 @@ def resolve_cgroups_path(
 ) -> str:
     """Return the `cgroupsPath` of a container's OCI spec.
 
-    Errors:  InvalidArgument; SliceNotActive: the container would escape the slice's limits.
+    Errors:  InvalidArgument, SliceNotActive (the container would escape the slice's limits).
     """
-    check_rootless_limits(env, host_config)  # the daemon may have had more controllers at creation
+    # Check again: the daemon may have lost cgroup controllers since the container was created.
+    check_rootless_limits(env, host_config)
     if not env.kernel.features().has_cgroups:
         return ""
     parent = host_config.CgroupParent or env.settings.current.cgroup_parent
@@ -36,7 +37,7 @@ def resolve_cgroups_path(
 
 
 def get_cgroup_driver(env: ContainersEnv, parent: str = "") -> str:
-    """Return "systemd" or "cgroupfs" for a cgroup parent; by default, for the daemon's."""
+    """Return "systemd" or "cgroupfs" for a cgroup parent, which defaults to the daemon's."""
     settings, features = env.settings.current, env.kernel.features()
     return choose_cgroup_driver(settings.cgroup_driver, parent or settings.cgroup_parent, features)
 

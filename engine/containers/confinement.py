@@ -30,7 +30,7 @@ from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, Networ
 
 _BRIDGE_SUFFIX = ".bridge"
 _COMPOSE_SERVICE_LABEL = "com.docker.compose.service"
-# The default host names, and the name of a container while Compose recreates it.
+# Matches default hostnames, and the temporary name that Compose uses to recreate a container.
 _GENERATED_NAME = re.compile(r"buildkitsandbox|[0-9a-f]{12}(_[\w-]+)?")
 
 
@@ -81,7 +81,8 @@ async def resolve_networks(
 
 async def fetch_network(env: ContainersEnv, record: ContainerRecord, ref: str) -> NetworkRecord:
     """Return a network of the node or of the cluster. Errors: NoSuchNetwork, Unavailable."""
-    # Pass the id as the name: the name must not enter the network's DNS before access is checked.
+    # Pass the container's id in place of its name, which must not be registered in the network's
+    # DNS before access is checked.
     await ensure_network_known(env.networks, record.id, record.id, ref)
     return env.networks.store.get(ref)
 
@@ -103,7 +104,7 @@ def check_endpoint(
         raise PermissionDenied(
             f"only an administrator may choose an address on the shared network {network.name}"
         )
-    if network.name == DEFAULT_BRIDGE:  # it has no DNS
+    if network.name == DEFAULT_BRIDGE:  # the default bridge has no DNS, so names cannot clash
         return
     own_name = "" if record.is_task else record.name  # a task's name ends with its id
     for name in filter(None, (own_name, record.config.Hostname, *(settings.Aliases or ()))):
@@ -140,7 +141,7 @@ def drop_short_alias(
 
 
 async def _create_missing_bridge(env: ContainersEnv, record: ContainerRecord, ref: str) -> None:
-    """Create a scope's bridge at its first use, and again after a prune."""
+    """Create a scope's bridge on first use, or recreate it if it was pruned."""
     stack, scopes = ref.removesuffix(_BRIDGE_SUFFIX), env.scopes.get_index()
     if stack == ref or env.networks.store.find(ref) is not None:
         return

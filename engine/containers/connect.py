@@ -71,7 +71,8 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
         if set(record.requested_endpoints) == {"none"}:
             raise NoneNetworkConflict
         name = env.networks.store.reference(network)
-        for warning in list_endpoint_warnings(env, {name: settings}):  # the response has no body
+        # Log the warnings, because the response has no body to carry them.
+        for warning in list_endpoint_warnings(env, {name: settings}):
             log.warning("network.option_ignored", container_id=record.id, reason=warning)
         requested = {**record.requested_endpoints, name: settings}
         updated = replace(record, requested_endpoints=requested)

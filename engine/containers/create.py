@@ -77,7 +77,8 @@ async def create(
     An image for another platform causes a warning, unless `platform` requests that platform.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
-    `owner` is the stack of the container and its new volumes; by default, the request's label.
+    `owner` is the stack that owns the container and its new volumes. It defaults to the stack
+    named in the request's labels.
 
     The record is persisted first and the writable layer is created last. A record without a layer
     is therefore an interrupted create, which the daemon rolls back at its next startup.
@@ -127,7 +128,7 @@ async def create(
 
 
 def _choose_image(env: ContainersEnv, ref: str, platform: str) -> tuple[ImageRecord, list[str]]:
-    """Return the image, and a warning if it is for another platform that was not requested."""
+    """Return the image, with a warning on a platform mismatch unless `platform` is set."""
     host_platform = env.images.platform
     if platform:
         return choose_image(env.images, ref, parse_platform(platform, host_platform)), []

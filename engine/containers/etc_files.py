@@ -74,7 +74,7 @@ def _get_hostname_addresses(
 ) -> list[str]:
     """Return the addresses that the container's hostname resolves to.
 
-    The ingress network carries only published ports: its IPv4 address is only a fallback.
+    The ingress IPv4 address is a last resort, since that network only serves published ports.
     """
     addresses: list[str] = []
     ingress_addresses: list[str] = []

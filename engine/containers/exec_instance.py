@@ -18,7 +18,7 @@ class ExecInstance(Struct, frozen=True, kw_only=True):
     """The request and state of one `docker exec` command.
 
     `directory` is the monitor's directory, known once the process has started. The `started` event
-    is set when the process runs or has failed to start; `ended` is set when it has exited.
+    is set once the process starts or fails to start; `ended` is set when it has exited.
     """
 
     id: str

@@ -36,7 +36,7 @@ _EXIT_NOT_STARTED = 126
 
 
 class ExecSession(Struct, frozen=True):
-    """A command about to start; `serve` attaches its client."""
+    """An accepted exec request; `serve` starts the command and attaches the client."""
 
     tty: bool
     serve: Callable[[Duplex], Awaitable[None]]
@@ -111,7 +111,7 @@ async def _serve(
     finally:
         stream.close()
     if end_reason is StreamEndReason.OUTPUT_ENDED:
-        # The client requests the exit code as soon as the stream ends.
+        # Wait until the exit is recorded: clients request the exit code when the stream ends.
         await instance.ended.wait()
     elif end_reason is StreamEndReason.DETACHED and (
         record := env.store.find(instance.container_id)

@@ -130,7 +130,7 @@ async def _wait_for_probe(
     probe: Probe,
     secret_env: list[str],
 ) -> tuple[int, str]:
-    """Return exit code and output, without secret values; a probe that takes too long is killed."""
+    """Return a probe's exit code and its output with secrets masked; kill it on timeout."""
     output = bytearray()
     collector = asyncio.ensure_future(_collect_output(env, monitored, stream, output))
     timer = asyncio.ensure_future(env.clock.sleep(probe.timeout_ns / SECOND_NS))

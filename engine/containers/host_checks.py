@@ -21,7 +21,7 @@ from skep.api.types.containers import HostConfig
 
 
 def check_host_config(env: ContainersEnv, host_config: HostConfig) -> tuple[HostConfig, list[str]]:
-    """Return the host configuration with its effective limits and masked paths, and warnings.
+    """Fill in the effective limits and masked paths; return the host config and any warnings.
 
     Errors:  InvalidArgument.
     """

@@ -45,7 +45,8 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
     live = env.live.get_or_create(record.id)
     live.expects_inspect = False
     if launching := live.launching:
-        # cAdvisor inspects as soon as the cgroup appears, and ignores stopped containers.
+        # Wait for the launch to finish: cAdvisor inspects a container as soon as its cgroup
+        # appears, and would ignore it if it were still reported as stopped.
         await asyncio.wait([launching], timeout=_LAUNCH_TIMEOUT_S)
         record = env.store.get(record.id)
     response = render_container(env, record)

@@ -49,8 +49,8 @@ async def launch(
 ) -> None:
     """Start the process of a stopped container, hand it to `supervise`, and record it as running.
 
-    The caller holds the container's lock. A failure is rolled back; the record then has the error
-    and an exit code of 126, 127 or 128.
+    The caller holds the container's lock. A failed launch is rolled back, and its error is
+    recorded with an exit code of 126, 127 or 128.
     """
     live = env.live.get_or_create(record.id)
     if live.teardown is not None:
@@ -100,7 +100,7 @@ async def _start_process(
 async def _spawn_monitor(
     env: ContainersEnv, record: ContainerRecord, stack: AsyncExitStack
 ) -> CreateContainer:
-    await env.files.write(record.id, {})  # creates the directory of the log
+    await env.files.write(record.id, {})  # creates the log directory
     config = record.config
     spec = MonitorSpec(
         container_id=record.id,

@@ -182,7 +182,7 @@ def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttr
 
 
 def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]:
-    """Return the ids of images whose layers are the first layers of this container's image."""
+    """Return the ids of images whose layer chain is a prefix of the container image's chain."""
     chain = set(record.chain_ids)
     return {record.image_id} | {
         image.id
@@ -199,7 +199,8 @@ def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
         store.get_image_id(name) == record.image_id
         or record.image_id in (index.images if index else ())
         or _resolves_to_own_image(env, record)
-        or store.find(record.image_id) is not store.whole.find(record.image_id)  # it is hidden
+        # The image exists, but is not visible to the caller.
+        or store.find(record.image_id) is not store.whole.find(record.image_id)
         or name in store.list_names(record.image_id, store.list_namespaces(record.image_id))
     )
     return record.image_ref if is_current else record.image_id

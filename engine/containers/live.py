@@ -96,7 +96,7 @@ class LogSender(Protocol):
         """Read the log once more before finishing: the container may have restarted."""
 
     async def finish(self) -> None:
-        """Wait until the log is sent or the server proves unreachable; then stop."""
+        """Stop once the log is sent or the server is found to be unreachable."""
 
 
 class JsonLogs(Protocol):
@@ -120,7 +120,7 @@ class LiveContainer:
     """The in-memory state of one container.
 
     lock:              held during state changes.
-    exited:            notified at every exit, even before a restart by policy.
+    exited:            notified at every exit, even if the restart policy then restarts it.
     removed:           notified after the removal.
     execs:             exec instances by id.
     monitored:         the running process and its monitor (conmon).
@@ -137,7 +137,7 @@ class LiveContainer:
     failures:          consecutive runs with a nonzero exit code.
     restart_attempts:  consecutive restarts by the restart policy, for the back-off.
     readers:           clients that are still reading the process's output.
-    launching:         pending from the creation of the process until its outcome is recorded.
+    launching:         a future that is pending while the process is being created and started.
     commit_started_s:  when `docker commit` paused the container; None outside a commit.
     """
 

@@ -48,7 +48,7 @@ class LogServerUnreachable(Unavailable):
 
 
 class _Checkpoint(Struct, frozen=True, array_like=True):
-    """How much of a log was sent; `buffered` is the incomplete output before `position`."""
+    """The position to resume a log from; `buffered` holds partial lines read but not yet sent."""
 
     position: FilePosition
     buffered: BufferedOutput
@@ -98,7 +98,7 @@ async def _connect_before_start(destination: LogDestination) -> LogConnection:
 def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the container's log in the background until it has exited and everything is sent.
 
-    This includes the copy in Docker's JSON format. A delivery that is still running is reused.
+    This also updates the log's copy in Docker's JSON format. A running forwarder is reused.
     """
     if env.live.json_logs is not None:
         env.live.json_logs.update(record)
@@ -169,15 +169,15 @@ class LogForwarder:
         self._destination = _create_destination(env, record)
         self._connection = connection
         self._unreachable = asyncio.Event()
-        self._may_grow = False
+        self._expects_more_output = False
         self._task = env.live.spawn(self._run(), f"log:{record.id}")
 
     def recheck(self) -> None:
         """Read the log once more before finishing: the container may have restarted."""
-        self._may_grow = True
+        self._expects_more_output = True
 
     async def finish(self) -> None:
-        """Wait until the log is sent or the server proves unreachable; then stop."""
+        """Stop once the log is sent or the server is found to be unreachable."""
         unreachable = asyncio.ensure_future(self._unreachable.wait())
         await asyncio.wait(
             {self._task, unreachable},
@@ -195,7 +195,9 @@ class LogForwarder:
         try:
             await self._resume(cursor)
             await self._send_all(cursor)
-            while self._may_grow:  # the container has restarted during the release
+            while (
+                self._expects_more_output
+            ):  # the container restarted while the destination was released
                 await self._send_all(cursor)
         finally:
             cursor.close()
@@ -229,18 +231,18 @@ class LogForwarder:
     async def _send_next(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         """Send the next block, or wait for one; return False when the log is complete."""
         exited = self._env.live.get_or_create(self._record.id).exited.subscribe()
-        grown = self._delivery.watch_next_write(self._path)
+        log_written = self._delivery.watch_next_write(self._path)
         try:
-            self._may_grow = self._is_running()
+            self._expects_more_output = self._is_running()
             if await self._send_block(cursor, encode):
                 return True
-            if not self._may_grow:
+            if not self._expects_more_output:
                 return await self._send_unterminated_lines(cursor, encode)
-            futures: set[asyncio.Future[Any]] = {exited, grown}
+            futures: set[asyncio.Future[Any]] = {exited, log_written}
             await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         finally:
             exited.cancel()
-            grown.cancel()
+            log_written.cancel()
         await self._env.clock.sleep(_BATCH_DELAY_S)
         return True
 

@@ -27,7 +27,7 @@ async def is_plugin_readable(env: ContainersEnv, name: str) -> bool:
 
 
 def create_destination(env: ContainersEnv, record: ContainerRecord) -> PluginDestination:
-    """Return the destination of a container's log. The plugin gets no secret variables."""
+    """Return the destination of a container's log. Secrets are not passed to the plugin."""
     config = record.host_config.LogConfig
     info = LoggerInfo(
         Config=config.Config or {},

@@ -1,4 +1,4 @@
-"""The lint checks of stages, of instructions, and those that need the planner's state."""
+"""Lint checks for stages and instructions, including the checks that the planner runs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run the build checks that need only the Dockerfile. `checks.py` also has the planner's."""
+"""Run the build checks that need only the Dockerfile. The planner runs the remaining checks."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ class LintWarning:
 
     @property
     def short(self) -> str:
-        """The line that clients show."""
+        """The one-line summary that clients show."""
         return f"{self.rule.name}: {self.text} (line {self.lines.first})"
 
 

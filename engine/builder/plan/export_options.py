@@ -24,7 +24,7 @@ _BOOLEAN_ATTRIBUTES = frozenset({
     "push-by-digest", "registry.insecure", "rewrite-timestamp", "store", "tar", "unpack",
 })  # fmt: skip
 _ON_BY_DEFAULT = frozenset({"image-manifest", "oci-mediatypes", "store"})
-# Clients act on `context`, `dest`, `digest`, `reset`, `src` and `tag` themselves. buildx adds
+# Clients handle `context`, `dest`, `digest`, `reset`, `src` and `tag` themselves. buildx adds
 # `unpack=false` to a push, as a hint that the image need not run locally; Compose adds `load`.
 _IMAGE_ATTRIBUTES = frozenset({
     "name", "push", "unpack", "oci-mediatypes", "attestation-inline", "source-date-epoch",

@@ -1,4 +1,4 @@
-"""Build options of both APIs, and the build arguments that configure the builder itself."""
+"""Options for BuildKit and classic builds, and the build arguments that configure the builder."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def detect_context_kind(url: str) -> ContextKind:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StepLimits:
-    """Limits of each step's processes; 0 and "" mean the defaults.
+    """Resource limits for each build step; 0 and "" select the defaults.
 
     `ulimits` are (name, soft, hard).
     """

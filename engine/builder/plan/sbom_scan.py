@@ -127,7 +127,7 @@ def _find_extra_sources(planned: PlannedStages) -> dict[str, Source]:
 
 
 def _get_build_arg(state: StageState, name: str) -> str:
-    """Return the value of the stage's ARG, else of the global ARG. ENV is not consulted."""
+    """Return an ARG's value in the stage, falling back to the global ARG. ENV is not consulted."""
     values: Mapping[str, str] = (
         state.variables if name in state.arguments else state.scope.arguments
     )

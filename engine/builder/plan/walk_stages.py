@@ -1,4 +1,4 @@
-"""Apply the instructions of every stage that a target depends on, each by its handler."""
+"""Dispatch the instructions of every stage that a target depends on to their handlers."""
 
 from __future__ import annotations
 

@@ -56,7 +56,7 @@ class ProgressJournal:
     async def follow(self, interval_s: float = 0) -> AsyncIterator[list[ProgressEvent]]:
         """Yield all events in batches, until the journal is closed.
 
-        After a batch, events collect for `interval_s`, or until the journal is closed.
+        After each batch, wait `interval_s` for more events, unless the journal closes first.
         """
         position = 0
         while True:

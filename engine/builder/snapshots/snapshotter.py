@@ -184,7 +184,7 @@ class StepSnapshotter(OverlaySnapshotter):
                 _remove_volatile_marker(snapshot_dir)
                 mount("overlay", target, "overlay", 0, mount_options + self._options + _VOLATILE)
             except OSError as error:
-                if error.errno != errno.EINVAL:  # kernels before 5.10
+                if error.errno != errno.EINVAL:  # kernels before 5.10 reject `volatile`
                     raise
                 mount("overlay", target, "overlay", 0, mount_options + self._options)
 

@@ -1,1 +1,1 @@
-"""The solver: takes the steps of a plan from the cache, or runs them."""
+"""The solver: runs the steps of a plan, reusing cached results where possible."""

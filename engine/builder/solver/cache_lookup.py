@@ -51,7 +51,7 @@ async def create_query(
 ) -> CacheQuery:
     """Compute a step's cache keys. This hashes the contents of the context files that it reads.
 
-    Errors:  NoSuchSource, and errors of fetching a source.
+    Errors:  NoSuchSource, and any error from fetching a source.
     """
     parts = list_inputs(step.action)
     sources = [results[part.source.step] for part in parts if isinstance(part.source, StepFiles)]

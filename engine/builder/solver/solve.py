@@ -1,4 +1,4 @@
-"""Solve a plan: take each step from the cache, or execute it."""
+"""Solve a plan: reuse each step's cached result, or execute the step on a cache miss."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _STEPS_PER_BATCH = 100
 
 @dataclass(frozen=True, slots=True)
 class _SolveState:
-    """The state of one solve, by step ID. A step's result is present once its event is set."""
+    """The results of one solve, by step ID. A result is ready once its `finished` event is set."""
 
     job: BuildJob
     results: dict[str, LayerChain] = field(default_factory=dict)

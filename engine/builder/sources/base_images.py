@@ -1,4 +1,4 @@
-"""Resolve the base images of a build: locally, or by a pull with the client's credentials."""
+"""Resolve a build's base images from the local store, or pull them with client credentials."""
 
 from __future__ import annotations
 

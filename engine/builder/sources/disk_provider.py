@@ -89,7 +89,7 @@ class DiskSourceProvider:
             lease.release()
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a tree by path."""
+        """Read small files from a tree, and return their contents by path."""
         contents = await asyncio.to_thread(
             lambda: {path: _read_file(tree.root, path) for path in paths}
         )
@@ -138,7 +138,7 @@ class DiskSourceProvider:
 
 
 def _is_archive(directory: Path) -> bool:
-    """Return whether the only file of a directory is an archive."""
+    """Return whether the single file in a directory is an archive."""
     [name] = os.listdir(directory)
     directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:

@@ -63,9 +63,9 @@ class SourceFetcher:
     async def fetch_context(
         self, url: str, dockerfile: str, *, keep_git_dir: bool = False, owner: str = ""
     ) -> FileTree:
-        """Return a remote build context. A plain Dockerfile is saved as `dockerfile`.
+        """Return a remote build context. A plain Dockerfile is saved at the path `dockerfile`.
 
-        `owner` replaces the owners of an archive's files.
+        If set, `owner` overrides the ownership of files extracted from an archive.
         """
         provider = self._env.sources
         if not is_http_url(url):

@@ -1,7 +1,7 @@
 """Check out Git repositories with the `git` binary, isolated from the host's configuration.
 
-Git reads no configuration, hooks, keys or passwords of the daemon's user. Only network transports
-are allowed, also for submodules.
+Git never reads the daemon user's configuration, hooks, keys or passwords. Only network transports
+are allowed, including for submodules.
 """
 
 from __future__ import annotations

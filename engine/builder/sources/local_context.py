@@ -86,7 +86,7 @@ class LocalContexts:
         """Return the patterns of a named context's `.dockerignore`. Errors: InvalidArgument."""
         content = (await self._client.read(name, [IGNORE_FILE])).get(IGNORE_FILE, b"")
         patterns = await asyncio.to_thread(parse_dockerignore, content)
-        await asyncio.to_thread(PathPatterns, patterns)  # validates them, and their limits
+        await asyncio.to_thread(PathPatterns, patterns)  # checks syntax and size limits
         return patterns
 
 

@@ -1,4 +1,4 @@
-"""Base images from an OCI layout of the client: `--build-context base=oci-layout://DIR`."""
+"""Base images from a client-side OCI layout: `--build-context base=oci-layout://DIR`."""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ class SourceProvider(Protocol):
     async def download(
         self, source: RemoteFile, progress: DownloadProgress, authorization: str = ""
     ) -> SourceLease:
-        """Download a file, and provide a directory that contains only this file.
+        """Download a file, and lease a directory that contains only this file.
 
         The file is named after the URL, has mode 0600, and has Last-Modified as its mtime.
         A cached file is downloaded again only if the server has a newer one. `authorization` is
@@ -88,12 +88,13 @@ class SourceProvider(Protocol):
     ) -> SourceLease:
         """Provide a build context from an HTTP URL: an unpacked archive, or one Dockerfile.
 
-        The Dockerfile gets the name `dockerfile`. `owner` (`uid:gid`) replaces an archive's owners.
+        A plain Dockerfile is saved at the path `dockerfile`. If set, `owner` (`uid:gid`) overrides
+        the ownership of files extracted from an archive.
         Errors:  as `download`.
         """
 
     async def read(self, tree: FileTree, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a tree by path, omitting missing ones.
+        """Read small files from a tree; return their contents by path, omitting missing files.
 
         Errors:  InvalidArgument (too large).
         """

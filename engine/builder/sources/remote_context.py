@@ -48,7 +48,7 @@ class RemoteContext:
         return await self._client.credentials(host)
 
     async def secret(self, secret_id: str) -> bytes | None:
-        """Return a secret of the client."""
+        """Return one of the client's secrets."""
         return await self._client.secret(secret_id)
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
@@ -58,7 +58,7 @@ class RemoteContext:
     async def forward_ssh_agent(
         self, agent_id: str, reader: AsyncIterator[bytes]
     ) -> AsyncIterator[bytes]:
-        """Relay a connection to an SSH agent of the client."""
+        """Relay a connection to one of the client's SSH agents."""
         return await self._client.forward_ssh_agent(agent_id, reader)
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
@@ -70,7 +70,7 @@ class RemoteContext:
         await self._client.send_directory(exporter, root, subdir)
 
     def content_store(self, name: str) -> Registry:
-        """Return a content store of the client."""
+        """Return one of the client's content stores."""
         return self._client.content_store(name)
 
 

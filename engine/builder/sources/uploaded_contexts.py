@@ -114,7 +114,7 @@ class UploadedClient:
     async def open_directory(
         self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
-        """Implement `BuildClient.open_directory`. All files are already here."""
+        """Implement `BuildClient.open_directory`. The files need no transfer."""
         _check_context_name(request.name)
         exclude = tuple(request.exclude)
         async with self._ignore_lock:
