@@ -74,7 +74,7 @@ class NodeAudit:
             self._tasks.append(asyncio.create_task(self._shipper.run()))
 
     async def search(self, arguments: Arguments, *, with_manager: bool) -> AuditPage:
-        """Search the daemon's files, and the manager's if asked to. Errors: InvalidArgument."""
+        """Search the daemon's log, and optionally the manager's. Errors: InvalidArgument."""
         page = await self.recorder.search(arguments, *([MANAGER] if with_manager else []))
         if self._shipper is not None and self._shipper.problem:
             page.Warnings.append(f"records are not shipped: {self._shipper.problem}")
@@ -88,7 +88,7 @@ class NodeAudit:
 
 # Send the audit records of this node's daemon and manager to the server of a log driver.
 #
-# The shipper follows the files, and saves its positions. No request waits for the server, and a
+# The shipper tails the files, and checkpoints its offsets. No request waits for the server, and a
 # restarted daemon resumes where it stopped. Records in flight may be delivered twice.
 
 _SOURCE_NAME: Final = "skep-audit"
@@ -98,7 +98,7 @@ _TIME: Final = re.compile(rb'"Time":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9})Z"')
 
 
 class AuditShipper:
-    """Ships the files in a directory. `problem` is the reason for a delay, or ""."""
+    """Ships the audit logs in a directory. `problem` is the current shipping error, or ""."""
 
     def __init__(
         self, directory: Path, config: LogConfig, delivery: LogDelivery, clock: Clock
@@ -167,7 +167,7 @@ class AuditShipper:
         checkpoint = await self._delivery.load_checkpoint(self._checkpoint_name)
         try:
             return msgspec.json.decode(checkpoint, type=dict[str, Position])
-        except msgspec.MsgspecError:  # there is none yet, or a power cut has truncated it
+        except msgspec.MsgspecError:  # the checkpoint is missing, or truncated by a power loss
             return {}
 
     def _report(self, problem: str) -> None:
@@ -195,5 +195,5 @@ def _create_encoder(config: LogConfig) -> LineEncoder:
 
 def _to_log_line(line: bytes) -> LogLine:
     match = _TIME.search(line)
-    moment = match[1] if match else format_time(time.time_ns()).removesuffix("Z").encode()
-    return LogLine(b"stdout", moment + b"+00:00", line)
+    timestamp = match[1] if match else format_time(time.time_ns()).removesuffix("Z").encode()
+    return LogLine(b"stdout", timestamp + b"+00:00", line)

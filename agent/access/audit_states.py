@@ -87,7 +87,7 @@ def _describe_volume(volume: VolumeRecord, scope: AccessScope | None) -> ObjectS
 
 
 def _find_host_path(volume: VolumeRecord) -> str:
-    # The device of another kind of mount may be an address with credentials.
+    # Report only bind mounts: for other mount types, `device` may contain credentials.
     is_bind = volume.is_local and is_bind_volume(volume.options)
     return volume.options.get("device", "") if is_bind else ""
 

@@ -73,13 +73,13 @@ class AccessReplica:
         return next((user for user in users if user is not None and user.Name == name), None)
 
     async def load(self, records: Records) -> None:
-        """Read the stored copy. Call this before the API serves."""
+        """Read the stored copy. Call this before the API starts serving."""
         self._records = records
         if documents := await records.load("access"):
             self._set_documents(documents)
 
     async def set_enabled(self, *, is_enabled: bool) -> None:
-        """Remove the copy, or refuse all users but root until the cluster's policy arrives."""
+        """Clear the replica if disabled; if enabled, allow only root until the policy arrives."""
         if not is_enabled:
             await self.apply(AccessUpdate(0, is_complete=True, documents={}))
         elif self._policy is None:
@@ -152,13 +152,13 @@ class AccessSync:
         await self._replica.set_enabled(is_enabled=is_enabled)
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Apply and confirm updates while the session lasts. Errors: those of the dispatcher."""
+        """Apply and confirm updates while the session lasts. Dispatcher errors propagate."""
         while True:
             await self._changed.wait_for(lambda: self._is_enabled)
             await self._follow_until_removed(dispatcher, session_id)
 
     async def _follow_until_removed(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        # A removal empties the copy, so a new policy needs a new stream with all documents.
+        # Removing the policy clears the replica, so a new policy needs a new stream to resync.
         removals = self._removals
 
         async def follow() -> None:

@@ -57,6 +57,6 @@ def _find_revealing_stack(engine: Engine, request: AccessRequest) -> OwnedObject
     assert rights is not UNRESTRICTED
     # The same name can refer to a different image in each scope, so compare by ID.
     image_id = restrict_images(images, rights, "inspect").store.resolve(request.target).id
-    is_held = restrict_images(images, rights, "reveal").store.find(image_id) is not None
-    stacks = rights.list_granted_stacks("reveal", "image") if is_held else ()
+    may_reveal = restrict_images(images, rights, "reveal").store.find(image_id) is not None
+    stacks = rights.list_granted_stacks("reveal", "image") if may_reveal else ()
     return OwnedObject(min(stacks, default=""))

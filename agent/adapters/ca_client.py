@@ -48,7 +48,7 @@ class GrpcCaClient:
 async def ask_source_address(address: str, token: str) -> SourceAddress:
     """Return the address at which a manager sees this machine.
 
-    Errors:  those of a join; Unsupported from a manager up to release 0.3.0.
+    Errors:  the same as for a join; Unsupported if the manager runs release 0.3.0 or older.
     """
     await import_library("grpc.aio")
     try:

@@ -16,7 +16,7 @@ from itertools import islice
 from typing import TypeVar
 
 _LENGTH_S = 0.01
-# The iterations between two slices. They take microseconds if they are empty.
+# Event loop iterations to let pass between slices. Idle iterations take only microseconds.
 _GAP_ITERATIONS = 8
 # After waiting this long, a task runs out of turn, so that slow loop iterations cannot starve it.
 _MAX_WAIT_S = 0.03

@@ -1,6 +1,6 @@
 """Prevent restricted users from directing the registry client to the node's local addresses.
 
-Other programs listen there too, and trust their clients because they are local.
+Other programs listen on those addresses too, and implicitly trust local clients.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _LOOKUP_TIMEOUT_S: Final = 10
 
 
 async def check_registry(domain: str, rights: Rights | None, scopes: Sequence[AccessScope]) -> None:
-    """Refuse a local registry that no scope lists. `rights` is None for a task.
+    """Reject a local registry unless a scope allows it. `rights` is None for swarm tasks.
 
     Errors:  PermissionDenied.
     """

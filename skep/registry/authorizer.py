@@ -130,10 +130,10 @@ class Authorizer:
         ) as response:
             if response.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
                 head = OutboundResponse(response.status, response.headers)
-                is_page = response.content_type == "text/html"
-                # A server with Basic authentication may send its 401 as a page.
-                is_own = response.status == HTTPStatus.UNAUTHORIZED or not is_page
-                if is_foreign(head, has_own_format=is_own):
+                is_html = response.content_type == "text/html"
+                # A server with Basic authentication may send its 401 as an HTML page.
+                has_expected_format = response.status == HTTPStatus.UNAUTHORIZED or not is_html
+                if is_foreign(head, has_own_format=has_expected_format):
                     raise ForeignResponse(realm, describe_foreign(head))
                 raise TokenRequestDenied
             if response.status != HTTPStatus.OK:

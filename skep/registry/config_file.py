@@ -27,7 +27,7 @@ class RegistryConfig(Struct, frozen=True, kw_only=True, omit_defaults=True, rena
 
     @property
     def max_download_attempts(self) -> int:
-        """The number of attempts: few, since a client waits for the result."""
+        """The number of attempts per download; kept low because a client is waiting."""
         return 2
 
 
@@ -49,7 +49,7 @@ def read_registry_config(path: Path) -> RegistryConfig:
 
 
 def write_registry_config(path: Path, settings: RegistrySettings) -> None:
-    """Write the settings, or remove the file if it would have no entry. Errors: OSError."""
+    """Write the settings, or remove the file if they are empty. Errors: OSError."""
     if not settings.insecure_registries and not settings.registry_mirrors:
         path.unlink(missing_ok=True)
         return

@@ -62,7 +62,7 @@ class AuthProvider(Protocol):
     """A build client that fetches tokens itself, so its password never reaches the daemon."""
 
     async def token(self, realm: str, service: str, scopes: Sequence[str]) -> BearerToken:
-        """Return a token for a registry. Errors: those that the client reports."""
+        """Return a token for a registry. Errors: any error that the client reports."""
 
     async def login(self) -> AuthConfig | None:
         """Return the credentials, for registries without a token server."""

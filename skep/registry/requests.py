@@ -176,8 +176,8 @@ class RegistryRequests:
         url = f"{endpoint.url}/v2/{reference.path}/{request.target}"
         response = await self._send(endpoint, url, request, None if endpoint.is_mirror else auth)
         # A registry may give a blob any media type, but only a proxy answers other paths with HTML.
-        is_page = response.content_type == "text/html" and not request.target.startswith("blobs/")
-        if response.status in _FOUND and not is_page:
+        is_html = response.content_type == "text/html" and not request.target.startswith("blobs/")
+        if response.status in _FOUND and not is_html:
             return response
         try:
             with translate_errors(url):
@@ -194,26 +194,28 @@ class RegistryRequests:
     ) -> None:
         """Reject a response that is not the registry's. Errors: RegistryBusy, RegistryUnreachable.
 
-        Some registries send errors without the specification's JSON. Such an error is the
-        registry's own if a ping of `/v2/` reaches the registry.
+        Some registries do not use the specification's JSON error format. Such an error is
+        attributed to the registry if a ping of `/v2/` reaches the registry.
         """
         if (
             response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
         ):  # an outage, regardless of the sender
             return
         received = OutboundResponse(response.status, response.headers, body)
-        is_own = response.status not in _FOUND and (
+        is_from_registry = response.status not in _FOUND and (
             has_error_code(body)
             or VERSION_HEADER in response.headers
-            or await self._is_registry_there(endpoint)
+            or await self._is_registry_reachable(endpoint)
         )
-        if not is_foreign(received, has_own_format=is_own):
+        if not is_foreign(received, has_own_format=is_from_registry):
             return
         error = ForeignResponse(url, describe_foreign(received))
-        is_limit = response.status == HTTPStatus.TOO_MANY_REQUESTS
-        raise with_retry_after(TooManyRequests(error.message) if is_limit else error, response)
+        is_rate_limited = response.status == HTTPStatus.TOO_MANY_REQUESTS
+        raise with_retry_after(
+            TooManyRequests(error.message) if is_rate_limited else error, response
+        )
 
-    async def _is_registry_there(self, endpoint: RegistryEndpoint) -> bool:
+    async def _is_registry_reachable(self, endpoint: RegistryEndpoint) -> bool:
         url = f"{endpoint.url}/v2/"
         probe = RegistryRequest("GET", url, "", _FOUND)
         async with await self._follow_redirects(endpoint, url, probe, None) as response:
@@ -279,7 +281,7 @@ class RegistryRequests:
         ) as response:
             needs_auth = response.status == HTTPStatus.UNAUTHORIZED
             challenges = response.headers.getall("WWW-Authenticate", []) if needs_auth else []
-        if needs_auth or response.status == HTTPStatus.OK:  # another status may be a proxy's
+        if needs_auth or response.status == HTTPStatus.OK:  # other statuses may come from a proxy
             self._challenges.put(endpoint, challenges)
         return challenges
 

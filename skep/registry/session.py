@@ -175,10 +175,10 @@ async def read_body_prefix(response: aiohttp.ClientResponse, limit: int) -> byte
 
 @dataclass(slots=True)
 class RegistryActivity:
-    """The network waits of one operation.
+    """Tracks the pending network I/O and the progress of one operation.
 
-    awaited_hosts:  the server of each wait in progress, the oldest first.
-    answer_count:   the responses and chunks that have arrived.
+    awaited_hosts:  the host of each pending request or read, oldest first.
+    answer_count:   the number of responses and chunks received so far.
     """
 
     awaited_hosts: list[str] = field(default_factory=list)
@@ -196,7 +196,7 @@ _activity: ContextVar[RegistryActivity | None] = ContextVar("registry_activity",
 
 @contextmanager
 def record_wait(host: str, *, is_answered: bool = True) -> Iterator[None]:
-    """Record a wait for a server. With `is_answered`, its success counts as progress."""
+    """Mark a host as awaited during the block. With `is_answered`, success counts as progress."""
     if (activity := _activity.get()) is None:
         yield
         return

@@ -188,7 +188,7 @@ async def _extend_timeout(
     """Yield the chunks; each chunk that is sent extends the timeout."""
 
     def extend(delay_s: float) -> None:
-        # The client's own task sends the chunks, and may still run when the timeout has ended.
+        # The HTTP client sends chunks from its own task, which may outlive the timeout block.
         with suppress(RuntimeError):
             timeout.reschedule(asyncio.get_running_loop().time() + delay_s)
 

@@ -90,7 +90,8 @@ def check_status(url: str, response: aiohttp.ClientResponse) -> None:
     reason = HTTPStatus(status).phrase if status in set(HTTPStatus) else ""
     detail = f"invalid response status {status} {reason}".rstrip()
     if response.url.scheme == "http" and get_proxies().applies_to(str(response.url)):
-        detail += ", from the server or from the proxy"  # a download has no fixed format
+        # A download has no fixed format, so a proxy's error looks the same as the server's.
+        detail += ", from the server or from the proxy"
     message = f"failed to download {redact_credentials(url)}: {detail}"
     if status in {HTTPStatus.NOT_FOUND, HTTPStatus.GONE}:
         raise NotFound(message)

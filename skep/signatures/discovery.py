@@ -1,4 +1,4 @@
-"""Download the signatures of an image, in at most three round trips for a usual image.
+"""Download the signatures of an image, typically in at most three round trips.
 
     manifests/sha256-HEX.sig ------------------------------> blobs   (cosign's tag format)
     referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
@@ -46,7 +46,7 @@ _ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
 class SignatureSearch:
     """One search for the signatures of an image. A failure in one part does not stop the rest.
 
-    `reasons` names the parts that were rejected or left out. `failure` is the registry's first
+    `reasons` describes the artifacts rejected or skipped. `failure` is the registry's first
     error; if there is one, a valid signature may have been missed.
     """
 
@@ -65,7 +65,7 @@ class SignatureSearch:
         self._is_done = False
 
     async def run(self, timeout_s: float) -> None:
-        """Collect the signatures that the registry delivers in time."""
+        """Collect signatures until the search completes or times out."""
         try:
             async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
                 lists = group.create_task(
@@ -141,7 +141,7 @@ class SignatureSearch:
         await _run_all(*map(self._fetch_referrer, filterfalse(artifacts.is_other_artifact, unseen)))
 
     async def _fetch_others(self) -> None:
-        """Read the other referrers, since clients list signatures under wrong types."""
+        """Fetch referrers of other artifact types, since some clients mislabel signatures."""
         if self._others:
             await self._are_proofs_rejected.wait()
             others, self._others = self._others, []

@@ -31,8 +31,8 @@ class Repository(Protocol):
     async def read(self, path: str, *, accept: str, max_bytes: int) -> Document | None:
         """Get a path below `/v2/NAME/`; return None if the registry does not have it.
 
-        A longer body may be cut off at any point after `max_bytes` + 1 bytes. The caller detects
-        the excess, and checks digests.
+        An oversized body may be truncated anywhere after `max_bytes` + 1 bytes. The caller must
+        check the size and the digest.
         Errors:  SkepError, for every failure of the registry or the network.
         """
 

@@ -21,7 +21,7 @@ _SEARCH_TIMEOUT_S = 20.0
 class Verifier:
     """Verifies signatures; one valid signature by any of the given signers suffices.
 
-    `NotSigned` is a verdict about the image. Every other error means that there is no verdict.
+    `NotSigned` is a definitive result. Any other error means that verification was inconclusive.
     `cache_dir` holds the metadata of TUF repositories, and is created on first use.
     """
 
@@ -82,11 +82,11 @@ class Verifier:
         for instance in dict.fromkeys(candidate.instance for candidate in candidates):
             batch = [candidate for candidate in candidates if candidate.instance == instance]
             try:
-                answers = await self._sigstore.verify(instance, [item.check for item in batch])
+                rejections = await self._sigstore.verify(instance, [item.check for item in batch])
             except VerificationUnavailable as error:
                 failure = error
                 continue
-            for candidate, reason in zip(batch, answers, strict=True):
+            for candidate, reason in zip(batch, rejections, strict=True):
                 if reason is None:
                     return candidate.result
                 reasons.append(f"{candidate.result.proof.describe()}: {reason}")

@@ -1,4 +1,4 @@
-"""An agent's stubs of gRPC services. Unlike protoc's stubs, they do not import grpcio."""
+"""gRPC client stubs for the agent. Unlike protoc's stubs, they do not import grpcio."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ AnyChannel: TypeAlias = "grpc.aio.Channel | Channel"
 
 
 class AnyStub:
-    """The methods of a service such as `skep.v1.CA`, on a channel of grpcio or of `transport`."""
+    """A stub for a service such as `skep.v1.CA`, over either a grpcio or a Skep channel."""
 
     def __init__(self, channel: AnyChannel, service: str) -> None:
         self._channel = channel
@@ -31,5 +31,5 @@ class AnyStub:
             request_serializer=method.encode_request,
             response_deserializer=method.decode_response,
         )
-        setattr(self, name, call)  # later calls skip this method
+        setattr(self, name, call)  # cache it, so later lookups bypass `__getattr__`
         return call

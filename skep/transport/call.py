@@ -35,11 +35,11 @@ class Call(Http2Stream, ABC):
 
     @abstractmethod
     def on_change(self) -> None:
-        """React to headers, data or the end of the stream."""
+        """Handle new headers, new data, or the end of the stream."""
 
     @abstractmethod
     def on_connection_lost(self, reason: str) -> None:
-        """React to the end of the connection."""
+        """Handle the loss of the connection."""
 
     def _take_message(self) -> bytes | None:
         """Return the next message if it has arrived. Errors: MessageTooLarge, Unsupported."""
@@ -51,7 +51,7 @@ class Call(Http2Stream, ABC):
         return message
 
     async def _read_message(self) -> bytes | None:
-        """Return the next message; None at the end. Raise a failure only after all messages."""
+        """Return the next message, or None at EOF. Buffered messages precede any error."""
         self._messages_in_turn += 1
         if self._messages_in_turn > _MESSAGES_PER_TURN:
             self._messages_in_turn = 0

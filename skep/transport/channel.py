@@ -1,4 +1,4 @@
-"""A client's channel to one gRPC server, with the part of grpc.aio's interface that Skep uses.
+"""A gRPC client channel that implements the subset of the grpc.aio interface used by Skep.
 
 Unlike in grpcio, a failed call raises the server's SkepError, and a stream starts at its first use.
 """
@@ -39,7 +39,7 @@ class NotConnected(Unavailable):
 
 
 class Channel:
-    """Connects to host:port at the first call, and again after the connection was lost.
+    """Connects to host:port lazily on the first call, and reconnects after a disconnect.
 
     server_name:  the name that the server's certificate must contain, whatever the address.
     """
@@ -104,7 +104,7 @@ class Channel:
         return None
 
     def read_sender_info(self) -> SenderInfo:
-        """Return the kernel's measurements of the connection; zeros if there is none."""
+        """Return the connection's TCP statistics, or zeros if not connected."""
         if not self.connections:
             return SenderInfo(round_trip_s=0, delivered_bytes=0, has_backlog=False)
         return read_sender_info(self.connections[-1].socket)
@@ -203,7 +203,7 @@ class _ClientConnection(Connection["ClientCall"]):
 
 
 class ClientCall(Call):
-    """A call at the client. Await it for its one response, or iterate over its responses.
+    """A client-side call. Await it for a unary response, or iterate over streamed responses.
 
     Cancelling a task that waits for the call cancels the call.
     Errors:  the server's SkepError; NotConnected; Unavailable if the connection breaks; Expired.
@@ -238,7 +238,7 @@ class ClientCall(Call):
         self._on_done: Callable[[ClientCall], None] | None = None
 
     def __await__(self) -> Generator[Any, None, Any]:
-        return self._read_only_response().__await__()
+        return self._read_unary_response().__await__()
 
     def __aiter__(self) -> Self:
         return self
@@ -290,7 +290,7 @@ class ClientCall(Call):
         return self._is_done
 
     def add_done_callback(self, callback: Callable[[ClientCall], None]) -> None:
-        """Set the one function that is called when the call ends."""
+        """Set the callback to run when the call ends, replacing any previous callback."""
         self._on_done = callback
 
     def cancel(self) -> None:
@@ -313,7 +313,7 @@ class ClientCall(Call):
         """Fail the call."""
         self._finish(Unavailable(f"lost the connection to {self._channel.address}: {reason}"))
 
-    async def _read_only_response(self) -> Any:
+    async def _read_unary_response(self) -> Any:
         responses = []
         async for response in self:
             responses.append(response)
@@ -325,7 +325,7 @@ class ClientCall(Call):
         return responses[0]
 
     async def _start(self) -> None:
-        """Open the call's stream, and send the request of a method that takes exactly one."""
+        """Open the call's stream, and send the request unless the method is client-streaming."""
         method, channel, remaining_s = self._method, self._channel, self._timeout_s
         request, self._request = self._request, None
         data = b"" if method.has_request_stream else pack_message(method.encode_request(request))
@@ -348,7 +348,7 @@ class ClientCall(Call):
         await self._write_data(data, is_last=True)
 
     async def _connect(self) -> tuple[_ClientConnection | None, float | None]:
-        """Return the connection and the seconds until the deadline, or else end the call."""
+        """Return the connection and the seconds until the deadline; fail the call on error."""
         loop = asyncio.get_running_loop()
         try:
             async with asyncio.timeout(self._timeout_s) as timeout:

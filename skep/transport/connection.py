@@ -33,11 +33,11 @@ _READ_TURN_S: Final = 0.002
 # Calls block well before the output reaches this size. Only replies to a peer that sends without
 # reading can exceed it.
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
-# TCP doubles its retransmission timeout per loss, so this allows three in a row on a slow link.
+# TCP doubles its retransmission timeout on each loss, so this tolerates three consecutive losses.
 _PING_TIMEOUT_ROUND_TRIPS: Final = 20
 _KERNEL_UNSENT_BYTES: Final = 128 << 10
 STALL_TIMEOUT_S: Final = 20.0
-"""How long a stalled event loop or a slow link may delay the answer to a ping."""
+"""How long a stalled event loop or a slow link may delay a ping ACK."""
 
 CallT = TypeVar("CallT", bound="Call")
 
@@ -85,21 +85,21 @@ class Connection(ABC, Generic[CallT]):
         """Return how long the peer has to answer a ping."""
 
     def may_stay_silent(self, silence_s: float) -> bool:
-        """Return whether to omit a ping that is due."""
+        """Return whether to skip the keepalive ping that is due."""
         del silence_s
         return False
 
     @abstractmethod
     def on_received(self) -> None:
-        """React to the frames of one turn of the event loop."""
+        """Handle the frames received in one event loop iteration."""
 
     @abstractmethod
     def on_closed(self, reason: str) -> None:
-        """React to the end of the connection."""
+        """Handle the closing of the connection."""
 
     @property
     def unsent_bytes(self) -> int:
-        """The size of the output that the socket has not taken."""
+        """The number of buffered bytes not yet written to the socket."""
         return len(self._unsent) + self.http2.output_bytes
 
     def limit_kernel_backlog(self) -> None:
@@ -127,7 +127,7 @@ class Connection(ABC, Generic[CallT]):
             self.loop.call_soon(self.flush)
 
     def flush(self) -> None:
-        """Send as much of the output as the socket takes; the rest follows when it has room."""
+        """Write as much output as the socket accepts; the rest is sent once it is writable."""
         self._is_flush_scheduled = False
         if self.is_closed:
             return
@@ -166,7 +166,7 @@ class Connection(ABC, Generic[CallT]):
         self._is_socket_full = is_full
 
     def _read(self) -> None:
-        """Process records until the socket seems empty, or this connection has had its turn."""
+        """Process records until the socket seems empty, or the read time slice is used up."""
         turn_end_s = time.monotonic() + _READ_TURN_S
         self._is_reading = True
         try:
@@ -196,11 +196,11 @@ class Connection(ABC, Generic[CallT]):
         self.on_received()
 
     def _is_drained(self) -> bool:
-        """Return whether no input waits. Checking this is much cheaper than a read."""
+        """Return whether no input is pending. Checking this is much cheaper than a read."""
         return self.is_closed or not has_unread_input(self.socket)
 
     def on_violation(self, error: Http2Error) -> None:
-        """Tell the peer which rule it broke, and close the connection."""
+        """Send a GOAWAY with the protocol error, and close the connection."""
         for call in self.http2.take_changed():
             call.on_change()
         self.http2.go_away(error.code, str(error))
@@ -210,7 +210,7 @@ class Connection(ABC, Generic[CallT]):
     def _check_peer(self) -> None:
         """Ping a silent peer, and close the connection if the peer is dead."""
         if self._ping_sent_s is not None:
-            self._read()  # if this process was stalled, the answer is still in the socket
+            self._read()  # if this process was stalled, the ping ACK may be waiting unread
         if self.is_closed:
             return
         now_s = time.monotonic()
@@ -229,7 +229,7 @@ class Connection(ABC, Generic[CallT]):
             self._timer = self.loop.call_later(max(delay_s, 0.01), self._check_peer)
 
     def _compute_ping_wait_s(self, waited_s: float) -> float:
-        """Return how much longer to wait for the answer to a ping; at most 0 if it is overdue."""
+        """Return how much longer to wait for a ping ACK; zero or less if it is overdue."""
         link_timeout_s = _PING_TIMEOUT_ROUND_TRIPS * measure_round_trip_s(self.socket)
         timeout_s = min(max(self.get_ping_timeout_s(), link_timeout_s), STALL_TIMEOUT_S)
         if waited_s < timeout_s:

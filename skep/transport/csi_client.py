@@ -36,7 +36,7 @@ class CsiNotFound(CsiError):
 
 
 class CsiOutcomeUnknown(CsiError):
-    """A call has no final answer, and may still take effect."""
+    """A call got no definitive response, and may still take effect."""
 
 
 _ERROR_CLASS_BY_CODE: Final = {
@@ -48,14 +48,14 @@ _ERROR_CLASS_BY_CODE: Final = {
 
 @dataclass(frozen=True, slots=True)
 class CsiClient:
-    """The client of a plugin's service `Controller` or `Node`."""
+    """A client for a plugin's `Controller` or `Node` service."""
 
     plugin: str
     socket_path: Path
     service: str
 
     async def list_capabilities(self) -> set[int]:
-        """Return the numbers of the service's optional features. Errors: CsiError."""
+        """Return the service's capabilities as enum values. Errors: CsiError."""
         method = f"{self.service}GetCapabilities"
         response = await self.call(method, Empty(), Capabilities, _QUERY_TIMEOUT_S)
         return {capability.rpc.type for capability in response.capabilities}
@@ -97,7 +97,8 @@ class CsiClient:
 
 
 async def _connect(path: Path) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    # The path may exceed the 107 bytes of a socket address, and the plugin controls its last part.
+    # Connect through a file descriptor, since the path may exceed the 107-byte socket address
+    # limit. Do not follow a symlink, since the plugin controls the last path component.
     descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
     try:
         return await asyncio.open_unix_connection(f"/proc/self/fd/{descriptor}")

@@ -15,7 +15,7 @@ _NEXT_ADDRESS_AFTER_S: Final = 1.0
 
 
 async def dial(address: str, context: ssl.SSLContext, name: str) -> ssl.SSLSocket:
-    """Return a non-blocking socket to the server with this name at host:port. Errors: OSError."""
+    """Return a non-blocking TLS socket to host:port, verified against `name`. Errors: OSError."""
     tls_socket = context.wrap_socket(
         await open_tcp_socket(address), server_hostname=name, do_handshake_on_connect=False
     )
@@ -36,14 +36,16 @@ async def dial(address: str, context: ssl.SSLContext, name: str) -> ssl.SSLSocke
 
 
 async def open_tcp_socket(address: str) -> socket.socket:
-    """Resolve host:port anew, and connect to the first of its addresses that answers."""
+    """Resolve host:port without caching, and connect to the first reachable address."""
     loop = asyncio.get_running_loop()
     host, port = split_address(address)
-    try:  # an IP address needs no thread
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    try:  # an IP literal does not need the resolver thread
+        addresses = socket.getaddrinfo(
+            host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+        )
     except socket.gaierror:
-        found = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    *others, last = found
+        addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    *others, last = addresses
     for family, *_, target in others:
         with suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(_NEXT_ADDRESS_AFTER_S):

@@ -1,8 +1,8 @@
-"""Accept TCP connections and perform their TLS handshakes, within bounds of time and memory.
+"""Accept TCP connections and perform their TLS handshakes, with bounded time and memory.
 
 A handshake takes about 2 ms of CPU, so thousands at once would starve established connections.
 Each turn of the event loop therefore gives them one time slice. The newest connections go first:
-in a storm, the clients of the oldest are about to give up.
+during a connection storm, the longest-waiting clients are about to time out anyway.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _MAX_STARTED_HANDSHAKES: Final = 2_048  # each holds about 60 KB
 _RESERVED_FILES: Final = 256  # for Raft's log, snapshots and the HTTP API
 _LOG_INTERVAL_S: Final = 60.0
 _PEEK_BYTES: Final = 4096
-_WILDCARD_HOSTS: Final = ("", "0.0.0.0", "::")  # noqa: S104 - compared, not chosen
+_WILDCARD_HOSTS: Final = ("", "0.0.0.0", "::")  # noqa: S104 - only used for comparison
 
 
 def split_address(address: str) -> tuple[str, int]:
@@ -69,14 +69,14 @@ async def bind(address: str) -> list[socket.socket]:
 
 
 class _Handshake:
-    """A connection from its acceptance to the end of its TLS handshake."""
+    """An accepted connection whose TLS handshake has not completed."""
 
     __slots__ = ("socket", "timer")
 
     timer: asyncio.TimerHandle
 
     def __init__(self, tcp_socket: socket.socket) -> None:
-        self.socket = tcp_socket  # an SSLSocket from the first step on
+        self.socket = tcp_socket  # replaced by an SSLSocket once the handshake starts
 
 
 class TlsListener:
@@ -103,7 +103,7 @@ class TlsListener:
         # Ordered sets, oldest first. The last two hold the handshakes whose sockets are ready.
         self._pending: dict[_Handshake, None] = {}
         self._started: dict[_Handshake, None] = {}
-        self._ready_first: dict[_Handshake, None] = {}
+        self._ready_priority: dict[_Handshake, None] = {}
         self._ready: dict[_Handshake, None] = {}
         self._is_turn_scheduled = False
         self._next_log_s = 0.0
@@ -151,7 +151,7 @@ class TlsListener:
         handshake.timer = self._loop.call_later(HANDSHAKE_TIMEOUT_S, self._on_timeout, handshake)
 
     def _on_timeout(self, handshake: _Handshake) -> None:
-        """Drop a handshake, unless its client is waiting for this server."""
+        """Drop a timed-out handshake, unless this server has yet to read the client's data."""
         if is_established(handshake.socket) and has_unread_input(handshake.socket):
             self._start_timer(handshake)
         else:
@@ -159,8 +159,8 @@ class TlsListener:
 
     def _on_ready(self, handshake: _Handshake) -> None:
         self._stop_polling(handshake)
-        is_first = handshake in self._started or _is_urgent(handshake.socket)
-        (self._ready_first if is_first else self._ready)[handshake] = None
+        has_priority = handshake in self._started or _is_urgent(handshake.socket)
+        (self._ready_priority if has_priority else self._ready)[handshake] = None
         self._schedule_turn()
 
     def _schedule_turn(self) -> None:
@@ -170,10 +170,10 @@ class TlsListener:
 
     def _run_turn(self) -> None:
         self._is_turn_scheduled = False
-        for ready in filter(None, (self._ready_first, self._ready)):
+        for ready in filter(None, (self._ready_priority, self._ready)):
             self._on_wait(measure_input_wait_s(next(iter(ready)).socket))
         time_slice = TimeSlice()
-        while ready := self._ready_first or self._ready:
+        while ready := self._ready_priority or self._ready:
             self._step(ready.popitem()[0])
             if time_slice.is_over():
                 self._schedule_turn()
@@ -201,7 +201,7 @@ class TlsListener:
             self._on_connection(tls_socket)
 
     def _start(self, handshake: _Handshake) -> ssl.SSLSocket:
-        """Return a handshake's TLS socket, which its first step creates."""
+        """Return a handshake's TLS socket, creating it on first use."""
         if not isinstance(handshake.socket, ssl.SSLSocket):
             if len(self._started) >= _MAX_STARTED_HANDSHAKES:
                 self._drop(next(iter(self._started)))
@@ -219,7 +219,7 @@ class TlsListener:
 
     def _remove(self, handshake: _Handshake) -> None:
         handshake.timer.cancel()
-        for handshakes in (self._pending, self._started, self._ready_first, self._ready):
+        for handshakes in (self._pending, self._started, self._ready_priority, self._ready):
             handshakes.pop(handshake, None)
 
     def _stop_polling(self, handshake: _Handshake) -> None:

@@ -2,8 +2,8 @@
 
 A handler takes the request, or an async iterator of requests, and the `ServerCall`. It returns one
 response or a `FeedResponse`, or is an async generator of responses. A SkepError becomes the call's
-status. An async handler runs in a task, which ends with the call. A plain function with one request
-runs as soon as that is read, and costs much less.
+status. An async handler runs in a task, which ends with the call. A synchronous handler for a unary
+request runs inline as soon as the request is read, which is much cheaper.
 """
 
 from __future__ import annotations
@@ -174,7 +174,7 @@ class ServerConnection(Connection["ServerCall"]):
         return self.http2.has_settings and not self.http2.streams and silence_s < _IDLE_PING_S
 
     def on_received(self) -> None:
-        """Do nothing: each call reacts to its own frames."""
+        """Do nothing: each call handles its own frames."""
 
     def on_violation(self, error: Http2Error) -> None:
         """Log the violation, and close the connection."""
@@ -199,7 +199,7 @@ class FeedResponse(Generic[T]):
 
 
 class ServerCall(Call):
-    """A call at the server, and the async iterator of its requests.
+    """A server-side call, which is also an async iterator over its requests.
 
     It has a task only while its handler awaits something, or its feed has values to send.
     """
@@ -247,7 +247,7 @@ class ServerCall(Call):
         self._cancel()
 
     def _start(self) -> None:
-        """Run the handler, unless its one request has yet to arrive."""
+        """Run the handler, unless its unary request has not arrived yet."""
         server = self.connection.server
         if self.id == 1 and self.headers:
             self.connection.note_user_agent(self.headers.get("user-agent", ""))
@@ -281,7 +281,7 @@ class ServerCall(Call):
         raise InvalidArgument(f"the call of {self.path} has no request")
 
     def _respond(self, result: Any) -> None:
-        """Send the result of a plain function, starting a task only if the write would block."""
+        """Send a synchronous handler's result, starting a task only if the write would block."""
         if isinstance(result, FeedResponse):
             self._follow(result)
             self._on_feed_woken()
@@ -311,7 +311,7 @@ class ServerCall(Call):
 
     def _on_feed_woken(self) -> None:
         if self._task is None:
-            # The task must not inherit the variables of the code that woke the feed.
+            # The task must not inherit the context variables of the code that woke the feed.
             Context().run(self._start_task, self._send_feed, self._source)
 
     async def _send_feed(self, source: FeedResponse[Any]) -> None:
@@ -326,7 +326,7 @@ class ServerCall(Call):
         self.connection.server.supervise(self._task)
 
     async def _run(self, work: Callable[..., Awaitable[None]], arguments: tuple[Any, ...]) -> None:
-        """Do a part of the call, and then end the call unless it follows a feed."""
+        """Run `work`, and then finish the call unless it is streaming a feed."""
         try:
             await work(*arguments)
         except asyncio.CancelledError:
@@ -341,7 +341,7 @@ class ServerCall(Call):
             self._task = None
 
     def _pack(self, response: Any) -> bytes:
-        """Return the data of a response, and send the headers that precede the first."""
+        """Encode a response, and send the response headers if they have not been sent yet."""
         data = pack_message(self._method.encode_response(response))
         if self._failure is not None:
             raise self._failure

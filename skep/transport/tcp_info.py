@@ -28,12 +28,13 @@ class SenderInfo(NamedTuple):
 
 
 def read_sender_info(tcp_socket: socket.socket) -> SenderInfo:
-    """Return the kernel's measurements, which a busy process at either end does not distort."""
+    """Return the kernel's TCP statistics, which are unaffected by process load on either end."""
     info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _SENDER_INFO.size)
     in_flight, mean_us, deviation_us, delivered_bytes, unsent_bytes, min_us = _SENDER_INFO.unpack(
         info.ljust(_SENDER_INFO.size, b"\0")
     )
-    # The mean stays high long after one late packet, and the minimum misses a change for minutes.
+    # Combine both RTT estimates: the mean stays high long after one late packet, and the minimum
+    # takes minutes to reflect a change.
     round_trip_us = max(mean_us - deviation_us, min(min_us, mean_us))
     return SenderInfo(round_trip_us / 1e6, delivered_bytes, in_flight > 0 and unsent_bytes > 0)
 
@@ -51,13 +52,13 @@ def is_host_silent(tcp_socket: socket.socket, duration_s: float) -> bool:
 
 
 def measure_silence_s(tcp_socket: socket.socket) -> float:
-    """Return the time since the last data or acknowledgement of the peer's kernel."""
+    """Return the time since data or an ACK was last received from the peer."""
     *_, last_data_ms, last_ack_ms = _read_tcp_info(tcp_socket)
     return min(last_data_ms, last_ack_ms) / 1000
 
 
 def measure_round_trip_s(tcp_socket: socket.socket) -> float:
-    """Return the smoothed round trip, which includes the time in the link's queues."""
+    """Return the smoothed round-trip time, which includes queuing delay."""
     info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ROUND_TRIP_US.size)
     round_trip_us: int = _ROUND_TRIP_US.unpack(info)[0]
     return round_trip_us / 1_000_000

@@ -1,7 +1,7 @@
 """A client for Vault and OpenBao, shared by managers and nodes.
 
     client.py    the HTTP calls
-    errors.py    failures, by what the caller can do about them
+    errors.py    errors, classified by how the caller can recover
     core/        pure code: responses and settings
 
 Invariants:

@@ -34,7 +34,7 @@ _MAX_CONNECTIONS: Final = 16
 class VaultClient:
     """A pool of connections to one Vault. Close it, or use it with `async with`.
 
-    ca_pem: the CAs of Vault's certificate; if empty, the system's CAs.
+    ca_pem: the CA bundle that verifies Vault's certificate; if empty, the system's CAs are used.
     A client certificate comes from this machine's `certs.d`, as for a registry.
     """
 
@@ -84,7 +84,7 @@ class VaultClient:
         return await self.login(f"auth/{auth_path}/login", {"role": role, "jwt": jwt})
 
     async def renew_self(self, token: str) -> VaultToken:
-        """Renew a token. Near the token's maximum age, Vault grants less time."""
+        """Renew a token. Vault grants a shorter TTL as the token nears its max TTL."""
         path = "auth/token/renew-self"
         return _require_token(path, await self.write(token, path, {}))
 
@@ -93,7 +93,7 @@ class VaultClient:
         await self.write(token, "auth/token/revoke-self", {})
 
     async def renew_lease(self, token: str, lease_id: str, increment_s: int = 0) -> VaultResponse:
-        """Renew a lease, by default for its original time. Vault may grant less."""
+        """Renew a lease, by default for its original TTL. Vault may grant a shorter TTL."""
         body = {"lease_id": lease_id, "increment": increment_s}
         response = await self.write(token, "sys/leases/renew", body)
         if not response.lease_id:
@@ -151,7 +151,7 @@ class VaultClient:
             return await self._certificates.context_for(host, verify=True)
         except NoCaCertificate:
             raise VaultRefused("the CA for Vault contains no certificate in PEM format") from None
-        except UnusableCertificate as error:  # may last only until a renewal has written both files
+        except UnusableCertificate as error:  # may be transient, while the files are being renewed
             raise VaultUnreachable(f"cannot reach Vault at {host}: {error.message}") from None
 
     def _open_session(self) -> OutboundSession:

@@ -14,11 +14,11 @@ class VaultUnavailable(VaultError, Unavailable):
 
 
 class VaultUnreachable(VaultUnavailable):
-    """No response came from Vault, whatever the path. A proxy may have answered instead."""
+    """Vault could not be reached at all, although a proxy may have responded."""
 
 
 class VaultSealed(VaultUnavailable):
-    """Vault is sealed, and did nothing."""
+    """Vault is sealed; the request had no effect."""
 
 
 class VaultRefused(VaultError, InvalidArgument):

@@ -43,7 +43,7 @@ class RegistryBusy(RegistryRefused):
 
 
 class ForeignResponse(RegistryBusy):
-    """A proxy or another server responded in the registry's place."""
+    """A proxy or another server responded instead of the registry."""
 
     def __init__(self, url: str, reason: str) -> None:
         super().__init__(f'no response from the registry for "{_redact_url(url)}": {reason}')

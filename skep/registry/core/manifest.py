@@ -1,4 +1,4 @@
-"""Parse and validate untrusted image manifests and indexes, and the media types that Skep accepts.
+"""Parse and validate untrusted image manifests and indexes, and define the accepted media types.
 
 Source:  OCI image spec 1.1 (manifest.md, image-index.md), Docker image manifest 2 schema 2.
 """

@@ -1,4 +1,4 @@
-"""Where a registry keeps signatures, how they are recognized, and how much of them is read.
+"""Locate and recognize signature artifacts in a registry, and limit their size and number.
 
 Source:  OCI distribution spec 1.1, "Listing Referrers"; cosign's SIGNATURE_SPEC.md and
 BUNDLE_SPEC.md; Notary Project specifications 1.1, signature-specification.md, "Storage".
@@ -19,7 +19,7 @@ from skep.signatures.core.proof import SignatureFormat
 
 DocumentT = TypeVar("DocumentT", Manifest, ImageIndex)
 
-MAX_SIGNATURES = 100  # in each list
+MAX_SIGNATURES = 100  # per referrers list or signature tag
 MAX_PAGES = 10
 MAX_SIGNATURE_BYTES = 128 << 10
 MAX_LIST_BYTES = 4 << 20

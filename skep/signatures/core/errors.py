@@ -1,4 +1,4 @@
-"""The outcomes of a verification other than success."""
+"""Signature verification errors."""
 
 from __future__ import annotations
 

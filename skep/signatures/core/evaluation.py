@@ -21,7 +21,7 @@ _LATEST_NS = 2**63 - 1  # certificates may last until the year 9999
 
 
 class KeylessCandidate(Struct, frozen=True, kw_only=True):
-    """A keyless signature of a trusted identity; `result` holds only if `check` passes."""
+    """A keyless signature from a trusted identity; `result` is valid only if `check` passes."""
 
     instance: SigstoreInstance
     check: BundleCheck

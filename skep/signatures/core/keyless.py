@@ -1,4 +1,4 @@
-"""Match a keyless signature with a signer, and prepare it for the library `sigstore`.
+"""Match a keyless signature with a signer, and prepare it for the `sigstore` library.
 
 The library verifies the certificate, the log entry and the signature. The identity is matched
 before that, so that signatures from untrusted identities never reach the library.

@@ -1,4 +1,4 @@
-"""The public keys of cosign, and the signatures made with them."""
+"""Load cosign public keys, and verify signatures against them."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def encode_public_key(key: CosignKey) -> str:
 
 
 def fingerprint_key(key: CosignKey) -> str:
-    """Return the start of the SHA-256 digest of a key in DER."""
+    """Return the truncated SHA-256 digest of the DER-encoded key."""
     key_format = serialization.PublicFormat.SubjectPublicKeyInfo
     der = key.public_bytes(serialization.Encoding.DER, key_format)
     return f"SHA256:{hashlib.sha256(der).hexdigest()[:16]}"
@@ -85,7 +85,7 @@ def _is_valid(key: CosignKey, signature: bytes, message: bytes, *algorithm: Any)
 
 def _is_valid_ed25519ph(key: ed25519.Ed25519PublicKey, signature: bytes, message: bytes) -> bool:
     """Verify with libsodium, because `cryptography` lacks this variant (RFC 8032, section 5.1)."""
-    from nacl import bindings, exceptions  # noqa: PLC0415 - a compiled library of a rare feature
+    from nacl import bindings, exceptions  # noqa: PLC0415 - native library, rarely needed
 
     if len(signature) != _ED25519_SIGNATURE_BYTES:
         return False

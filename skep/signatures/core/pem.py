@@ -1,4 +1,4 @@
-"""Read keys, certificates and CRLs in the forms in which people save and paste them."""
+"""Parse PEM keys, certificates and CRLs, tolerating copy-and-paste and encoding artifacts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import re
 from skep.api.errors import InvalidArgument
 
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
-_LAYOUT = re.compile(r"\s|\\[nr]|\ufeff")  # also matches escaped line breaks
+_WHITESPACE = re.compile(r"\s|\\[nr]|\ufeff")  # also matches escaped line breaks
 
 
 def read_der_blocks(text: str, *labels: str) -> list[bytes]:
@@ -38,7 +38,7 @@ def read_der_blocks(text: str, *labels: str) -> list[bytes]:
 
 def _decode_base64(text: str, problem: str) -> bytes:
     try:
-        content = base64.b64decode(_LAYOUT.sub("", text), validate=True)
+        content = base64.b64decode(_WHITESPACE.sub("", text), validate=True)
     except ValueError:
         raise InvalidArgument(problem) from None
     if not content:

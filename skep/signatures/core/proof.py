@@ -29,7 +29,7 @@ class Proof(Struct, frozen=True, kw_only=True, omit_defaults=True):
     annotations: dict[str, str] = field(default_factory=dict)
 
     def describe(self) -> str:
-        """Return the format and the start of the layer's digest."""
+        """Return the signature format and the short layer digest."""
         return describe_layer(self.format, digest_of(self.content))
 
 

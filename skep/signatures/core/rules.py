@@ -28,7 +28,7 @@ class UntrustedImage(Forbidden):
 
 
 class RuleMatch(Struct, frozen=True):
-    """The rule for a repository, by the pattern that matches it. The default means no rule."""
+    """The rule and pattern that match a repository. The default value means no rule matches."""
 
     pattern: str = ""
     mode: TrustMode = TrustMode.ALLOW_LOCAL
@@ -64,8 +64,8 @@ def compute_fingerprint(signer: Signer) -> str:
 def find_rule(policy: TrustPolicy, image: Reference, mirrors: Iterable[str] = ()) -> RuleMatch:
     """Return the most specific rule for an image.
 
-    `mirrors` are URLs of Docker Hub's mirrors. An image that is named by a mirror's host gets the
-    rule of Docker Hub's repository, unless a rule names that host.
+    `mirrors` are URLs of Docker Hub's mirrors. If an image reference uses a mirror's host, the rule
+    for the Docker Hub repository applies, unless another rule matches that host.
     """
     pattern = _find_pattern(policy, normalize_repository(image))
     if not pattern and normalize_host(image.domain) in _list_mirror_hosts(mirrors):
@@ -83,7 +83,7 @@ def get_rule(policy: TrustPolicy, pattern: str) -> RuleMatch:
 
 
 def normalize_repository(image: Reference) -> str:
-    """Return the same name for all spellings of an image's repository."""
+    """Return the canonical name of an image's repository."""
     host = normalize_host(image.domain)
     is_official = host == DEFAULT_DOMAIN and "/" not in image.path
     return f"{host}/library/{image.path}" if is_official else f"{host}/{image.path}"

@@ -75,7 +75,7 @@ def _validate_keyless(signer: KeylessSigner) -> KeylessSigner:
     if bool(signer.Identity) == bool(signer.IdentityPattern):
         raise InvalidArgument("set exactly one of Identity and IdentityPattern")
     for name in ("Issuer", "Identity", "IdentityPattern"):
-        _parse_field(name, getattr(signer, name), _check_word, _MAX_NAME_LENGTH)
+        _parse_field(name, getattr(signer, name), _check_printable, _MAX_NAME_LENGTH)
     if signer.IdentityPattern and compile_re2(signer.IdentityPattern) is None:
         raise InvalidArgument("IdentityPattern: it is not a regular expression in RE2 syntax")
     return replace(signer, Sigstore=_validate_instance(signer.Sigstore))
@@ -123,13 +123,13 @@ def _parse_field(
         raise InvalidArgument(f"{name}: {error.message}") from None
 
 
-def _check_word(text: str) -> None:
+def _check_printable(text: str) -> None:
     if not text.isprintable() or text != text.strip():
         raise InvalidArgument("remove its control characters and surrounding spaces")
 
 
 def _check_mirror(url: str) -> str:
-    _check_word(url)
+    _check_printable(url)
     problem = InvalidArgument("expected an http or https URL without credentials or a query")
     try:
         parts = urlsplit(url)

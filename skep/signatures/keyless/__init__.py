@@ -1,1 +1,1 @@
-"""Verification of keyless signatures by the library `sigstore`, in a child process."""
+"""Verification of keyless signatures with the `sigstore` library, in a child process."""

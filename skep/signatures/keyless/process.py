@@ -1,4 +1,4 @@
-"""Run the library `sigstore` in a child process.
+"""Run the `sigstore` library in a child process.
 
 Why a process: docs/decisions/0040-signature-verification.md
 """
@@ -53,7 +53,7 @@ class SigstoreRunner:
         self._calls = 0
 
     async def keep_running(self) -> None:
-        """Start the child process ahead of its requests, and keep it until cancelled."""
+        """Start the child process in advance, and keep it running until cancelled."""
         async with self._keep_child():
             with suppress(Unsupported, OSError):  # each request tries again, and reports the error
                 async with self._child_lock:
@@ -63,7 +63,7 @@ class SigstoreRunner:
     async def verify(
         self, instance: SigstoreInstance, checks: list[BundleCheck]
     ) -> list[str | None]:
-        """Return for each bundle why it is invalid, or None. Errors: VerificationUnavailable."""
+        """Return each bundle's rejection reason, or None. Errors: VerificationUnavailable."""
         request = SigstoreRequest(
             instance=instance,
             cache_dir=str(self._cache_dir),
@@ -96,7 +96,7 @@ class SigstoreRunner:
             line = await _exchange_lines(child, msgspec.json.encode(request))
             return msgspec.json.decode(line, type=SigstoreResponse)
         except BaseException:
-            # Otherwise the next request would read this verdict as its own.
+            # Otherwise the next request would read this request's response.
             await self._stop_child()
             raise
 

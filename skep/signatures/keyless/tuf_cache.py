@@ -39,7 +39,7 @@ class _CachedRoot(Struct, frozen=True, kw_only=True):
 
 
 class _Fetcher(FetcherInterface):
-    """Downloads for the updater, which limits the size and verifies each file."""
+    """Fetches files for the TUF updater, which enforces size limits and verifies them."""
 
     def __init__(self) -> None:
         self._session = create_session(create_client_context())

@@ -21,7 +21,7 @@ from skep.signatures.keyless.tuf_cache import fetch_trusted_root
 
 
 class _ExpectedCertificate:
-    """The library's policy: the certificate is the one whose identity the parent has matched."""
+    """A `sigstore` policy that accepts only the certificate matched by the parent process."""
 
     def __init__(self, der: bytes) -> None:
         self._certificate = x509.load_der_x509_certificate(der)
@@ -75,7 +75,7 @@ def _find_problem(verifier: Verifier, check: BundleCheck) -> str | None:
 
 def _main() -> None:
     responses = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
-    # The library's own output must neither pass for a response nor fill a pipe that is not read.
+    # Discard the library's output, which could be mistaken for a response or fill an unread pipe.
     with Path(os.devnull).open("wb") as null:
         os.dup2(null.fileno(), sys.stdout.fileno())
         os.dup2(null.fileno(), sys.stderr.fileno())

@@ -22,7 +22,7 @@ Headers = Mapping[str, str]
 
 HEADERS_LIMIT_BYTES: Final = 16 << 10
 EMPTY_TABLE_UPDATE: Final = b"\x20"
-"""The start of a connection's first block: the sender's dynamic table has size 0."""
+"""Prefix of a connection's first block, which sets the sender's dynamic table size to 0."""
 
 _CACHED_BLOCKS: Final = 512
 _CACHED_BLOCK_LIMIT_BYTES: Final = 512
@@ -46,7 +46,7 @@ class BlockDecoder:
     __slots__ = ("_decoder",)
 
     def __init__(self) -> None:
-        # None once the peer has given up its dynamic table.
+        # None once the peer has disabled its dynamic table.
         self._decoder: hpack.Decoder | None = hpack.Decoder(HEADERS_LIMIT_BYTES)
 
     def decode(self, block: bytes) -> Headers:

@@ -1,4 +1,4 @@
-"""One side of an HTTP/2 connection, as far as gRPC uses the protocol: no push and no priorities.
+"""One side of an HTTP/2 connection, limited to what gRPC needs: no server push or priorities.
 
     open ── END_STREAM received ──▶ remote closed ── END_STREAM sent ─────▶ removed
       ├──── END_STREAM sent ──────▶ local closed ─── END_STREAM received ─▶ removed
@@ -38,7 +38,7 @@ MAX_STREAMS: Final = 4096
 STREAM_WINDOW_BYTES: Final = 6 << 20
 _WINDOW_STEP_BYTES: Final = 1 << 20
 # The connection window is refilled as data arrives: if it waited for the application too, several
-# incomplete messages could block each other. The unread data of all streams has a limit instead.
+# incomplete messages could block each other. Instead, the total unread data is capped.
 _CONNECTION_WINDOW_BYTES: Final = 16 << 20
 UNREAD_LIMIT_BYTES: Final = 64 << 20
 
@@ -85,7 +85,7 @@ StreamT = TypeVar("StreamT", bound=Http2Stream)
 
 
 class Http2Connection(Generic[StreamT]):
-    """Turns received bytes into changes of streams, and the application's output into bytes.
+    """Applies received frames to stream state, and encodes the application's output as frames.
 
     accept_stream:  creates each stream that the peer opens; None makes this side the client.
     """
@@ -126,7 +126,7 @@ class Http2Connection(Generic[StreamT]):
 
     @property
     def output_bytes(self) -> int:
-        """The size of the output that has not been taken."""
+        """The number of bytes waiting for `take_output`."""
         return len(self._output)
 
     def take_output(self) -> bytearray:
@@ -266,7 +266,8 @@ class Http2Connection(Generic[StreamT]):
                 self._return_window(stream, len(payload) - len(data))
 
     def _on_headers(self, flags: int, stream_id: int, block: bytes) -> None:
-        headers = self._decoder.decode(block)  # even if the stream has ended: it may index headers
+        # Decode even if the stream has ended, because the block may update the HPACK table.
+        headers = self._decoder.decode(block)
         if self._accept_stream and stream_id > self._last_stream_id and stream_id % 2:
             stream = self._on_new_stream(stream_id, self._accept_stream)
         else:
@@ -332,7 +333,7 @@ class Http2Connection(Generic[StreamT]):
         self._remove(stream)
 
     def _find_stream(self, stream_id: int) -> StreamT | None:
-        """Return a stream; None if it has ended, since the peer may not know that yet."""
+        """Return a stream, or None if it is closed; its frames may still be in flight."""
         if stream_id > self._last_stream_id or not stream_id % 2:
             raise Http2Error(f"stream {stream_id} was never opened")
         return self.streams.get(stream_id)

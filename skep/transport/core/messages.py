@@ -10,7 +10,7 @@ from typing import Final
 
 from skep.api.errors import InvalidArgument, Unsupported
 
-MESSAGE_LIMIT_BYTES: Final = 4 << 20  # larger data is split
+MESSAGE_LIMIT_BYTES: Final = 4 << 20  # callers must split larger payloads
 
 _PREFIX: Final = struct.Struct(">BI")  # compressed flag, length
 PREFIX_BYTES: Final = _PREFIX.size
@@ -26,12 +26,12 @@ class MessageTooLarge(InvalidArgument):
 
 
 def add_prefix(message: bytes) -> bytes:
-    """Return a message of any size with its prefix."""
+    """Add the length prefix to a message, without checking its size."""
     return _PREFIX.pack(0, len(message)) + message
 
 
 def pack_message(message: bytes) -> bytes:
-    """Return a message for another node, with its prefix. Errors: MessageTooLarge."""
+    """Check a message's size, and add the length prefix. Errors: MessageTooLarge."""
     if len(message) > MESSAGE_LIMIT_BYTES:
         raise MessageTooLarge(len(message), MESSAGE_LIMIT_BYTES)
     return add_prefix(message)

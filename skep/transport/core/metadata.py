@@ -24,7 +24,7 @@ STATUS_CODES: Final = (
     "ALREADY_EXISTS", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED", "FAILED_PRECONDITION", "ABORTED",
     "OUT_OF_RANGE", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS", "UNAUTHENTICATED",
 )  # fmt: skip
-"""The number of a code is its index."""
+"""Status code names, indexed by their numeric value."""
 _CODES_BY_NUMBER: Final = {str(number): code for number, code in enumerate(STATUS_CODES)}
 _CONTENT_TYPE: Final = ("content-type", "application/grpc")
 _UNESCAPED_CHARACTERS: Final = bytes(range(0x20, 0x7F)).replace(b"%", b"")

@@ -23,7 +23,7 @@ MESSAGE_LIMIT_BYTES = 16 << 20
 Headers = Sequence[tuple[str, str]]
 
 
-def _keep(message: Message) -> Message:
+def _identity(message: Message) -> Message:
     return message
 
 
@@ -31,7 +31,7 @@ class Call:
     """A gRPC call, on the client or the server side. `headers` are the request headers.
 
     The connection calls `end_stream`, if it is set, once it has sent all of `unsent`. A server sets
-    `access` to the call's entry in the access check.
+    `access` to the `AccessRequest` with which the call was authorized.
     """
 
     def __init__(self, connection: Http2Connection, stream_id: int, headers: Headers) -> None:
@@ -40,7 +40,7 @@ class Call:
         self.headers = headers
         self.trailers: dict[str, str] = {}
         self.access: AccessRequest | None = None
-        self.render: Callable[[Message], Message] = _keep
+        self.render: Callable[[Message], Message] = _identity
         """Redacts the parts of a response that the caller may not see."""
         self.unsent = bytearray()
         self.end_stream: Callable[[], None] | None = None
@@ -124,7 +124,7 @@ class Call:
         if self._messages:
             self._changed.notify()
         else:
-            # A message may be longer than the window.
+            # Acknowledge a partial message now, because it may be larger than the window.
             self._acknowledge(self._unacknowledged_bytes - self._delivered_bytes)
 
     def wake(self) -> None:

@@ -1,8 +1,8 @@
 """HTTP/2 limits that h2 does not enforce: on memory, and on CPU time per event loop iteration.
 
 Small DATA frames are merged before h2 sees them.
-Clients send three frames for each file of a context, and h2 takes 20 µs for a frame of any size.
-A stream's data has no boundaries, so merging changes neither its content nor flow control.
+Clients send three frames per build context file, and h2 takes 20 µs for a frame of any size.
+Frame boundaries carry no meaning, so merging changes neither the content nor flow control.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ class PlainEncoder(hpack.Encoder):
 
     def encode(self, headers: Any, huffman: bool = False) -> bytes:
         """Encode a header block."""
-        if self.header_table_size:  # without a dynamic table, any size limit of the peer is met
+        if self.header_table_size:  # disable the dynamic table to satisfy any peer's size limit
             self.header_table_size = 0
         return super().encode(headers, huffman)
 
@@ -146,7 +146,7 @@ def merge_data_frames(batch: bytes) -> bytes:
 
 
 def _collect_payloads(batch: bytes, offset: int, kind_and_stream: bytes) -> tuple[list[bytes], int]:
-    """Return the payloads of the frames at `offset` that can become one frame, and their end."""
+    """Return the payloads of the mergeable frames at `offset`, and the offset after them."""
     payloads: list[bytes] = []
     total_bytes = 0
     while batch.startswith(kind_and_stream, offset + _SIZE_BYTES):

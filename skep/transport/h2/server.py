@@ -1,4 +1,4 @@
-"""The gRPC server, which runs a handler task for each call, and its wrappers of service methods."""
+"""The gRPC server, which runs a handler task for each call, and adapters for service methods."""
 
 from __future__ import annotations
 

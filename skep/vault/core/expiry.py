@@ -1,4 +1,4 @@
-"""Find out when credentials stop working. Except for leases, each engine has its own field."""
+"""Determine when credentials expire. Apart from leases, each secrets engine has its own field."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from skep.api.labels.values import parse_duration
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.values import get_version
 
-_STORES: Final = ("kv", "generic", "cubbyhole")
+_KV_MOUNT_TYPES: Final = ("kv", "generic", "cubbyhole")
 _DURATION_FIELDS: Final = ("ttl", "token_ttl", "expires_in")
 _TIME_FIELDS: Final = (
     "expiration",
@@ -29,7 +29,7 @@ _TIME_FIELDS: Final = (
     "expires_at_seconds",
 )
 _MAX_SECONDS: Final = 10**11
-# The search runs on the event loop, so it has limits.
+# Bound the search for tokens and certificates, because it runs on the event loop.
 _MAX_MATCHES: Final = 20
 _MAX_SEARCHED_BYTES: Final = 256 << 10
 _JWT_CLAIMS: Final = re.compile(rb"(?<![\w-])eyJ[\w-]++\.([\w-]++)\.")
@@ -40,14 +40,14 @@ _PEM_BODY: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*+)")
 # Vault rotates a static role a little after its countdown has ended.
 _AFTER_ROTATION_S: Final = 1.0
 _MAX_ROTATION_POLL_S: Final = 60.0
-_POLLED_SHARE_OF_DELAY: Final = 0.25
+_ROTATION_BACKOFF_FACTOR: Final = 0.25
 
 
 def is_stored(response: VaultResponse) -> bool:
     """Return whether the response comes from a key-value store, whose field names are arbitrary."""
     if response.mount_type:
-        return response.mount_type in _STORES
-    # An older Vault does not name the engine. KV 1 has a duration without a lease.
+        return response.mount_type in _KV_MOUNT_TYPES
+    # Older Vault versions omit `mount_type`. KV v2 has a version; KV v1 has a TTL but no lease ID.
     return get_version(response) is not None or (response.ttl_s > 0 and not response.lease_id)
 
 
@@ -61,8 +61,8 @@ def find_rotation_s(response: VaultResponse, epoch_s: float) -> float | None:
     period_s = _parse_seconds(data.get("rotation_period"))
     if countdown_s > 0 or not (last_s and period_s):
         return max(countdown_s, 1) + _AFTER_ROTATION_S
-    # A rotation that keeps failing must not cost a request each second.
-    poll_s = (epoch_s - last_s - period_s) * _POLLED_SHARE_OF_DELAY
+    # Back off while a rotation is overdue, so that a failing rotation is not polled every second.
+    poll_s = (epoch_s - last_s - period_s) * _ROTATION_BACKOFF_FACTOR
     return min(max(poll_s, _AFTER_ROTATION_S), _MAX_ROTATION_POLL_S)
 
 
@@ -116,12 +116,12 @@ def _read_certificate(found: re.Match[bytes]) -> Any:
     certificate = x509.load_der_x509_certificate(b64decode(body))
     with suppress(x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
         if certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca:
-            return None  # a bundle may keep a CA that has expired
+            return None  # ignore CAs, since a bundle may include an expired CA
     return certificate.not_valid_after_utc.timestamp()
 
 
 def _parse_seconds(value: object) -> float | None:
-    """Return a number, or a duration such as `1h`. A huge value means never."""
+    """Parse a number or a duration such as `1h` to seconds; None if invalid or huge ("never")."""
     if isinstance(value, str):
         duration_ns = parse_duration(f"{value[:20]}s" if value.isdecimal() else value[:100])
         value = None if duration_ns is None else duration_ns / 1e9

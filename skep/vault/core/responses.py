@@ -1,7 +1,7 @@
-"""Decode Vault's responses, classify its errors, and add advice to its refusals.
+"""Decode Vault's responses, classify its errors, and add troubleshooting hints.
 
-A status counts only if the body is in Vault's format. Any other response is from a proxy or another
-server, and means that Vault was not reached: a proxy without a backend may well answer with 404.
+A status code is trusted only if the body is in Vault's format. Any other response is from a proxy
+or another server, and means that Vault was not reached: a proxy without a backend may return 404.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ def _is_result(envelope: _Envelope) -> bool:
 
 
 def _is_error(envelope: _Envelope) -> bool:
-    # The 404 for a deleted version of KV is a result with metadata, and has no list of errors.
+    # For a deleted KV version, Vault returns 404 with a normal result body and no `errors` list.
     return envelope.errors is not UNSET or envelope.lease_id is not UNSET
 
 
@@ -144,7 +144,8 @@ def explain_login_error(error: VaultRefused, auth_path: str) -> VaultRefused:
 def explain_read_error(error: VaultRefused, path: str, stack: str, role: str) -> VaultRefused:
     """Return the error for a refused read.
 
-    The `vault kv` commands insert `data/` into paths of version 2. Without it, no policy matches.
+    The `vault kv` commands insert `data/` into KV v2 paths implicitly. No policy matches a path
+    that lacks it, so the message suggests the corrected path.
     """
     if isinstance(error, VaultDenied):
         message = f"Vault denies stack {stack} access to {path}: check the policies of role {role}"

@@ -22,10 +22,10 @@ _TASK_ROLE: Final = "skep-task"
 class VaultSettings(Struct, frozen=True, kw_only=True):
     """The parsed labels. Managers send them to nodes, so fields may only be added.
 
-    ca_name:    the secret or config with the CAs of Vault's certificate; "" for the system's CAs.
-    ca_pem:     its certificates, which the managers fill in.
-    role:       the role in which tasks log in, for leased secrets.
-    sync_role:  the role in which the leader logs in, for synced secrets.
+    ca_name:    the secret or config that holds Vault's CA bundle; "" for the system's CAs.
+    ca_pem:     the content of that CA bundle, filled in by the managers.
+    role:       the role that tasks log in with, for leased secrets.
+    sync_role:  the role that the leader logs in with, for synced secrets.
     """
 
     address: str

@@ -57,11 +57,11 @@ class Mode(StrEnum):
 class VaultSource(Struct, frozen=True, kw_only=True):
     """The parsed labels of a secret.
 
-    field, template:  select the value from the response; without either, it is all fields as JSON.
-    role:             the role to log in with; "" for the swarm's.
+    field, template:  select the value from the response; the default is all fields as JSON.
+    role:             the role to log in with; "" for the swarm's default role.
     interval_s:       how often a synced secret is checked for changes.
     refresh_s:        the maximum age of a leased secret before it is refetched; 0 for no limit.
-    grace_s:          how long a lease outlives its replacement.
+    grace_s:          how long the old lease stays valid after it is replaced.
     params:           the request body for a leased secret; if set, the request is a write.
     """
 
@@ -87,7 +87,7 @@ def is_leased(spec: SecretSpec) -> bool:
 
 
 def uses_newer_settings(spec: SecretSpec) -> bool:
-    """Return whether a secret has settings that release 0.3.0 refuses."""
+    """Return whether a secret has settings that release 0.3.0 does not support."""
     labels = collect_labels(spec) if _has_driver(spec) else {}
     return (
         "?" in labels.get(VAULT_PATH.name, "")
@@ -102,7 +102,7 @@ def collect_labels(spec: SecretSpec) -> dict[str, str]:
 
 
 def validate_labels(spec: SecretSpec) -> dict[str, str]:
-    """Return the result of `collect_labels` for a client's spec. Errors: InvalidSpec."""
+    """Validate a client's spec, and return its Vault labels. Errors: InvalidSpec."""
     parse_source(spec)
     return collect_labels(spec)
 
@@ -116,7 +116,7 @@ def has_same_lease(stored: SecretSpec, new: SecretSpec) -> bool:
 
 
 def check_vault_driver(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
-    """Reject labels without the driver, unless they are stored already. Errors: InvalidSpec."""
+    """Reject new or changed Vault labels unless the driver is Vault. Errors: InvalidSpec."""
     if isinstance(spec, SecretSpec) and _has_driver(spec):
         return
     for label, value in spec.Labels.items():
@@ -170,7 +170,7 @@ def parse_source_labels(labels: Mapping[str, str]) -> VaultSource:
 
 
 def expand_placeholders(labels: Mapping[str, str], expand: Callable[[str], str]) -> dict[str, str]:
-    """Return a leased secret's labels with a task's placeholders in its path and parameters."""
+    """Return a leased secret's labels with task placeholders expanded in the path and params."""
     return {
         label: expand(value)
         if label == VAULT_PATH.name or label.startswith(VAULT_PARAM.prefix)

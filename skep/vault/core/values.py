@@ -23,7 +23,7 @@ _TEMPLATE_NAME: Final = "value"
 _MAX_LISTED_FIELDS: Final = 10
 _MAX_DEPTH: Final = 20
 _NEWER_FUNCTIONS: Final = ("base64Encode", "urlEscape")
-# The seconds until a static role's next rotation. They differ at each read of the same password.
+# Seconds until a static role's next rotation. This field is dropped, as it changes on every read.
 _COUNTDOWN_FIELD: Final = "ttl"
 _ABSENT: Final = Missing()
 _EMPTY: Final = Missing(b"", may_be_skipped=True)
@@ -34,7 +34,7 @@ class UnusableValue(VaultRefused):
 
 
 def read_fields(response: VaultResponse) -> dict[str, Any]:
-    """Return the fields of a response, without the envelope of version 2 of the KV engine."""
+    """Return the fields of a response, unwrapping the KV v2 envelope."""
     data = response.data or {}
     if get_version(response) is not None:
         return data["data"] if isinstance(data["data"], dict) else {}
@@ -44,7 +44,7 @@ def read_fields(response: VaultResponse) -> dict[str, Any]:
 
 
 def get_version(response: VaultResponse) -> object | None:
-    """Return the version of a value from version 2 of the KV engine; None for any other value."""
+    """Return the version of a KV v2 secret; None for any other response."""
     data = response.data or {}
     if data.keys() == {"data", "metadata"} and isinstance(data["metadata"], dict):
         return data["metadata"].get("version")
@@ -52,7 +52,7 @@ def get_version(response: VaultResponse) -> object | None:
 
 
 def check_version(path: str, response: VaultResponse) -> None:
-    """Refuse a response for a pinned version from an engine that has ignored the pin."""
+    """Reject the response if the path pins a version and the secrets engine ignored it."""
     _, query = split_query(path)
     if query and str(get_version(response)) != query["version"]:
         raise UnusableValue(f"Vault ignores the version in {path}: only KV version 2 has versions")
@@ -141,8 +141,8 @@ def _build_functions(values: Mapping[bytes, Value]) -> dict[str, Function]:
 def _index(budget: Budget, value: Value, *keys: Value) -> Value:
     """Implement Go's `index`, except that a missing map key is absent instead of ""."""
     for key in keys:
-        is_lacking = isinstance(value, dict) and isinstance(key, bytes) and key not in value
-        if is_lacking or isinstance(value, Missing):
+        is_missing_key = isinstance(value, dict) and isinstance(key, bytes) and key not in value
+        if is_missing_key or isinstance(value, Missing):
             return _ABSENT
         value = PREDEFINED["index"].call(budget, value, key)
     return value

@@ -126,7 +126,7 @@ def _explain_failure(
     now: datetime,
     error: Exception,
 ) -> str:
-    """Name the two common causes in plain words, and quote the library for the others."""
+    """Explain an untrusted issuer or invalid dates; otherwise quote the library's error."""
     leaf_name = name_certificate(presented[0])
     issuers = {certificate.issuer for certificate in presented}
     candidates = [authority for authority in authorities if authority.subject in issuers]
@@ -194,7 +194,7 @@ def check_revocation(
 
 def _is_issued_by(crl: x509.CertificateRevocationList, issuer: x509.Certificate) -> bool:
     try:
-        # The chain's validation has refused keys that cannot sign.
+        # Chain validation has already rejected key types that cannot sign.
         return crl.issuer == issuer.subject and crl.is_signature_valid(issuer.public_key())  # type: ignore[arg-type]
     except X509_ERRORS:
         return False

@@ -1,4 +1,4 @@
-"""Parse Notation's two envelopes, JWS and COSE, into one form.
+"""Parse Notation's two envelope formats, JWS and COSE, into a common representation.
 
 Source:  Notary Project specifications 1.1 (signature-envelope-jws.md, signature-envelope-cose.md);
 RFC 7515, section 7.2.2; RFC 9052, section 4.

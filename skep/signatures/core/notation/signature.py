@@ -1,4 +1,4 @@
-"""Verify a Notation signature, as Notation does at the level `strict`.
+"""Verify a Notation signature, as Notation does at its `strict` verification level.
 
 Source:  Notary Project specifications 1.1, signature-specification.md.
 """
@@ -45,7 +45,7 @@ _RSA_HASHES: dict[int, hashes.HashAlgorithm] = {
 
 
 class NotationClaims(Struct, frozen=True, kw_only=True):
-    """The content of a verified signature, and the time until which the result holds."""
+    """The claims of a verified signature, and the time at which the verification expires."""
 
     subject: str
     annotations: dict[str, str]
@@ -104,7 +104,7 @@ def _check_headers(headers: ProtectedHeaders) -> None:
 
 
 def _check_integrity(envelope: NotationEnvelope, leaf: x509.Certificate) -> None:
-    """Verify the signature with the algorithm of the leaf's key; the header only has to agree."""
+    """Verify the signature. The leaf key determines the algorithm, which `alg` must match."""
     key, signature = leaf.public_key(), envelope.signature
     try:
         if isinstance(key, rsa.RSAPublicKey) and key.key_size in _RSA_HASHES:
