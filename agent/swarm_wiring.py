@@ -103,7 +103,7 @@ def prepare(config: DaemonConfig) -> SwarmWiring:
 
 
 def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
-    """Give the network routes their environment."""
+    """Install the dependencies of the network routes on the application."""
     networks = engine.containers.networks
 
     async def drop_network(network_id: str) -> None:

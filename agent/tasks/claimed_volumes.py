@@ -1,4 +1,4 @@
-"""Guard the volumes that have a claim: a missing volume is an error, never created again."""
+"""Protect claimed volumes: a missing volume is an error, and is never recreated empty."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from skep.api.unnamed_volumes import build_image_mounts
 
 
 class ClaimedVolumeMissing(NotFound):
-    """The volume or folder that holds a slot's data is not on this node."""
+    """The volume or directory that holds a slot's data is not on this node."""
 
     def __init__(self, source: str, claim: str) -> None:
         kind = "folder" if source.startswith("/") else "volume"

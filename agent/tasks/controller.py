@@ -200,7 +200,7 @@ class TaskController:
         if exit_status.code != 0 or cause:
             raise NonZeroExit(exit_status, cause)
         if exit_status.was_interrupted and MAY_EXIT.read(self._task.ServiceLabels):
-            # It has not done its work, so the restart policy must see a failure.
+            # The task was interrupted before finishing, so report a failure to the restart policy.
             raise TaskFailed("task: its container was stopped, as by `docker stop`")
 
     async def _wait_for_ports(self, container_id: str) -> None:
@@ -292,7 +292,7 @@ class TaskController:
     async def _reopen_socket(self, container_id: str) -> None:
         """Serve the socket of a container that an earlier daemon may have created.
 
-        A failure is only logged, since it must not end a task whose container runs.
+        A failure is only logged, since it must not fail a task whose container is running.
         """
         try:
             if await self._open_socket():

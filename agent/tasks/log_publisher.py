@@ -27,7 +27,7 @@ from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
-# Chunks queued for a subscriber; a slow subscriber slows down the reading of logs.
+# The maximum number of chunks queued per subscriber; a slow subscriber applies backpressure.
 _QUEUE_SIZE = 4
 
 

@@ -103,7 +103,7 @@ class TaskWorker:
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
         self._disk = DiskMonitor(env.records, env.clock)
-        # Received but not stored yet, because the session broke or the disk failed.
+        # Tasks and networks not yet persisted, because the session broke or the disk failed.
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
         self._credentials = TaskCredentials(
@@ -137,7 +137,7 @@ class TaskWorker:
         return self._disk.error_message
 
     def list_running_tasks(self) -> list[RunningTask]:
-        """Return the tasks that have a container, run, and are not being stopped."""
+        """Return the running tasks that have a container and are not being stopped."""
         return [
             RunningTask(runner.task, container_id, self._assignments.networks)
             for runner in self._runners.values()
@@ -264,7 +264,7 @@ class TaskWorker:
             await self._env.records.remove(
                 [*stored.tasks.keys() - tasks.keys()], [*stored.networks.keys() - used_network_ids]
             )
-        except SkepError as error:  # With a full disk, they are kept until the next startup.
+        except SkepError as error:  # on a full disk, stale records remain until the next startup
             log.warning("tasks.old_records_kept", error=error.message)
         self._assignments = Assignments(tasks=tasks, networks=networks)
         active_task_ids = {
@@ -390,7 +390,7 @@ class TaskWorker:
 
     def _on_resolved(self, task_id: str) -> None:
         if runner := self._runners.get(task_id):
-            self._follow_credentials(runner)  # a reload may have brought the task's first lease
+            self._follow_credentials(runner)  # a reload may have added the task's first lease
 
     def _follow_credentials(self, runner: TaskRunner) -> None:
         switch_files = None if runner.reloader is None else runner.reloader.refresh

@@ -1,4 +1,4 @@
-"""The node's side of tunnels: dial the manager that asks, and serve its requests on the engine.
+"""The node's side of tunnels: dial a manager on request, and serve its engine API calls.
 
 `manager.tunnel` describes the whole path.
 """

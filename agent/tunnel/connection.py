@@ -1,4 +1,4 @@
-"""Present a tunnelled request to the node's ASGI application."""
+"""Adapt a tunnelled request for the node's ASGI application."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Open tunnels to managers when the leader orders it."""
+"""Open tunnels to managers at the leader's request."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 
 
 class TunnelDialer:
-    """Owns the node's tunnels, which outlive the session that ordered them.
+    """Owns the node's tunnels, which outlive the session that requested them.
 
     serve_tunnel: opens a tunnel to the manager at an address, and serves it until it ends.
     """

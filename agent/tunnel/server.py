@@ -26,7 +26,7 @@ class TunnelServer:
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
         self._attached_containers: list[str] = []
-        # A client whose manager died may ask another manager for the exit code.
+        # Remember interrupted execs: if a manager dies, its client may inspect them via another.
         self._interrupted_execs: deque[str] = deque(maxlen=REMEMBERED_EXECS)
 
     async def serve(self, stream: TunnelStream, request: RequestHead) -> None:
@@ -52,7 +52,8 @@ class TunnelServer:
         if match is None or not match[0].is_served_in_tunnels:
             raise Forbidden(f"{request.method} {request.path} cannot be sent to another node")
         name, target = match[0].name, match[1]
-        # `docker attach` forwards signals with this operation; `docker kill` alone stays local.
+        # Allow a kill only while attached: `docker attach` uses it to forward signals, but a plain
+        # `docker kill` must not reach other nodes.
         if name == "ContainerKill" and target not in self._attached_containers:
             raise NoSuchContainer(target)
         if name == "ExecInspect" and target in self._interrupted_execs:

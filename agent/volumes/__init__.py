@@ -1,8 +1,8 @@
-"""The node's half of cluster volumes; manager/volumes has the other half, and the invariants.
+"""The node side of cluster volumes; see manager/volumes for the manager side and invariants.
 
 core/steps.py    decide when to mount, unmount and report
-core/mounts.py   give a container its volumes
-node_volumes.py  follow the node's publications, and let tasks wait for them
+core/mounts.py   add the published volumes to a container
+node_volumes.py  reconcile the node's publications, and let tasks wait for them
 plugins.py       call the plugins' node services, and record each mount on disk first
 containers.py    find the containers that still use a volume
 """

@@ -1,4 +1,4 @@
-"""Follow the publications on this node: mount them for tasks, and release them."""
+"""Mount and release the cluster volumes that are published to this node (its publications)."""
 
 from __future__ import annotations
 
@@ -59,14 +59,14 @@ class NodePlugins(Protocol):
         ...
 
     async def unmount(self, publication_id: str) -> None:
-        """Undo a whole or partial `mount`."""
+        """Undo a complete or partial `mount`."""
         ...
 
 
 class NodeVolumes:
     """A node's cluster volumes.
 
-    list_users:  returns the running tasks on a publication.
+    list_users:  returns the running tasks that use a publication.
     is_needed:   whether the node has a plugin or a record of a mount. Until then, or until a task
                  needs a volume, `run` and `use_session` do no work.
     """
@@ -179,7 +179,7 @@ class NodeVolumes:
                 if report := build_report(volume, self._states.get(volume.ID, _ABSENT), may_run):
                     await dispatcher.report_volume(report)
             if any(volume.EndedTaskIDs for volume in self._assigned.values()):
-                await wait_first(changed, self._clock.sleep(_POLL_S))  # a container may exit
+                await wait_first(changed, self._clock.sleep(_POLL_S))  # poll for container exits
             else:
                 await changed
 
@@ -237,7 +237,7 @@ def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:
 def check_start(
     store: ContainerStore, holders: Mapping[str, Collection[str]], record: ContainerRecord
 ) -> None:
-    """Refuse a writer that the managers are unaware of. `holders` has each publication's tasks.
+    """Reject a writer that the managers are unaware of. `holders` maps publications to tasks.
 
     A volume stays mounted for a node's readers after its writer has moved. A plain container may
     write while a running task also writes.
@@ -248,10 +248,10 @@ def check_start(
             continue
         if (task_id := _get_task_id(record)) == NO_TASK:
             writers = (other for other in store.all() if "w" in _find_access(other, id_))
-            is_counted = any(w.state.has_process and _get_task_id(w) != NO_TASK for w in writers)
+            is_authorized = any(w.state.has_process and _get_task_id(w) != NO_TASK for w in writers)
         else:
-            is_counted = task_id in task_ids
-        if not is_counted:
+            is_authorized = task_id in task_ids
+        if not is_authorized:
             raise Conflict(
                 f"container {record.name} would write to the cluster volume of a task that has "
                 "ended, and another task may have that volume now: mount it in a service"

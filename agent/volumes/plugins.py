@@ -27,13 +27,13 @@ log = structlog.get_logger(__name__)
 
 T = TypeVar("T")
 
-# Docker's paths. Plugins declare the second as their propagated mount.
+# The same paths as in Docker. Plugins declare `_PUBLISHED` as their propagated mount.
 _STAGED: Final = "/data/staged"
 _PUBLISHED: Final = "/data/published"
 _STAGE_UNSTAGE_VOLUME: Final = 1
 _CALL_TIMEOUT_S: Final = 120.0
 _INFO_TIMEOUT_S: Final = 30.0
-_DESCRIBE_TIMEOUT_S: Final = 0.5  # the node's registration waits for this
+_DESCRIBE_TIMEOUT_S: Final = 0.5  # short, because it delays the node's registration
 
 
 class CsiMountRecord(msgspec.Struct, frozen=True):

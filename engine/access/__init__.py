@@ -1,1 +1,1 @@
-"""Access control on a node: the checks of a restricted user's requests to the engine."""
+"""Access control on a node: authorize a restricted user's requests to the engine."""

@@ -33,24 +33,24 @@ from skep.api.types.networks import (
 )
 from skep.api.types.update import ContainerUpdateRequest
 
-# Other arguments can show variables, or select the rows of other containers' processes.
+# Allowed `ps` arguments. Others could reveal environment variables or other containers' processes.
 _PLAIN_PS_ARGUMENTS: Final = frozenset({"", "-ef", "-eLf", "ax", "aux", "-aux", "auxf", "auxww"})
 
 
 @dataclass(frozen=True, slots=True)
 class ContainerGuard:
-    """The checks of one user's requests. Each method raises PermissionDenied for a refusal."""
+    """Authorizes one user's container requests. Each method raises PermissionDenied to deny one."""
 
     env: ContainersEnv
     rights: Rights
 
     @property
     def admission(self) -> UserAdmission:
-        """The check of a new container's final record."""
+        """The admission check for a new container's final record."""
         return UserAdmission(self.env, self.rights)
 
     def choose_owner(self, request: ContainerCreateRequest, name: str) -> str:
-        """Return the stack of a new container, if that stack may have one on this node."""
+        """Return the stack that owns a new container; check that it may run containers here."""
         name = name.removeprefix("/")
         stack = choose_new_owner(self.rights, "container", name, request.Labels or {})
         check_not_an_id("container", name)
@@ -68,10 +68,12 @@ class ContainerGuard:
             )
 
     def check_entry(self, container_id: str) -> None:
-        """Require every entitlement that a container holds."""
+        """Require the user to have every entitlement that the container uses."""
         record = self.env.store.get(container_id)
-        holdings = list_required_entitlements(self.env, record, self.rights.get_scope(record.stack))
-        self.rights.require_entitlements(record.stack, holdings)
+        requirements = list_required_entitlements(
+            self.env, record, self.rights.get_scope(record.stack)
+        )
+        self.rights.require_entitlements(record.stack, requirements)
 
     def check_start(self, container_id: str) -> None:
         """Check a start or a restart."""

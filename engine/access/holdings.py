@@ -1,4 +1,4 @@
-"""List the entitlements that a container holds. A user needs them all to create or enter it."""
+"""List the entitlements that a container uses; a user needs them all to create or exec into it."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def list_required_entitlements(
     seen, pending = {record.id}, [record]
     while pending:
         container = pending.pop()
-        requirements += _iter_own_holdings(env, container, scope)
+        requirements += _iter_direct_requirements(env, container, scope)
         for container_id in list_joined_ids(container) - seen:
             seen.add(container_id)
             pending += filter(None, [env.store.find(container_id)])
@@ -55,7 +55,7 @@ def list_joined_ids(record: ContainerRecord) -> set[str]:
 def list_anonymous_volume_users(
     env: ContainersEnv, volume: VolumeRecord, record: ContainerRecord
 ) -> list[ContainerRecord]:
-    """Return the other containers that use an anonymous volume, which holds their own files."""
+    """Return the other containers that use an anonymous volume, and so keep private data in it."""
     if ANONYMOUS_LABEL not in (volume.labels or {}):
         return []
     other_ids = set(env.volumes.store.references(volume.name)) - {record.id}
@@ -65,7 +65,7 @@ def list_anonymous_volume_users(
 def list_stored_volume_requirements(
     volume: VolumeRecord, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the requirements of an existing volume: none for a listed disk or file share."""
+    """Return the requirements of an existing volume: none for a scope-listed non-bind volume."""
     is_bind = volume.is_local and is_bind_volume(volume.options)
     if scope and volume.name in scope.Volumes and not is_bind:
         return []
@@ -90,13 +90,13 @@ def list_attachment_requirements(
     ]
 
 
-def _iter_own_holdings(
+def _iter_direct_requirements(
     env: ContainersEnv, record: ContainerRecord, scope: AccessScope | None
 ) -> Iterator[Requirement]:
     defaults = _get_defaults(env)
     if record.is_task:
-        # Its log driver may be the cluster's default, which a node cannot check. Managers have
-        # checked its ulimits without this node's defaults.
+        # Accept a task's log driver: it may be the cluster's default, which a node cannot check.
+        # Ignore this node's default ulimits, as the managers did when they checked the task.
         defaults = replace(defaults, LogConfig=record.host_config.LogConfig, Ulimits=None)
     yield from apply_rules(record.config, CONFIG_RULES)
     yield from list_host_requirements(record.host_config, defaults)

@@ -40,7 +40,7 @@ def is_foreign_label(key: str, value: str, stack: str) -> bool:
 
 
 def check_not_an_id(kind: Resource, name: str) -> None:
-    """Refuse a name that could take the place of another object's id. Errors: PermissionDenied."""
+    """Reject a name that could shadow another object's id. Errors: PermissionDenied."""
     if _SHORT_OR_FULL_ID.fullmatch(name):
         raise PermissionDenied(f"the {kind} name {name} looks like an id: choose another name")
 

@@ -23,7 +23,7 @@ _ID_LENGTH: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class NetworkGuard:
-    """The checks of one user's requests. Each method raises PermissionDenied for a refusal."""
+    """Authorizes one user's network requests. Each method raises PermissionDenied to deny one."""
 
     env: ContainersEnv
     rights: Rights
@@ -34,7 +34,7 @@ class NetworkGuard:
         if name in _SYSTEM_NAMES:
             raise AdminRequired(rights.user, f"the network name {name}")
         stack = choose_new_owner(rights, "network", name, request.Labels or {})
-        # Testcontainers names networks by 12 random hex digits, which are not the prefix of an id.
+        # Allow short hex names that shadow no id: Testcontainers uses 12 random hex digits.
         ids = (record.id for record in self.env.networks.store.all())
         if len(name) == _ID_LENGTH or any(network_id.startswith(name) for network_id in ids):
             check_not_an_id("network", name)
@@ -43,7 +43,7 @@ class NetworkGuard:
         return stack
 
     def check_removal(self, record: NetworkRecord) -> None:
-        """Require the right to delete a network. A scope cannot delete a listed network."""
+        """Require the right to delete a network. Being listed in a scope does not grant it."""
         if record.name in _SYSTEM_NAMES:
             raise AdminRequired(self.rights.user, f"removing the network {record.name}")
         self.rights.require("delete", "network", record.stack, record.name)

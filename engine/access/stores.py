@@ -27,7 +27,7 @@ from skep.api.access.rights import MissingRight, Rights
 from skep.api.errors import NoSuchContainer, PermissionDenied
 
 _VERBS_ON_LISTED: Final = frozenset({"list", "inspect", "create"})
-"""These verbs also cover objects that a scope only lists. `create` returns an existing volume."""
+"""Verbs also allowed on objects a scope lists but does not own; `create` returns existing ones."""
 
 
 def restrict_containers(env: ContainersEnv, rights: Rights, verb: Action) -> ContainersEnv:
@@ -49,7 +49,7 @@ def restrict_networks(env: NetworksEnv, rights: Rights, verb: Action) -> Network
 class ScopedContainerStore(ContainerStore):
     """The containers on which a user has a right.
 
-    `get` and `find` are not limited: their full ids come from records, never from a request.
+    `get` and `find` are not filtered: their full ids come from records, never from a request.
     """
 
     __slots__ = ("_rights", "_store", "_verb")

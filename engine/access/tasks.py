@@ -47,7 +47,7 @@ def create_admission(
 
 @dataclass(frozen=True, slots=True)
 class TaskAdmission:
-    """The `Admission` of a task that a restricted user may have written."""
+    """The `Admission` of a task whose spec a restricted user may have written."""
 
     env: ContainersEnv
     scopes: ScopeIndex
@@ -86,7 +86,7 @@ class TaskAdmission:
                     )
 
     def _check_redirect(self, stack: str, requested_source: str, mount: MountRecord) -> None:
-        """Check the path that `docker-paths` chose, since managers saw only the requested one."""
+        """Check the path that `docker-paths` chose, since managers saw only the requested path."""
         scope = self.scopes.by_stack.get(stack)
         is_redirected = has_counterpart(requested_source) and mount.source != requested_source
         if scope and is_redirected and list_resolved_mount_requirements(mount, scope):
@@ -98,7 +98,8 @@ class TaskAdmission:
 
     def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
         volume = self.env.volumes.store.find(mount.volume)
-        # Managers let only administrators name a plugin. The task adopts a tentative volume.
+        # A task that names a volume plugin may adopt a tentative volume without further checks,
+        # because managers allow only administrators to name a plugin.
         if volume is None or (volume.is_tentative and is_plugin(mount.driver)):
             return
         check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)

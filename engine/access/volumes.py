@@ -18,7 +18,7 @@ from skep.api.types.volumes import Volume, VolumeCreateRequest
 
 @dataclass(frozen=True, slots=True)
 class VolumeGuard:
-    """The checks of one user's requests. Each method raises PermissionDenied for a refusal."""
+    """Authorizes one user's volume requests. Each method raises PermissionDenied to deny one."""
 
     env: VolumesEnv
     rights: Rights

@@ -1,4 +1,4 @@
-"""Calls that concern a whole file system: syncfs(2), and ext4's placement of directories."""
+"""File-system-wide operations: syncfs(2), and ext4's directory placement hint."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def sync_filesystems(*directories: Path) -> None:
 
 
 def set_topdir_flag(directory: Path) -> None:
-    """Set the flag (chattr +T), if the file system supports it.
+    """Set the top-directory flag (chattr +T), if the file system supports it.
 
     ext4 then spreads the subdirectories over different block groups. Without the flag, creating
     files soon after a deletion is slow: ext4 does not reuse an inode within five seconds of its

@@ -1,1 +1,1 @@
-"""Decisions about the cluster volumes of a node, without I/O."""
+"""Pure logic for a node's cluster volumes, without I/O."""

@@ -19,7 +19,7 @@ class PublishedPath(Struct, frozen=True):
 
 
 def with_published_paths(container: TaskContainer, paths: Iterable[PublishedPath]) -> TaskContainer:
-    """Return the container with binds and devices; `paths` has the order of its cluster mounts."""
+    """Return the container with binds and devices; `paths` follows its cluster mounts in order."""
     config = container.request.HostConfig or HostConfig()
     cluster_mounts = [mount for mount in config.Mounts or () if mount.Type == "cluster"]
     mounts = [mount for mount in config.Mounts or () if mount.Type != "cluster"]

@@ -1,4 +1,4 @@
-"""Decide a node's next step for one publication, and its report to the managers.
+"""Decide the next step and the report for a publication (a CSI volume published to this node).
 
     absent ── record on disk, stage, publish ──► mounted ── unpublish, unstage, forget ──► absent
 
@@ -27,7 +27,7 @@ class VolumeStep(Enum):
 
 
 class VolumeMountState(Struct, frozen=True, kw_only=True):
-    """A node's state of a publication.
+    """The local mount state of a publication.
 
     ready_task_ids: the tasks for which the plugin has confirmed the mount. Each new task needs its
                     own confirmation, because a plugin's restart can end its mounts.
@@ -55,7 +55,7 @@ def build_report(
 ) -> VolumeReport | None:
     """Return a report if the managers' view of the publication is stale; otherwise None.
 
-    may_run: whether a task's container runs or is about to, regardless of the managers' state.
+    may_run: whether a task's container is running or starting, regardless of the managers' view.
     """
     released_ids = [task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)]
     error = state.error

@@ -1,7 +1,7 @@
 """The entitlements that the fields of containers and execs need.
 
-A field without a row is for administrators only. `CHECKED_AT_ADMISSION` marks references to other
-objects, which `engine.access.admission` judges once they are resolved.
+A field without a rule is for administrators only. `CHECKED_AT_ADMISSION` marks references to other
+objects, which `engine.access.admission` checks once they are resolved.
 """
 
 from __future__ import annotations
@@ -115,9 +115,9 @@ VOLUME_RULES: Final[Mapping[str, FieldRule]] = {
 def list_host_requirements(host_config: HostConfig, defaults: HostConfig) -> list[Requirement]:
     """Return the requirements of a container's final host configuration, without its mounts.
 
-    `defaults` has the values that the daemon gives to every container, which need no entitlement.
+    `defaults` holds the daemon's defaults for every container, which need no entitlement.
     """
-    own_values = replace(
+    non_default_config = replace(
         host_config,
         **{
             name: ""
@@ -127,7 +127,7 @@ def list_host_requirements(host_config: HostConfig, defaults: HostConfig) -> lis
     )
     log, network_mode = host_config.LogConfig, host_config.NetworkMode
     requirements = [
-        *apply_rules(own_values, HOST_CONFIG_RULES, "HostConfig."),
+        *apply_rules(non_default_config, HOST_CONFIG_RULES, "HostConfig."),
         *list_log_requirements(
             log.Type, log.Config or {}, "HostConfig.LogConfig", defaults.LogConfig
         ),

@@ -1,1 +1,1 @@
-"""Keeps the path by which a running daemon of release 0.2.0 starts its build worker."""
+"""Compatibility package: a running 0.2.0 daemon starts its build worker from this path."""

@@ -194,7 +194,7 @@ class OverlaySnapshotter:
 
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
         """Return LowerDir, MergedDir, UpperDir, WorkDir as inspect shows them."""
-        # Strings, since pathlib would take a fifth of an inspect's time.
+        # Use plain strings: pathlib would account for a fifth of the time of an inspect call.
         layers, directory = str(self._layers), f"{self._roots}/{container_id}"
         names = [chain.removeprefix("sha256:") for chain in reversed(chain_ids)]
         return {

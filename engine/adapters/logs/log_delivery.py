@@ -86,7 +86,7 @@ def _create_tls_context(options: TlsOptions) -> ssl.SSLContext:
 
 
 def _checkpoint_path(log_path: Path) -> Path:
-    # In a subdirectory, so that writing it does not wake readers that watch the log's directory.
+    # Use a subdirectory, so that checkpoint writes do not wake watchers of the log's directory.
     return log_path.with_name(f"{log_path.name}.sent") / "mark"
 
 

@@ -1,4 +1,4 @@
-"""Wait for the writes and rotations of logs through inotify, without polling.
+"""Watch for log writes and rotations with inotify, without polling.
 
 One inotify instance serves all readers, since each user is limited to 128. It watches the log's
 directory, so that it also sees the new file after a rotation.

@@ -35,7 +35,7 @@ class HostBridges:
         self._routes = BridgeRoutes(host)
         self._lock = threading.RLock()
         # The bridges that we created, by name, and the addresses that are routed to each.
-        self._own: dict[str, BridgeSpec] = {}
+        self._managed: dict[str, BridgeSpec] = {}
         self._routed: dict[str, Collection[str]] = {}
 
     def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
@@ -58,10 +58,10 @@ class HostBridges:
                 if existing.kind != "bridge":
                     raise NotABridge(spec.name) from error
                 if existing.mac != spec.mac:
-                    self._own.pop(spec.name, None)
+                    self._managed.pop(spec.name, None)
                     self._use_foreign_bridge(existing.index, spec)
                     return
-            self._own[spec.name] = spec
+            self._managed[spec.name] = spec
             index = self._host.index_of(spec.name)
             self._host.send(netlink.set_up(index))
             for name, value in self._list_sysctls(spec).items():
@@ -75,7 +75,7 @@ class HostBridges:
             failed: dict[str, str] = {}
             for name in damaged:
                 try:
-                    self._repair(self._own[name])
+                    self._repair(self._managed[name])
                 except SkepError as error:
                     failed[name] = error.message
             failed = (self._find_damaged() if damaged else {}) | failed
@@ -86,7 +86,7 @@ class HostBridges:
 
     def _repair(self, spec: BridgeSpec) -> None:
         self.ensure(spec)
-        if spec.name not in self._own:
+        if spec.name not in self._managed:
             return  # another program has replaced it with a bridge of its own
         self.set_host_routes(spec, self._routed.get(spec.name, ()))
         with translate_errors(f"set the routes to the bridge {spec.name}"):
@@ -101,7 +101,7 @@ class HostBridges:
             addresses = set(netlink.list_addresses(self._host))
             routes = set(netlink.list_routes(self._host))
         damaged = {}
-        for name, spec in self._own.items():
+        for name, spec in self._managed.items():
             link = links.get(name)
             if link is None or not link.is_up:
                 damaged[name] = "it is missing or down"
@@ -158,7 +158,7 @@ class HostBridges:
         """Remove the bridge, unless it is missing or belongs to another program."""
         with self._lock, translate_errors(f"remove the bridge {spec.name}"):
             self._routes.forget(spec)
-            self._own.pop(spec.name, None)
+            self._managed.pop(spec.name, None)
             self._routed.pop(spec.name, None)
             existing = self._find_link(spec)
         if (existing.kind, existing.mac) == ("bridge", spec.mac):

@@ -21,7 +21,7 @@ _SOCKET_TYPES = {
     "sctp": (socket.SOCK_STREAM, socket.IPPROTO_SCTP),
 }
 _DEFAULT_EPHEMERAL_RANGE = 32768, 60999
-_MAX_DESCRIPTOR_SHARE = 0.9
+_MAX_FD_FRACTION = 0.9
 
 
 class TooManyPorts(Internal):
@@ -119,7 +119,7 @@ class BoundPorts:
                 raise TooManyPorts from error
             return None
         # The kernel assigns the lowest free descriptor, so all lower numbers are in use.
-        if sock.fileno() > _get_file_limit() * _MAX_DESCRIPTOR_SHARE:
+        if sock.fileno() > _get_file_limit() * _MAX_FD_FRACTION:
             sock.close()
             raise TooManyPorts
         return bind_socket(sock, protocol, host_ip, port, may_reuse_address=may_reuse_address)

@@ -45,7 +45,7 @@ class HostRuleset:
         """Run a function in the ruleset's thread. Calls run in order."""
         loop = asyncio.get_running_loop()
         result = await run_to_completion(loop.run_in_executor(self._executor, work, *arguments))
-        schedule_malloc_trim()  # libnftables has freed megabytes
+        schedule_malloc_trim()  # return the megabytes that libnftables frees to the OS
         return result
 
     async def watch(self, listener: RulesetListener, inherited: Iterable[TableName] = ()) -> None:

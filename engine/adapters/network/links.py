@@ -64,7 +64,7 @@ class KernelLinks:
 
     def namespace_path(self, key: str) -> str:
         """Return the path of a namespace's mount, whether it exists or not."""
-        return f"{self._directory}/{key}"  # called too often to build a `Path`
+        return f"{self._directory}/{key}"  # hot path: avoid the cost of building a `Path`
 
     def user_namespace_path(self, key: str) -> str:
         """Return the path of the user namespace created with a network namespace, if any."""

@@ -335,7 +335,7 @@ def parse_link(payload: bytes) -> LinkInfo:
 
 
 def parse_link_name(payload: bytes) -> str:
-    """Return an interface's name, which is the first of some fifty attributes."""
+    """Return an interface's name without parsing the roughly fifty attributes that follow it."""
     attributes = parse_attributes(payload[IFINFOMSG.size :])
     name = next(value for kind, value in attributes if kind == _IFLA_IFNAME)
     return name.rstrip(b"\0").decode(errors="replace")

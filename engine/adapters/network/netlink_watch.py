@@ -32,7 +32,7 @@ class Notification(NamedTuple):
 
 
 OVERFLOW = Notification(4, 0, b"")  # NLMSG_OVERRUN
-"""Stands for notifications that the kernel has dropped: anything may have changed."""
+"""Signals that the kernel dropped notifications, so anything may have changed."""
 
 
 class NetlinkWatch:
