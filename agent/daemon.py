@@ -107,7 +107,7 @@ def _warn_if_clients_unverified(config: DaemonConfig, listeners: Iterable[Listen
 
 
 def _get_remapped_root(settings: Settings) -> RemappedRoot | None:
-    """Return the subdirectory of the data root that userns-remap uses, if it is on."""
+    """Return the subdirectory of the data root that userns-remap uses, if it is enabled."""
     if settings.id_maps is None:
         return None
     return RemappedRoot(settings.data_root, *settings.id_maps.root)
@@ -137,7 +137,7 @@ async def _serve(
     swarm_wiring.install_networks(swarm, app, engine)
     engine.install(app)
     swarm_env = swarm_wiring.install(swarm, app, engine)
-    app.add_forwarder(  # the last one runs first
+    app.add_forwarder(  # forwarders run in reverse order of registration
         lambda inner: PluginGate(
             inner, lambda: live_settings.current.authorization_plugins, app.access, swarm.access
         )
@@ -187,7 +187,7 @@ def _check_description(swarm: swarm_wiring.SwarmWiring) -> None:
 
 
 def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudit) -> Api:
-    """Return an application without routes, which enforces and audits the swarm's policy."""
+    """Create the API application with access control and auditing, but no routes yet."""
     enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
     swarm.access.on_change.append(enforcer.end_revoked_streams)
     app = Api(AccessControl(enforcer, audit.recorder))
@@ -198,12 +198,12 @@ def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudi
 
 
 def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
-    """Put the dashboard in front of the API, if it is on."""
+    """Wrap the API with the dashboard, if it is enabled."""
     if not swarm.config.has_dashboard:
         return app
 
     def is_manager() -> bool:
-        status = swarm.membership.status  # it has no role until the node has read its certificate
+        status = swarm.membership.status  # `role` is None until the certificate is loaded
         return status.is_manager or (status.in_swarm and status.role is None)
 
     return HostedDashboard(

@@ -345,7 +345,7 @@ class _GrpcDispatcher:
                 return
 
     async def watch_volumes(self) -> AsyncIterator[list[AssignedVolume]]:
-        """Yield all of this node's cluster volumes, and again after each change."""
+        """Yield the full list of this node's cluster volumes, initially and after each change."""
         call = AnyStub(self._channel, "skep.v1.Volumes").Watch(wire.VolumesWatchRequest())
         try:
             with translate_rpc_errors():
@@ -355,7 +355,7 @@ class _GrpcDispatcher:
             call.cancel()
 
     async def report_volume(self, report: VolumeReport) -> None:
-        """Report on one of this node's cluster volumes."""
+        """Report the status of one of this node's cluster volumes."""
         stub = AnyStub(self._channel, "skep.v1.Volumes")
         with _translate_unary_errors():
             await stub.Report(to_wire(report), timeout=_UPDATE_TIMEOUT_S)
@@ -379,7 +379,7 @@ class _GrpcDispatcher:
     async def listen_orders(
         self, session_id: str
     ) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
-        """Yield log subscriptions, and orders to open a tunnel."""
+        """Yield log subscriptions, and requests to open a tunnel."""
         request = LogsListenRequest(session_id=session_id, can_dial=True)
         call = AnyStub(self._channel, "skep.v1.Logs").Listen(request)
         try:

@@ -264,7 +264,7 @@ class EngineExecutor:
     async def wait_exit(self, container_id: str) -> ExitStatus:
         """Wait until the container exits, and return its status."""
         response = await wait(self._env, container_id)()
-        # The task's successor on another node may need the disk that a plugin still has attached.
+        # Wait until plugin volumes are detached: a replacement task on another node may need them.
         if has_plugin_mounts(self._env.volumes, container_id) and (
             teardown := self._env.live.get_or_create(container_id).teardown
         ):
@@ -381,6 +381,6 @@ def _list_published_ports(record: ContainerRecord) -> list[PortConfig]:
             PublishMode=PublishMode.HOST,
         )
         for port, bindings in record.ports.items()
-        # A port is bound once for each address family.
+        # Deduplicate, since a port is bound once for each address family.
         for host_port in dict.fromkeys(binding.HostPort for binding in bindings or [])
     ]

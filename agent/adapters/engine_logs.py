@@ -12,7 +12,7 @@ from engine.core.logs.log_renderer import LogQuery, LogRenderer
 from engine.core.logs.partial_lines import MAX_LINE_BYTES
 from skep.api.types.logs import LogOptions
 
-# The leader holds about one chunk of each task while it merges the logs.
+# Keep blocks small: the leader buffers about one block per task while it merges the logs.
 _BLOCK_BYTES = 16 << 10
 
 
@@ -54,7 +54,7 @@ class EngineLogs:
             async for data in chunks:
                 pending += data
                 if data and not data.endswith(b"\n") and len(pending) < MAX_LINE_BYTES:
-                    continue  # other tasks' lines must not come between the parts of a line
+                    continue  # other tasks' lines must not be interleaved with a partial line
                 position = renderer.position
                 if pending:
                     yield ContainerLogChunk(pending, position)

@@ -91,11 +91,15 @@ class EngineOverlay:
     async def drop(self, network_id: str) -> bool:
         """Remove a network; return False if containers are still attached to it."""
         record = self._env.store.find(network_id)
-        if self._env.store.lock(network_id).locked():  # its instance is being created
+        if self._env.store.lock(network_id).locked():  # its node-local instance is being created
             return False
         if record is not None and record.is_instance:
-            is_awaited = any(id_ == network_id for _, id_ in self._env.state.pending_grants)
-            return not is_awaited and await swarm_scope.remove_instance(self._env.networks, record)
+            has_pending_attachment = any(
+                id_ == network_id for _, id_ in self._env.state.pending_grants
+            )
+            return not has_pending_attachment and await swarm_scope.remove_instance(
+                self._env.networks, record
+            )
         if record is not None and record.is_ingress:
             await self._leave_ingress(network_id)
         is_removed = await remove_overlay(self._env, network_id)
@@ -211,7 +215,7 @@ class ManagerAttachments:
         except NotFound:
             return None
         ips = tuple(address.partition("/")[0] for address in attachment.addresses)
-        # Without addresses from the managers, this node assigns them.
+        # If the managers return no addresses, this node assigns them itself.
         if ips and not set(addresses) <= set(ips):
             raise StaticAddressUnsupported
         return AssignedAddresses(attachment.network.ID, ips)

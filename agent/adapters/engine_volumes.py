@@ -10,14 +10,14 @@ from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classif
 
 
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
-    """Return the named volumes: owned or claimed volumes first, then used volumes, each by age.
+    """Return the named volumes: owned or claimed first, then in use, oldest first in each group.
 
     A truncated report therefore keeps service volumes and drops short-lived volumes.
     """
 
     def rank(record: VolumeRecord) -> tuple[bool, bool, str]:
-        is_of_service = bool(record.stack) or VOLUME_CLAIM.name in (record.labels or {})
-        return not is_of_service, not store.references(record.name), record.created
+        belongs_to_service = bool(record.stack) or VOLUME_CLAIM.name in (record.labels or {})
+        return not belongs_to_service, not store.references(record.name), record.created
 
     return [
         ReportedVolume(

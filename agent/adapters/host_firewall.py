@@ -26,10 +26,10 @@ async def check_host_firewall(state: OverlayState) -> list[NodeProblem]:
 
 
 def _list_flows(state: OverlayState) -> set[PortFlow]:
-    """Return each published port with the ports to which the host translates it for IPv4.
+    """Return a flow for each published port and each of its IPv4 DNAT target ports.
 
-    The gateway's rules come first. The mesh translates to the target port for a local task, and
-    keeps the published port for the ingress sandbox, which forwards to the other nodes' tasks.
+    The gateway's redirects take precedence. For a local task, the routing mesh translates to the
+    target port. For remote tasks, it sends to the published port of the ingress sandbox.
     """
     ports = set(state.published_ports)
     for route in state.iter_routes():

@@ -53,7 +53,7 @@ async def find_connected_source(remotes: Sequence[str]) -> str:
     """Return the source address of a connection to the first remote that accepts one, or ""."""
     loop = asyncio.get_running_loop()
     for remote in remotes:
-        with suppress(OSError):  # this includes the time-out
+        with suppress(OSError):  # includes TimeoutError
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 connection, _ = await loop.create_connection(
                     asyncio.Protocol, *split_host_port(remote, DEFAULT_PORT)
@@ -92,7 +92,7 @@ async def _run_in_thread(read: Callable[[], T]) -> T:
 def _read_addresses() -> frozenset[str]:
     with closing(NetlinkSocket()) as connection:
         cidrs = netlink.list_addresses(connection)
-    # Each container's link has a link-local address, so these change all the time.
+    # Skip link-local addresses: each container's interface has one, so they change constantly.
     return frozenset(cidr.partition("/")[0] for _, cidr in cidrs if not cidr.startswith("fe80:"))
 
 

@@ -268,7 +268,7 @@ class ManagerConnection(asyncio.Protocol):
             self._transport.abort()
 
     def _hand_over(self, first_bytes: bytes) -> None:
-        """Turn the connection into a raw stream, after the head of a 101 response."""
+        """Turn the connection into a raw stream, after the headers of a 101 response."""
         self._keep_alive = False
         assert self._transport is not None
         self.hijacked = RawStream(self._transport, asyncio.Event())

@@ -116,7 +116,7 @@ class _ManagerSubprocess:
         self._exit_reason = ""
 
     async def start(self, init: bytes) -> None:
-        """Write and close the manager's stdin. It opens no file or socket before EOF."""
+        """Send `init` on stdin and close it. The manager opens no files or sockets until EOF."""
         assert self._process.stdin is not None
         with suppress(ConnectionError):
             await send(self._process.stdin, init)

@@ -49,7 +49,7 @@ class OverlayJournal:
         self._has_failed = False
 
     async def load(self, node_id: str) -> OverlayUpdate | None:
-        """Return the saved state as a complete update; None if there is none that can be used."""
+        """Return the saved state as a complete update; None if it is missing or unusable."""
         try:
             return await asyncio.to_thread(self._read, node_id)
         except FileNotFoundError:

@@ -51,7 +51,7 @@ class GrpcRelays:
         """Open the first stream eagerly, so that the caller sees any rejection; then listen."""
         open_stream = partial(_RelayStream.open, relay_address, leader_address, credentials)
         unused = [await open_stream()]
-        names = unused[0].first_response
+        handshake = unused[0].first_response
 
         async def take_stream() -> _RelayStream:
             return unused.pop() if unused else await open_stream()
@@ -63,9 +63,9 @@ class GrpcRelays:
                 yield RelayRoute(
                     dial_address=RELAYED_SCHEME + name,
                     leader_address=leader_address,
-                    node_name=names.node_name,
-                    relay_name=names.relay_name,
-                    leader_name=names.leader_name,
+                    node_name=handshake.node_name,
+                    relay_name=handshake.relay_name,
+                    leader_name=handshake.leader_name,
                 )
         finally:
             if unused:

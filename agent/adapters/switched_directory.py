@@ -4,7 +4,7 @@
         ..1/  ..2/                the previous and the current generation of the files
         ..data -> ..2
         NAME -> ..data/NAME
-    link.0 -> /run/secrets/..data/..root/etc/app.conf     mounted on a target elsewhere
+    link.0 -> /run/secrets/..data/..root/etc/app.conf     mounted on a target outside /run/secrets
     placeholder                   the mount point for such links
     notified -> ..1               the last generation that the task was notified of
 

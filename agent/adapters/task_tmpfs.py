@@ -113,7 +113,7 @@ class TmpfsTaskFiles:
 
 
 async def run_in_thread(work: Callable[[], T]) -> T:
-    """Do work on a tmpfs in a thread. Errors: Internal."""
+    """Run a blocking tmpfs operation in a thread. Errors: Internal."""
     try:
         return await finish_in_thread(work)
     except OSError as error:

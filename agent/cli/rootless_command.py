@@ -111,14 +111,14 @@ def _reset(parsed: argparse.Namespace) -> int:
             return 1
         _delete_data(data_root)
     for directory in (data_root, Path(source.data_dir)):
-        with suppress(OSError):  # a mount point, or a directory with the user's own files
+        with suppress(OSError):  # keep a mount point, or a directory with the user's own files
             directory.rmdir()
     sys.stdout.write(f"Deleted {data_root}.\n")
     return 0
 
 
 def _delete_data(data_root: Path) -> None:
-    """Empty a data root; the marker goes last, so that an interrupted reset can be repeated."""
+    """Empty a data root. The marker is deleted last, so an interrupted reset can be retried."""
     with (data_root / LOCK_FILE).open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -33,8 +33,8 @@ class LevelInfo(Struct, frozen=True, kw_only=True):
     """The compatibility level of a node, and the objects that behaviour changes may affect.
 
     has_levels:  the target release supports compatibility levels, so it can keep old behaviour.
-    services:    None if this node cannot list them.
-    adds_corrections:  the upgrade goes from 0.3.0 or earlier to a later release.
+    services:    the swarm's services; None if this node cannot list them.
+    adds_corrections:  the upgrade crosses 0.3.0, so the fixes made since then are listed too.
     """
 
     level: CompatibilityLevel

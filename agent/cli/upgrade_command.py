@@ -188,7 +188,7 @@ def _find_level(
     # Releases before 0.4.0 do not have these routes.
     with suppress(SkepError):
         return connect_socket(socket).get(path, Compatibility).Level
-    if is_manager:  # the oldest manager decides
+    if is_manager:  # the manager on the oldest release determines the level
         schema = _fetch_json(socket, "/cluster/status").get("Schema") or _INITIAL_FORMAT_VERSION
         return get_level_of_release(MIN_RELEASE_BY_SCHEMA.get(schema, running_version))
     return get_level_of_release(running_version)

@@ -1,7 +1,7 @@
 """Choose a replacement when the machine loses one of the node's addresses.
 
-An address that Skep chose, or that was given as an interface name, follows its interface. An
-explicit IP address never changes, because it may now belong to a NAT router.
+An address that was auto-detected, or given as an interface name, tracks that interface's current
+address. An explicit IP address never changes, because it may now belong to a NAT router.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _HELP = '"When an address changes" in docs/cluster-setup.md'
 
 
 class Machine(Struct, frozen=True, kw_only=True):
-    """The machine's network state, from which a lost address is replaced.
+    """The machine's network state, used to choose a replacement for a lost address.
 
     addresses, link_names:  these include the interfaces that are down.
     source:                 the local address that reaches another manager; "" if there is none.
@@ -43,7 +43,7 @@ class Machine(Struct, frozen=True, kw_only=True):
 def find_sources(
     host: HostInterfaces, chosen: NodeAddresses, listen: str, advertise: str, data_path: str
 ) -> AddressSources:
-    """Return the interfaces that the chosen addresses follow, given the user's flags."""
+    """Return the interface that each chosen address tracks, given the user's flags."""
     names = {interface.name for interface in host.interfaces}
     listen_name, advertise_name, data_path_name = (
         name if name in names else ""
@@ -86,13 +86,17 @@ def replace_lost_addresses(state: SavedNodeState, machine: Machine) -> SavedNode
     lost, sources = list_lost_addresses(state, machine.addresses), state.sources
 
     def follow(address: str, interface: str) -> str:
-        successor = _find_successor(machine, interface, address) if address in lost else ""
-        return successor or address
+        replacement = _find_replacement(machine, interface, address) if address in lost else ""
+        return replacement or address
 
     old_host = _get_host(state.advertise)
     host = follow(old_host, sources.advertise)
-    if host in lost and sources.is_automatic and (elsewhere := _choose_elsewhere(state, machine)):
-        host = elsewhere
+    if (
+        host in lost
+        and sources.is_automatic
+        and (fallback := _choose_on_other_interface(state, machine))
+    ):
+        host = fallback
         sources = replace(sources, advertise=_find_interface(machine.host, host))
     advertise = _with_host(state.advertise, host)
     old_listen = _get_host(state.listen)
@@ -148,7 +152,7 @@ def describe_pending_restart(address: str) -> NodeProblem:
     )
 
 
-def _find_successor(machine: Machine, name: str, lost: str) -> str:
+def _find_replacement(machine: Machine, name: str, lost: str) -> str:
     """Return the interface's address of the same family; "" unless there is exactly one."""
     candidates = [
         str(address)
@@ -162,7 +166,7 @@ def _find_successor(machine: Machine, name: str, lost: str) -> str:
     return candidates[0] if len(candidates) == 1 else ""
 
 
-def _choose_elsewhere(state: SavedNodeState, machine: Machine) -> str:
+def _choose_on_other_interface(state: SavedNodeState, machine: Machine) -> str:
     """Return an address on another interface, or "".
 
     The original interface may just start late, or briefly lack its DHCP lease. So switch only if

@@ -53,5 +53,5 @@ def is_own_plugins_directory(exec_root_name: str, file_names: Iterable[str]) -> 
     A plugin may start before the daemon. Docker's exec root looks the same before dockerd starts,
     so only its name distinguishes it.
     """
-    is_dockers = exec_root_name == _DOCKER_DIRECTORY
-    return not is_dockers and all(name.endswith(_PLUGIN_SUFFIXES) for name in file_names)
+    is_docker_root = exec_root_name == _DOCKER_DIRECTORY
+    return not is_docker_root and all(name.endswith(_PLUGIN_SUFFIXES) for name in file_names)

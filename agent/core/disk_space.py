@@ -12,7 +12,7 @@ from skep.api.types.node_health import NodeProblem
 
 
 class SpaceLevel(IntEnum):
-    """How scarce space is."""
+    """The severity of a disk space shortage."""
 
     FINE = 0
     LOW = 1
@@ -61,7 +61,7 @@ _RECOVERY_FACTOR: Final = 1.5
 
 
 def classify_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, bool]:
-    """Return the level, and whether inodes are scarce rather than bytes."""
+    """Return the level, and whether the shortage is of inodes rather than bytes."""
     for level, share, limit_bytes, limit_inodes in _LIMITS:
         factor = _RECOVERY_FACTOR if previous >= level else 1
         if space.free_bytes < factor * min(share * space.total_bytes, limit_bytes):

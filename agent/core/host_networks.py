@@ -29,7 +29,7 @@ def build_host_networks(
 
 
 def has_moved(old: HostNetworks | None, new: HostNetworks | None) -> bool:
-    """Return whether the change needs a new session. Bridges change often, and are ignored."""
+    """Return whether subnets or routes changed, requiring a new session. Ignore bridge churn."""
     return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
 
 

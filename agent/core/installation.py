@@ -20,7 +20,7 @@ TMPFILES_CONF_PATH = "etc/tmpfiles.d/skep-docker-socket.conf"
 DROP_IN_PATH = "etc/systemd/system/skep.service.d/docker-paths.conf"
 DOCKER_CONTAINERS_PATH = "var/lib/docker/containers"
 DOCKER_UNITS = ("docker.socket", "docker.service")
-# The content of packaging/deb/daemon.json. A file that still has it was not edited by the user.
+# The content of packaging/deb/daemon.json, used to detect whether the user has edited the file.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
 # Use an environment variable: the user's daemon.json stays untouched, and older releases ignore it.
 _DROP_IN = f"""\

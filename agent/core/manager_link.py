@@ -1,4 +1,4 @@
-"""Decide how a node reaches the managers: which one, by which route, and how soon again."""
+"""Decide which manager a node connects to, by which route, and with what retry backoff."""
 
 from __future__ import annotations
 
@@ -149,7 +149,7 @@ _STATE_AFTER = {
 #
 # The leader replaces a node's tasks some seconds after its last contact, so a node reconnects
 # quickly. In a large cluster, the leader sets a reconnect window, which spreads the nodes' attempts
-# and extends the leader's time-out.
+# and extends the leader's timeout.
 
 _PING_INTERVAL_S = 1.5
 # With this factor, the leader receives about as many pings as it would send if it did the pinging.
@@ -162,9 +162,9 @@ _FAST_RETRY_HEARTBEATS = 4
 class Failure(Enum):
     """The stage at which an attempt to register failed."""
 
-    UNREACHABLE = auto()  # no manager accepted a connection, so the attempt cost them nothing
+    UNREACHABLE = auto()  # no manager accepted a connection, so retries add no load
     NOT_REGISTERED = auto()
-    REFUSED = auto()  # only an operator can help
+    REFUSED = auto()  # requires operator intervention
 
 
 def get_ping_interval_s(reconnect_window_s: float) -> float:
@@ -175,7 +175,7 @@ def get_ping_interval_s(reconnect_window_s: float) -> float:
 def choose_backoff(
     failure: Failure, outage_s: float, heartbeat_s: float, reconnect_window_s: float
 ) -> Backoff:
-    """Return the back-off after a failure.
+    """Return the backoff after a failure.
 
     outage_s:  the time since the last session; infinite if there has been no session yet, because
                the cluster's size is then unknown.

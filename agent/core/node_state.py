@@ -25,10 +25,10 @@ class PendingJoin(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AddressSources(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The interface that each of the node's addresses follows; "" for an address that is fixed.
+    """The interface that each of the node's addresses tracks; "" for a fixed address.
 
     Releases up to 0.3.0 did not record this, so all their addresses count as fixed.
-    is_automatic:     the user named neither the advertised address nor its interface.
+    is_automatic:     the advertised address was auto-detected, not set by the user.
     local_data_path:  the data path address if it was a local address; "" if it is a NAT router's.
     """
 
@@ -40,7 +40,7 @@ class AddressSources(Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def has_interface(self) -> bool:
-        """Whether any address follows an interface."""
+        """Whether any address tracks an interface."""
         return bool(self.listen or self.advertise or self.data_path)
 
 

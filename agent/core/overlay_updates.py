@@ -104,13 +104,13 @@ class UpdateFailures:
         self._earlier_subjects: frozenset[str] = frozenset()
 
     def record(self, reasons: Mapping[str, str], *, is_complete: bool) -> None:
-        """Record an update, with the reason for each failed subject, such as "the network a"."""
+        """Record an update's failures; `reasons` maps a part like "the network a" to its error."""
         if is_complete:
             self._earlier_subjects, self._reasons = frozenset(self._reasons), {}
         self._reasons.update(reasons)
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return a problem for each subject that has failed again."""
+        """Return a problem for each part that has failed again."""
         return [
             NodeProblem(
                 reason="network-state-lost",

@@ -1,7 +1,8 @@
 """Find the rules of the host's own firewall that drop the traffic of published ports.
 
-Published ports are forwarded, so input chains do not see them. Only plain rules count: a rule with
-another condition, or behind one that may accept the packet, is assumed to be intentional.
+Published ports are forwarded, so input chains do not see them. Only simple port rules are reported.
+A drop is assumed to be intentional if its rule has other conditions, or if an earlier rule may
+accept the packet.
 After destination NAT, `dport` is the translated port, and only `ct original proto-dst` is the
 published one.
 Source: libnftables-json(5).
@@ -18,11 +19,11 @@ _Json = Mapping[str, Any]
 _HOOKS: Final = frozenset({"prerouting", "forward"})
 _FAMILIES: Final = frozenset({"inet", "ip"})
 _DROPS: Final = frozenset({"drop", "reject"})
-_ESCAPES: Final = frozenset({"accept", "return", "jump", "goto", "vmap", "queue"})
-_WITHOUT_EFFECT: Final = frozenset({"counter", "log"})
+_MAY_ACCEPT_ACTIONS: Final = frozenset({"accept", "return", "jump", "goto", "vmap", "queue"})
+_PASSIVE_STATEMENTS: Final = frozenset({"counter", "log"})
 _INTERFACE_KEYS: Final = ("iif", "iifname")
 # No external client arrives on these interfaces.
-_INNER_INTERFACE: Final = re.compile(r"lo|docker0|docker_gwbridge|br-[0-9a-f]{12}")
+_INTERNAL_INTERFACE: Final = re.compile(r"lo|docker0|docker_gwbridge|br-[0-9a-f]{12}")
 _CONNTRACK_PRIORITY: Final = -200
 # The kernel runs all NAT chains at this priority, regardless of their declared priority.
 _DSTNAT_PRIORITY: Final = -100
@@ -71,25 +72,25 @@ def _run_rules(
     undecided, dropped = set(packet_ports), set()
     for rule in (item["rule"]["expr"] for item in listing["nftables"] if "rule" in item):
         matches = [statement["match"] for statement in rule if "match" in statement]
-        actions = {key for statement in rule for key in statement} - _WITHOUT_EFFECT - {"match"}
+        actions = {key for statement in rule for key in statement} - _PASSIVE_STATEMENTS - {"match"}
         flows = {f for f in undecided if not any(_excludes(m, f, packet_ports[f]) for m in matches)}
-        if actions & _ESCAPES:
+        if actions & _MAY_ACCEPT_ACTIONS:
             undecided -= flows
-        elif actions and actions <= _DROPS and _names_only_ports(matches, is_tracked=is_tracked):
+        elif actions and actions <= _DROPS and _is_simple_port_rule(matches, is_tracked=is_tracked):
             dropped |= flows
             undecided -= flows
     return dropped
 
 
-def _names_only_ports(matches: Sequence[_Json], *, is_tracked: bool) -> bool:
-    subjects = {_get_subject(match) for match in matches}
-    if "port" not in subjects or "" in subjects:
+def _is_simple_port_rule(matches: Sequence[_Json], *, is_tracked: bool) -> bool:
+    fields = {_get_matched_field(match) for match in matches}
+    if "port" not in fields or "" in fields:
         return False
-    # Before connection tracking, no `ct` condition holds.
+    # A `ct` condition never matches in a chain that runs before connection tracking.
     return is_tracked or not any("ct" in match["left"] for match in matches)
 
 
-def _get_subject(match: _Json) -> str:
+def _get_matched_field(match: _Json) -> str:
     """Return the field that a condition tests; "" if it is negated or not understood."""
     left = match["left"]
     if match["op"] not in ("==", "in") or not isinstance(left, Mapping):
@@ -107,7 +108,7 @@ def _get_subject(match: _Json) -> str:
 def _excludes(match: _Json, flow: PortFlow, packet_port: int) -> bool:
     """Return whether a condition certainly fails for a new connection of a flow."""
     protocol = flow.protocol
-    match _get_subject(match):
+    match _get_matched_field(match):
         case "port":
             number = flow.published if "ct" in match["left"] else packet_port
             header = match["left"].get("payload", {}).get("protocol", "th")
@@ -118,7 +119,7 @@ def _excludes(match: _Json, flow: PortFlow, packet_port: int) -> bool:
         case "state":
             return "new" not in _list_values(match)
         case "interface":
-            return all(_INNER_INTERFACE.fullmatch(str(name)) for name in _list_values(match))
+            return all(_INTERNAL_INTERFACE.fullmatch(str(name)) for name in _list_values(match))
         case _:
             return False
 

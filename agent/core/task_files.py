@@ -198,6 +198,8 @@ def find_env_file_targets(task: AssignedTask, files: Sequence[TaskFile]) -> dict
                 f"{source.kind} {source.name} is no file of variables: {error.message}"
             ) from None
     container = task.Spec.ContainerSpec
-    own = {variable.partition("=")[0] for variable in container.Env} if container else set()
-    own.update(parse_variables(task.ServiceLabels))
-    return {name: target for name, target in targets.items() if name not in own}
+    explicit_names = (
+        {variable.partition("=")[0] for variable in container.Env} if container else set()
+    )
+    explicit_names.update(parse_variables(task.ServiceLabels))
+    return {name: target for name, target in targets.items() if name not in explicit_names}

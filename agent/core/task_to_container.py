@@ -1,6 +1,6 @@
 """Convert a task to a container: its name, and the request that creates it.
 
-Source of names, labels and fields: Docker's containers of services, as `docker inspect` shows them.
+Source of names, labels and fields: Docker's service containers, as `docker inspect` shows them.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ def build_task_container(
         HostConfig=host_config,
         NetworkingConfig=_build_networking_config(task, networks),
     )
-    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers send none
+    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # unset by older managers
     container = TaskContainer(task_name(task), request, owner, task.Confinement, tuple(task.Ports))
     console_size = task.ServiceLabels.get(ONE_OFF_LABEL)
     return container if console_size is None else _as_one_off(container, host_config, console_size)
@@ -204,7 +204,7 @@ def _check_mount(mount: Mount, task: AssignedTask) -> Mount:
 def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
     """Return /etc/hosts lines that map the service's aliases to this task (`skep.dns.early`).
 
-    A program can then listen on its name, and its health check never tests another task.
+    A program can then bind to its service name, and its health check never reaches another task.
     """
     if not EARLY_NAMES.read(task.ServiceLabels):
         return []

@@ -1,4 +1,4 @@
-"""The node's own health: its sources of faults, and the report to the leader.
+"""Node health: detect local faults, and report them to the leader.
 
 To report a new kind of fault, pass a function to `HealthMonitor.add_problem_source` or `add_check`
 in node_wiring.py. Its problems then appear in `skep status` and in the node's `skep doctor`. Add

@@ -45,7 +45,7 @@ _CONSUMERS: Final = {
 
 @dataclass(slots=True)
 class _Disk:
-    """A file system, named by the first of the node's directories on it."""
+    """A file system, identified by the path of the first Skep directory found on it."""
 
     path: Path
     device: int

@@ -39,14 +39,14 @@ class ClockOffset:
     def record(self, sent_ns: int, received_ns: int, leader_ns: int) -> None:
         """Record a call's start and end, and the leader's time in its response (0 if absent).
 
-        Only a time outside the call's interval counts, so latency is not mistaken for an offset.
+        The offset is how far the leader's time falls outside that interval, which excludes latency.
         """
         earliest_ns, latest_ns = sorted((sent_ns, received_ns))
         offset_s = (min(max(leader_ns, earliest_ns), latest_ns) - leader_ns) / 1e9
         if not leader_ns:
             self._offset_s = 0.0
         elif abs(offset_s - self._offset_s) > _MIN_OFFSET_CHANGE * abs(self._offset_s):
-            self._offset_s = offset_s  # small changes are ignored, to avoid a report for each
+            self._offset_s = offset_s  # ignore small changes, as each would trigger a report
 
     def list_problems(self) -> list[NodeProblem]:
         """Return a warning if the clocks are far apart."""
@@ -87,7 +87,7 @@ class HealthMonitor:
     def add_problem_source(
         self, name: str, list_problems: Callable[[], Iterable[NodeProblem]]
     ) -> None:
-        """Add a function that returns current problems. `name` is its subject, like "the disk"."""
+        """Register a function that lists problems. `name` says what it checks, like "the disk"."""
         self._problem_sources[name] = list_problems
 
     def add_check(self, name: str, check: Callable[[], Awaitable[Iterable[NodeProblem]]]) -> None:
@@ -179,6 +179,6 @@ def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeP
 
 
 def describe_failed_check(name: str, error: Exception) -> NodeProblem:
-    """Return the problem that reports a check that could not run."""
+    """Return a warning for a check that failed to run."""
     message = f"the check of {name} failed: {str(error) or type(error).__name__}"
     return NodeProblem(reason="check-failed", message=message, is_error=False)

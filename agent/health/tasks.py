@@ -1,7 +1,7 @@
 """Find tasks that look healthy but cannot work, and image pulls that hang.
 
-Other nodes keep sending to the task's address. `docker network connect` is no remedy, because it
-gives the container another address.
+If a task is disconnected from a network, other nodes keep sending to its address. Running
+`docker network connect` does not fix this, because it gives the container a different address.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def _list_lost_networks(running: RunningTask, record: ContainerRecord) -> list[s
         if (network := running.networks.get(attachment.NetworkID)) is not None
     ]
     if any(is_predefined(network) for _, network in attached):
-        return []  # its container gets none of the cluster's networks
+        return []  # a task on a predefined network joins no cluster networks
     return [network.Spec.Name for own, network in attached if not _has_endpoint(record, own)]
 
 
@@ -118,7 +118,7 @@ def _find_stopped(pids: Mapping[str, int]) -> list[NodeProblem]:
 
 
 def _read_stat(pid: int) -> tuple[bytes, int]:
-    """Return a process's state and parent pid. The name before them may contain any character."""
+    """Return a process's state and parent pid. The preceding `comm` field is arbitrary text."""
     state, parent, _ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split(None, 2)
     return state, int(parent)
 

@@ -1,4 +1,4 @@
-"""Switch a group of containers over from Docker to Skep, all or nothing.
+"""Switch a group of containers over from Docker to Skep atomically.
 
     stop the originals, copy volumes, create replacements ─ error, interruption ──► roll back
     commit: restart policies of the originals become "no" ┐ interruption ─────────► complete

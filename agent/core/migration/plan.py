@@ -111,7 +111,7 @@ def _plan_volumes(
     blocked_volumes: Mapping[str, str],
     notes: list[str],
 ) -> tuple[Json, ...]:
-    """Return the volumes to copy, and add a note for each volume that stays or is replaced."""
+    """Return the volumes to copy, and add a note for each skipped or overwritten volume."""
     mounted_volumes = {
         name for group in groups for container in group for name in get_volume_names(container)
     }

@@ -1,4 +1,4 @@
-"""The saved swarm of `--save-swarm`, and the requests that recreate its objects on a new swarm."""
+"""The file format of `--save-swarm`, and the requests that recreate its objects on a new swarm."""
 
 from __future__ import annotations
 
