@@ -63,7 +63,7 @@ class BuildEnv:
     history_dir: Path
     access: BuildAccess | Unrestricted
     namespace: str = ""  # the partition that owns the cache, history and active builds
-    partitions: CachePartitions | None = None  # only in the administrators' environment
+    partitions: CachePartitions | None = None  # None for restricted users
 
     @property
     def export_id_maps(self) -> IdMaps | None:

@@ -70,7 +70,7 @@ class ControlService:
         return wire.InfoResponse(buildkitVersion=get_builder_version(self._env))
 
     async def _solve(self, request: wire.SolveRequest, call: Call) -> wire.SolveResponse:
-        """Run a build to completion. Resetting the call cancels the build."""
+        """Run a build to completion. Cancelling the RPC cancels the build."""
         if call.access is not None:
             names = (exporter.Attrs.get("name") for exporter in request.Exporters)
             outputs = [exporter.Type for exporter in request.Exporters]

@@ -12,7 +12,7 @@ from skep.api.errors import SkepError
 from skep.transport.h2.status import UNKNOWN, to_grpc_code
 
 _SOURCE_TYPE_URL = "errdefs.Source"
-_MAX_MESSAGE_LENGTH = 4_000  # characters in the header; the details have the full message
+_MAX_MESSAGE_LENGTH = 4_000  # limit for grpc-message; the status details hold the full text
 _MAX_SOURCE_BYTES = 512 << 10
 
 

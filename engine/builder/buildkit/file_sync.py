@@ -192,7 +192,7 @@ class DirectorySync:
         for name in directory.remaining_names:
             _remove(self._root + directory.prefix + name)
         if directory.times is not None:
-            # Set it at the end, because writing into a directory changes its mtime.
+            # Defer setting the times, because writing into a directory changes its mtime.
             self._directory_times.append((self._root + directory.prefix, directory.times))
 
     def _write_chunk(self, file_id: int, data: bytes) -> None:
@@ -311,7 +311,7 @@ def _remove(path: bytes) -> None:
 
 
 def _set_xattrs(file: bytes | int, xattrs: Mapping[str, bytes]) -> None:
-    """Set capabilities and user xattrs. Other xattrs are specific to a host."""
+    """Set capabilities and user xattrs. Other xattrs are host-specific, and are skipped."""
     for name, value in xattrs.items():
         if name == "security.capability" or name.startswith("user."):
             with suppress(OSError):

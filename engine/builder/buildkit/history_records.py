@@ -110,7 +110,7 @@ def _to_message(record: HistoryRecord) -> BuildHistoryRecord:
 async def watch_history(
     history: BuildHistory, builds: BuildRegistry, request: BuildHistoryRequest
 ) -> AsyncGenerator[BuildHistoryEvent, None]:
-    """Yield an event for each existing build, and then one for each change."""
+    """Yield an event for each existing build, then stream further events as builds change."""
     sent_events: dict[str, BuildHistoryEvent] = {}
     while True:
         change = asyncio.create_task(history.changed.wait())

@@ -24,7 +24,8 @@ from skep.transport.h2.call import Call
 
 T = TypeVar("T")
 
-# In a long transfer, a thread switch for every few packets costs more than processing them.
+# Long transfers pause briefly between reads to build larger batches, because handing a few
+# packets to a thread costs more than processing them.
 _BATCH_AFTER_PACKETS = 500
 _FULL_BATCH_BYTES = 512 << 10
 _BATCH_DELAY_S = 0.003

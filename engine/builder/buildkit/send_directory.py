@@ -23,7 +23,7 @@ _BATCH_BYTES = 512 << 10
 
 
 async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None:
-    """Send the file list, then the files that the client requests; return when it is done.
+    """Send the file list, then serve the client's file requests until the transfer completes.
 
     The client writes the files to `subdirectory`, if that is given.
 

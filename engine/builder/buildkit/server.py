@@ -39,13 +39,13 @@ _CHUNK_BYTES = 1 << 20
 
 
 class SessionTunnel:
-    """Implements `ByteTransport` on a call whose messages are the bytes of another connection."""
+    """Implements `ByteTransport` by tunneling a connection through a streaming gRPC call."""
 
     def __init__(self, call: Call) -> None:
         self._call = call
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Return all bytes received so far, which the call's flow-control window limits."""
+        """Return all buffered bytes. The flow-control window bounds their size, not `limit`."""
         while messages := await self._call.receive():
             if data := b"".join(BytesMessage.FromString(message).data for message in messages):
                 return data

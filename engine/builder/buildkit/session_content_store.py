@@ -123,7 +123,7 @@ class SessionContentStore:
         raise Unsupported(_BLOBS_ONLY_MESSAGE)
 
     async def close(self) -> None:
-        """Implement `Registry.close`: the session is closed by its client."""
+        """Implement `Registry.close` as a no-op, since the client owns the session."""
 
     async def _read_all(self, digest: str, limit: int) -> bytes:
         """Read a small blob into memory."""

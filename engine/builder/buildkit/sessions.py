@@ -82,7 +82,7 @@ class Session:
         """Send health checks, and return when the client stops responding."""
         last_received = -1
         while last_received != self._connection.received_bytes:
-            await asyncio.sleep(_HEALTH_INTERVAL_S)  # sleep first: most sessions end sooner
+            await asyncio.sleep(_HEALTH_INTERVAL_S)  # most sessions end before the first check
             last_received = self._connection.received_bytes
             with suppress(TimeoutError, SkepError):  # an error also shows that the client is alive
                 async with (

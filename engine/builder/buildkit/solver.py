@@ -60,7 +60,7 @@ class BuildKitSolver:
 
         `inputs` are the definitions that attributes refer to as `input:KEY`.
 
-        Errors:  those of `parse_frontend_request` and of `build`.
+        Errors:  see `parse_frontend_request` and `build`.
         """
         result_ids = {key: _parse_result_id(definition) for key, definition in inputs.items()}
         remote_sources = {
@@ -102,7 +102,7 @@ class BuildKitSolver:
         )
 
     async def fetch(self, build: ClientBuild, source: RemoteSource) -> Result:
-        """Fetch a remote source for the client to read. Errors: those of `SourceFetcher`."""
+        """Fetch a remote source for the client to read. Errors: see `SourceFetcher`."""
         async with self._open_client(build) as client:
             fetcher = SourceFetcher(self.env, client, build.journal)
             build.cleanup.callback(fetcher.close)
@@ -119,7 +119,7 @@ class BuildKitSolver:
     async def export(self, build: ClientBuild, result: Result) -> dict[str, str]:
         """Run the request's exporters on a result, and return the exporter response.
 
-        Errors:  those of `export`.
+        Errors:  see `exporters.export.export`.
         """
         selected_ids = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
         result_ids = [

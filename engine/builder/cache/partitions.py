@@ -43,7 +43,7 @@ class CachePartitions:
 
 
 def list_caches(env: BuildEnv) -> list[BuildEnv]:
-    """Return an environment's own cache and, for an administrator, all partitions too."""
+    """Return the caller's own cache and, for an administrator, all partitions too."""
     return [env, *(env.partitions.all() if env.partitions else ())]
 
 

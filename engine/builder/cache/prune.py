@@ -27,7 +27,7 @@ _MAX_SIZE_AGE_NS = 10 * MINUTE_NS
 
 
 async def list_cache_usage(env: BuildEnv) -> list[CacheUsage]:
-    """Return the entries of all caches that are visible to an environment."""
+    """Return the entries of all caches that are visible to the caller."""
     return [entry for cache_env in list_caches(env) for entry in await list_entries(cache_env)]
 
 

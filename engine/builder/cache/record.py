@@ -17,7 +17,7 @@ class StepRecord(Struct, frozen=True, kw_only=True):
     sources: the layer chains of the other steps that this step read.
     size: in bytes, or -1 until it is measured. Times are since the epoch.
     diff_id, chain_id: set once an image contains the layer, which is then stored by its chain ID.
-    is_imported: the `id` came from `--cache-from`, so a local layer with that name is unrelated.
+    is_imported: the `id` came from `--cache-from`, so it does not name a layer on this host's disk.
 
     The layers of an unnamed image have records too. Their `id` is the chain ID, and `blob` is the
     digest of their blob.

@@ -95,7 +95,7 @@ class LayerCache:
 
     async def write(self) -> None:
         """Persist the added records. Errors: Internal; the next call retries."""
-        async with self._write_lock:  # group commit: waiting steps share the next sync
+        async with self._write_lock:  # group commit: concurrent callers share one fsync
             records = self.list_unwritten()
             pending, self._unwritten = self._unwritten, {}
             try:

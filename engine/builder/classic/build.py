@@ -67,7 +67,7 @@ async def build_classic(
 ) -> None:
     """Run a build with the context in `chunks`, and write its progress to the client.
 
-    Errors:  InvalidArgument (a malformed tar, no Dockerfile), and those of `build` and `export`.
+    Errors:  InvalidArgument (a malformed tar, no Dockerfile), and any from `build` or `export`.
     """
     if env.access is not UNRESTRICTED:
         env.access.check_options(spec.request.options)

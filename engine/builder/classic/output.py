@@ -1,6 +1,6 @@
 """Render progress in the classic builder's format: `Step 2/5 : RUN make`, one step at a time.
 
-Source:  the response of a current Docker to `POST /build` without `version=2`.
+Source:  Docker Engine's response to `POST /build` without `version=2`.
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ class ClassicOutput:
                 self._steps[event.step].buffer_output(event)
             elif isinstance(event, VertexStatus) and event.id == IMAGE_EXISTS:
                 self._image_exists = True
-            elif isinstance(event, VertexWarning) and not event.url:  # build checks have a URL
+            elif isinstance(event, VertexWarning) and not event.url:  # skip lint warnings
                 self._warnings.append(f"[Warning] {event.short}\n")
         if self._entries:
             yield from self._flush()

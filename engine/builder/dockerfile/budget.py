@@ -11,7 +11,7 @@ from skep.api.errors import InvalidArgument
 
 LIMIT_BYTES = 40 << 20
 ITEM_OVERHEAD_BYTES = 64
-"""The approximate overhead of a string, or of an entry of a dictionary."""
+"""The approximate memory overhead per string or dictionary entry."""
 
 
 class BudgetExceeded(InvalidArgument):

@@ -35,7 +35,7 @@ def parse_dockerignore(content: bytes) -> tuple[str, ...]:
 
 
 def select_ignored_build_files(patterns: Sequence[str], dockerfile: str) -> tuple[str, ...]:
-    """Return a literal pattern for the Dockerfile and for `.dockerignore`, if each is ignored.
+    """Return literal patterns for whichever of the Dockerfile and `.dockerignore` are ignored.
 
     Errors:  InvalidArgument (an invalid pattern).
     """

@@ -19,7 +19,7 @@ _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters
 _MAX_GROWTH_CHARS = 1 << 20  # the number of characters that variables may add to one word
 _PATTERN_BYTES = 512  # estimated memory per character of a compiled pattern
-_MAX_DEPTH = 128  # each level takes up to five of Python's 1,000 stack frames
+_MAX_DEPTH = 128  # at up to five frames per level, this fits Python's recursion limit
 
 
 def expand(
@@ -234,7 +234,7 @@ def replace_glob(
     """
 
     def substitute(_: object) -> str:
-        # The empty strings account for the objects that each match allocates.
+        # Charge three empty strings as well, to cover the objects that each match allocates.
         budget.charge_strings([replacement, "", "", ""])
         return replacement
 

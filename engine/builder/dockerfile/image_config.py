@@ -43,7 +43,7 @@ def with_labels(config: ContainerConfig, pairs: Mapping[str, str]) -> ContainerC
 
 
 def with_ports(config: ContainerConfig, ports: Iterable[str]) -> ContainerConfig:
-    """Return the configuration with more exposed ports, in the form of `parse_ports`."""
+    """Return the configuration with exposed ports added, given as `parse_ports` returns them."""
     return replace(
         config, ExposedPorts={**(config.ExposedPorts or {}), **{port: {} for port in ports}}
     )
@@ -76,7 +76,7 @@ def with_volumes(config: ContainerConfig, paths: Sequence[str]) -> ContainerConf
 
 
 def with_workdir(config: ContainerConfig, path: str) -> ContainerConfig:
-    """Return the configuration with a working directory; a relative path joins the current one."""
+    """Return the configuration with a new WORKDIR; a relative path extends the previous WORKDIR."""
     if not path.startswith("/"):
         path = posixpath.normpath(posixpath.join("/", config.WorkingDir, path))
     return replace(config, WorkingDir=path)

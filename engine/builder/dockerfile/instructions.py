@@ -60,7 +60,7 @@ class Arg(Instruction):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyValueInstruction(Instruction):
-    """ENV or LABEL: keys and values; `is_legacy` for the form `ENV key value`."""
+    """ENV or LABEL, as key-value pairs. `is_legacy` marks the `ENV key value` syntax."""
 
     pairs: tuple[tuple[str, str], ...]
     is_legacy: bool = False

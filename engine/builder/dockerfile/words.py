@@ -1,6 +1,6 @@
 """Split a Dockerfile instruction into its `--name=value` flags and its words.
 
-`escape` is the escape character: a backslash, or the one that the file's `# escape=` sets.
+`escape` is the escape character: a backslash, unless the `# escape=` directive overrides it.
 Source:  the Dockerfile reference.
 """
 
@@ -121,7 +121,7 @@ def unquote(word: str, escape: str = BACKSLASH) -> str:
 
 @cache
 def _compile_word_pattern(escape: str) -> re.Pattern[str]:
-    """Return the pattern of a word. It never backtracks, so it takes linear time."""
+    """Return the regex that matches one word. It never backtracks, so it runs in linear time."""
     escape_re = re.escape(escape)
     return re.compile(
         rf"""(?: [^\s"'{escape_re}]++

@@ -11,7 +11,7 @@ SWAP_FILES = frozenset({"memory.memsw.limit_in_bytes", "memory.swap.max"})
 
 
 class CgroupLimits(Struct, frozen=True, kw_only=True):
-    """Combined limits for all steps of a build; 0 means no limit. Swap counts as memory."""
+    """Combined limits for all steps of a build; 0 means no limit. Memory includes swap."""
 
     memory_bytes: int = 0
     cpus: float = 0

@@ -36,7 +36,8 @@ from skep.api.errors import Expired
 from skep.process.tasks import run_to_completion
 
 _ETC_FILES = ("hosts", "resolv.conf")
-# These mount points are kept out of the layer. As in BuildKit, /dev, /proc and /sys are included.
+# These mount points are excluded from the step's layer. The mount points of /dev, /proc and /sys
+# do remain in the layer, as in BuildKit.
 _ETC_MOUNT_POINTS = tuple(MountStub(f"/etc/{name}", is_file=True) for name in _ETC_FILES)
 
 

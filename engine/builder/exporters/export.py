@@ -83,7 +83,7 @@ async def export(
 
 
 def check_exports(env: BuildEnv, exports: Sequence[Export]) -> None:
-    """Check that the user may use the image names, and push if asked. Errors: PermissionDenied."""
+    """Authorize the image names, and the push if one is requested. Errors: PermissionDenied."""
     if env.access is UNRESTRICTED:
         return
     for exporter in exports:

@@ -73,7 +73,7 @@ async def export_cache(
 
     With `mode=max`, it includes the layers of the stages that were copied from.
 
-    Errors:  Unsupported, InvalidArgument, destination errors; unless `ignore-error=true`.
+    Errors:  Unsupported, InvalidArgument, upload errors. `ignore-error=true` makes them warnings.
     """
     try:
         _check_local_caches(result.cache_to)
@@ -94,7 +94,7 @@ async def export_cache(
 def _check_local_caches(entries: Sequence[CacheEntry]) -> None:
     """Reject local cache exports with different settings.
 
-    The client tags the same manifest in all of the directories.
+    The settings must match because the client tags the same manifest in every directory.
 
     Errors:  InvalidArgument.
     """

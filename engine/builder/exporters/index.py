@@ -39,7 +39,7 @@ async def export_index(
 
     The layers are compressed now, because the index pins the digests that a registry will see.
 
-    Errors:  as `export_image`, and InvalidArgument (attestations). A failure is rolled back.
+    Errors:  see `export_image`; also InvalidArgument (attestations). A failure is rolled back.
     """
     images = env.images
     async with rollback_on_failure(images):

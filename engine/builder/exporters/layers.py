@@ -20,7 +20,7 @@ from engine.ports.storage import Layer
 from skep.api.errors import Conflict, Unsupported
 from skep.process.tasks import run_to_completion
 
-_MAX_CONCURRENT_ARCHIVES = 8  # each keeps all its parent layers open
+_MAX_CONCURRENT_ARCHIVES = 8  # packing a layer keeps all of its parent layers open
 
 GZIP, UNCOMPRESSED = "gzip", "uncompressed"
 
@@ -47,7 +47,8 @@ async def prepare_image_layers(
     blobs = await asyncio.gather(*map(ensure_blob, layer_ids))
     new_chain_ids = chain_ids([blob.diff_id for blob in blobs])
     leases.enter_context(images.store.holding(new_chain_ids))
-    # A cancellation between a rename and its record would hide the layer from other builds.
+    # Shield the renames: if cancelled before the cache record is updated, other builds could no
+    # longer find the renamed layer.
     await run_to_completion(
         asyncio.ensure_future(_rename_to_chain_ids(env, layer_ids, blobs, new_chain_ids))
     )

@@ -34,7 +34,7 @@ async def export_directory(
 async def export_tar(
     env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient
 ) -> None:
-    """Send all files as one tar, with the layout and the errors of `export_directory`."""
+    """Send all files as one tar. The layout and errors are the same as for `export_directory`."""
     layout = await _plan_layout(env, result, exporter.attributes)
     await client.send_tar(
         exporter.index,

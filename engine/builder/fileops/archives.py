@@ -31,7 +31,7 @@ TYPE_CHECKING = False  # importing typing would slow down the worker process
 _MAX_MEMORY_BYTES = 1 << 30
 _DISABLED_OVERLAY_OPTIONS = ("index", "metacopy", "redirect_dir")
 _MAX_ERROR_BYTES = 1000
-_SIGNATURE_BYTES = 6  # the longest compression signature, that of xz
+_SIGNATURE_BYTES = 6  # the length of the longest compression signature (xz)
 _USTAR_MAGIC = slice(257, 262)  # the position of "ustar" in a tar header
 # These errors indicate a problem with the host, not with the archive.
 _HOST_ERRNOS = {str(code) for code in (errno.ENOSPC, errno.EDQUOT, errno.EIO)}

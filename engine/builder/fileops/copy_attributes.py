@@ -1,4 +1,4 @@
-"""The owner, mode, times and extended attributes that COPY gives to files."""
+"""Set the owner, mode, times and extended attributes of the files that COPY creates."""
 
 from __future__ import annotations
 

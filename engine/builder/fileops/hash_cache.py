@@ -121,7 +121,7 @@ class HashCache:
         for path in self._dirty:
             record = self._directories.get(path)
             if record is not None and DirectoryRecord(*record).ctime_ns > cutoff_ns:
-                # Another change could still get the same ctime. Clear it to force a rehash.
+                # Another change could still get the same ctime. Zero it to force a rehash.
                 self._directories[path] = (0, *record[1:])
         self._dirty = []
         content = marshal.dumps((VERSION, self._directories))

@@ -26,7 +26,7 @@ class CopyConflict(Exception):
 
 
 class LayerDirectory:
-    """A directory, open in the new layer (`upper`) and in the lower layers (`lower`).
+    """A directory, with descriptors in the new layer (`upper`) and the lower layers (`lower`).
 
     A descriptor is -1 where the directory does not exist. `times` are its atime and mtime in ns.
     They are applied by `close`, because adding entries changes them.
@@ -184,7 +184,7 @@ class ResolvedPath:
             directory = self.directory.new_child(name)
             self._entered.append(directory)
             fd = directory.ensure_upper()
-            setgid_bit = os.fstat(fd).st_mode & stat.S_ISGID  # mkdir inherits it
+            setgid_bit = os.fstat(fd).st_mode & stat.S_ISGID  # inherited from the parent by mkdir
             os.fchown(fd, owner[0], -1 if setgid_bit and inherits_group else owner[1])
             os.fchmod(fd, _NEW_DIRECTORY_MODE | setgid_bit)
             directory.times = times

@@ -65,7 +65,7 @@ class PruneRule:
 def create_default_gc_rule(disk_bytes: int) -> PruneRule:
     """Return the default garbage collection rule, with BuildKit's limits.
 
-    The cache may always use 10% of the disk and at most 60%, and 20% of the disk should stay free.
+    It reserves 10% of the disk for the cache, caps the cache at 60%, and keeps 20% free.
     """
     return PruneRule(
         reserved_bytes=disk_bytes // 10,
@@ -123,7 +123,7 @@ def _compute_target_bytes(rule: PruneRule, used_bytes: int, free_bytes: int) -> 
     if rule.min_free_bytes > free_bytes:
         limits.append(used_bytes - (rule.min_free_bytes - free_bytes))
     if not limits and rule.min_free_bytes:
-        return used_bytes  # enough of the disk is free
+        return used_bytes  # the free space target is already met
     return max(rule.reserved_bytes, min(limits, default=0))
 
 

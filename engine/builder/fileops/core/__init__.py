@@ -1,1 +1,1 @@
-"""Values of `--chmod` and `--chown`, without any I/O."""
+"""Parse and resolve `--chmod` and `--chown` values, without any I/O."""
