@@ -40,7 +40,7 @@ class JsonLogFile:
         """Complete an interrupted append or rotation; return the checkpoint. Errors: OSError."""
         self._directory.mkdir(mode=0o750, parents=True, exist_ok=True)
         entry = journal.load(self._directory)
-        self._size = self._measure()
+        self._size = self._get_size()
         if entry.output:
             self._write(entry.output[max(self._size - entry.offset, 0) :])
         journal.commit(self._directory, entry)
@@ -49,10 +49,10 @@ class JsonLogFile:
 
     def append(self, entry: JournalEntry) -> None:
         """Append an entry's output. Errors: OSError, after which `recover` must be called."""
-        size = self._measure()
+        size = self._get_size()
         if entry.output and self._rotation is not None and size >= self._rotation.max_bytes:
             shift_files(self._path)
-            size = self._measure()
+            size = self._get_size()
             self._prune()
         journal.begin(self._directory, replace(entry, offset=size))
         self._write(entry.output)
@@ -68,7 +68,7 @@ class JsonLogFile:
             file.write(content)
         temporary.replace(path)
 
-    def _measure(self) -> int:
+    def _get_size(self) -> int:
         """Return the log's size; create the log if it is missing."""
         with open_file(self._path) as file:
             return file.seek(0, os.SEEK_END)

@@ -88,7 +88,7 @@ class _JsonLogWriter:
         self.task = env.live.spawn(self._run(), f"json-log:{record.id}")
 
     def wake(self) -> None:
-        """Read the container's record and its log again."""
+        """Wake the writer, so that it rereads the container's record and log."""
         self._woken.set()
 
     async def catch_up(self) -> None:
@@ -105,7 +105,7 @@ class _JsonLogWriter:
             log.warning("log.json_behind", container_id=self._record.id)
 
     async def finish(self) -> None:
-        """Wait until the log of the exited container is copied, unless writes fail; then stop."""
+        """Wait until the exited container's log is copied, unless writes are failing; then stop."""
         if not self._is_failing:
             await asyncio.wait([self.task], timeout=_CATCH_UP_TIMEOUT_S)
         await cancel(self.task)

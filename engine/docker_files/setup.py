@@ -75,7 +75,7 @@ def mount_logs(directory: Path, data_root: Path) -> None:
         if _DOCKER_LOGS.resolve().is_relative_to(data_root.resolve()):
             raise Conflict(f"{_DOCKER_LOGS} is in Skep's data root: let shippers read {directory}")
         if (_DOCKER_LOGS / JSON_LOGS_MARKER).exists():
-            detach(_DOCKER_LOGS)  # the logs of an earlier data root
+            detach(_DOCKER_LOGS)  # a stale mount from a previous data root
         for path in (_DOCKER_LOGS.parent, _DOCKER_LOGS):
             path.mkdir(mode=0o710, exist_ok=True)
         linux.mount(str(directory), _DOCKER_LOGS, None, linux.MS_BIND, None)

@@ -120,8 +120,9 @@ class EventBus:
         for subscription in [
             candidate
             for candidate, check in self._subscriptions.items()
-            if (shown := message if check is UNRESTRICTED else check(message, owner)) is not None
-            and not candidate.offer(shown)
+            if (visible_event := message if check is UNRESTRICTED else check(message, owner))
+            is not None
+            and not candidate.offer(visible_event)
         ]:
             log.warning("events.listener_dropped", backlog=self._max_backlog)
             self.unsubscribe(subscription)
@@ -131,11 +132,12 @@ class EventBus:
     ) -> list[EventMessage]:
         """Return the retained events from `since_ns` to `until_ns`, inclusive, oldest first."""
         return [
-            shown
+            visible_event
             for message, owner in self._history
             if (since_ns is None or message.timeNano >= since_ns)
             and (until_ns is None or message.timeNano <= until_ns)
-            and (shown := message if check is UNRESTRICTED else check(message, owner)) is not None
+            and (visible_event := message if check is UNRESTRICTED else check(message, owner))
+            is not None
         ]
 
     def subscribe(self, check: EventCheck | Unrestricted) -> EventSubscription:

@@ -172,7 +172,7 @@ class Gateway:
         return self._draining
 
     async def report(self) -> GatewayReport | None:
-        """Return counts and problems; None while this node needs no gateway."""
+        """Return request counts and problems, or None if this node needs no gateway."""
         if not self._addresses and not self._is_running and not self._failure:
             return None
         report = await self._proxy.report() if self._is_running else GatewayReport()
@@ -184,7 +184,7 @@ class Gateway:
         return replace(report, problem="; ".join(filter(None, problems)))
 
     async def diagnose(self) -> list[str]:
-        """Return one message per problem and per difference in nftables. Errors: Internal."""
+        """Return messages that describe problems and nftables drift. Errors: Internal."""
         report = await self.report()
         messages = [report.problem] if report is not None and report.problem else []
         async with self._lock:
@@ -250,7 +250,8 @@ class Gateway:
 
     async def _start(self) -> None:
         if not sandbox.has_sandbox(self._env):
-            await self._proxy.stop()  # a proxy in a lost namespace must not be adopted
+            # Do not adopt a proxy that is still running in a deleted network namespace.
+            await self._proxy.stop()
         await sandbox.ensure_sandbox(self._env)
         await self._proxy.start(sandbox.sandbox_path(self._env))
         self._is_running = True

@@ -134,7 +134,7 @@ def is_proxied(mapping: PortMapping, families: Collection[int] = FAMILIES) -> bo
     """Return whether some clients need the userland proxy, because NAT cannot serve them.
 
     These are clients of the other IP family, and clients from ::1, which is not routed. If the
-    firewall has rules only for some `families`, all clients of the other families count too.
+    firewall covers only some `families`, all clients of the other families need the proxy too.
     """
     may_proxy = mapping.host_port and mapping.protocol in PROXIED_PROTOCOLS
     is_ipv6 = ":" in mapping.host_ip
@@ -180,7 +180,7 @@ class NetworkRules(Struct, frozen=True, kw_only=True):
 
 
 class MasqueradedClients(Struct, frozen=True):
-    """A subnet whose clients are masqueraded when they reach `container_ip`'s published ports."""
+    """A client subnet that is masqueraded when it connects to a container's published ports."""
 
     container_ip: str
     subnet: str

@@ -21,7 +21,7 @@ _DROP_VERDICTS = frozenset({"drop", "reject"})
 _MAY_DROP_STATEMENTS = _DROP_VERDICTS | {"jump", "goto", "queue", "vmap"}
 _DROP_TARGETS = frozenset({"DROP", "REJECT"})
 
-# Tables with a set of these names belong to a Skep daemon, not necessarily this one.
+# A table that contains any of these sets belongs to a Skep daemon, not necessarily this one.
 _SKEP_SETS = frozenset({"tunnel_ports", "closed_interfaces"})
 
 Expression = Mapping[str, Any]
@@ -172,7 +172,7 @@ def _drops_all(rule: _Rule, chain_ref: _ChainRef, rules: _Rules) -> bool:
 
 
 def _significant_expressions(rule: _Rule) -> list[Expression]:
-    """Return the expressions that match packets or decide on them, without counters and logs."""
+    """Return a rule's matches and verdicts, omitting counters, logs and comments."""
     return [
         expression
         for expression in rule.expressions

@@ -149,7 +149,7 @@ def find_unknown_options(driver: str, options: Mapping[str, str]) -> list[str]:
 
 
 def parse_interface_name(options: Mapping[str, str]) -> str:
-    """Return the interface name in an endpoint's options, "" for none.
+    """Return the interface name that an endpoint's options request, or "" if there is none.
 
     Errors:  InvalidArgument.
     """

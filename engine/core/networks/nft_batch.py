@@ -25,7 +25,7 @@ def parse_target(target: str) -> tuple[str, int]:
 class NftBatch:
     """Collects changes to one table, in this order: new chains, deleted and added elements.
 
-    Elements of one set or map share a command.
+    Elements of the same set or map are combined into one command.
     """
 
     def __init__(self, table: str, family: str = INET) -> None:
@@ -50,7 +50,7 @@ class NftBatch:
         self._added.setdefault(set_name, []).append(element)
 
     def script(self) -> str:
-        """Return the script, "" if nothing changes."""
+        """Return the nft script, or "" if the batch is empty."""
         return "\n".join(
             [
                 *self._chains,

@@ -2,8 +2,8 @@
 
 Containers need IP forwarding, which is a global sysctl. If forwarding was off before we enabled it,
 one table per IP version drops forwarded traffic. Bridges and veths are exempt, because other
-container engines and VMs expect forwarding to work when the sysctl is on. The exemption excludes
-uplinks to the host's own networks. Like the sysctl, the tables persist until reboot.
+container engines and VMs expect forwarding to work when the sysctl is on. Uplinks to the host's
+own networks are never exempt. Like the sysctl, the tables persist until reboot.
 """
 
 from __future__ import annotations

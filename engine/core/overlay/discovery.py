@@ -92,7 +92,7 @@ def _address_of_family(member: Member | None, version: int) -> str:
 _TOLERANCE: Final = 0.002
 _MAX_TOTAL_WEIGHT: Final = 5100
 
-_Side: TypeAlias = tuple[bool, int]  # a side of a rollout: (is canary, weight per target)
+_Side: TypeAlias = tuple[bool, int]  # stable or canary group: (is canary, weight per target)
 
 
 def filter_targets(

@@ -199,7 +199,7 @@ chain arriving {{
 def _derive_spi_and_key(key: OverlayKey, source: str, destination: str) -> tuple[int, bytes]:
     """Return the SPI and the key for packets from `source` to `destination`.
 
-    Source:  HKDF-Expand of RFC 5869 with SHA-256; the managers' key is already uniform.
+    Source:  HKDF-Expand of RFC 5869 with SHA-256; no Extract step, as the key is already random.
     """
     info = f"skep esp {ip_address(source)} {ip_address(destination)} {key.clock}".encode()
     first = hmac.digest(key.secret, info + b"\x01", hashlib.sha256)

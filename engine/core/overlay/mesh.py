@@ -68,7 +68,7 @@ chain published {{
     meta nfproto ipv6 meta l4proto . th dport vmap @ports6
 }}
 """
-# The kernel forwards nothing from ::1 or a link-local address to other interfaces.
+# Skip ::1 and link-local addresses, whose packets the kernel does not forward to other interfaces.
 _HOST_CHAINS = """
 chain prerouting {
     type nat hook prerouting priority -101; policy accept;
@@ -215,7 +215,7 @@ def compute_interim_targets(
     for port, desired in host_targets.items():
         remote_before = sandbox.targets(port)
         if not remote_before:
-            continue  # The host sends no client to the sandbox yet.
+            continue  # The host does not forward any clients to the sandbox yet.
         _, number = port
         sandbox_hops = {f"{address} . {number}" for address in sandbox_addresses}
         local_targets, remote_targets = (
@@ -225,7 +225,7 @@ def compute_interim_targets(
         if remote_targets and (
             remote_targets & remote_before or local_targets & host.targets(port)
         ):
-            continue  # Some tasks stay, so this is not a switch.
+            continue  # Some old tasks remain, so no interim targets are needed.
         families = {get_ip_version(target) for target in local_targets}
         interim[port] = {
             target: weight

@@ -106,7 +106,7 @@ class KernelTables:
 class TablesChange:
     """The changes from one set of tables to another.
 
-    Delete a neighbour before its forwarding entry, and add it afterwards.
+    A neighbour entry must be deleted before its forwarding entry, and added after it.
     """
 
     neighbours: Table = field(default_factory=dict)
@@ -164,7 +164,7 @@ class PeerTable:
         return next(map(_last_value, filter(None, entries)), "")
 
     def find_vni(self, address: str) -> int | None:
-        """Return the id of the tunnel for an endpoint's first address."""
+        """Return the VNI of the subnet that contains `address`, or None."""
         parsed = ip_address(address)
         return next((vni for subnet, vni in self._tunnels if parsed in subnet), None)
 
@@ -175,7 +175,8 @@ class PeerTable:
     def update(self, peers: Mapping[str, OverlayPeer | None]) -> TablesChange:
         """Add or update peers (None removes a peer), and return the changes to the kernel tables.
 
-        The cost depends on the change only. Peers outside the network's subnets are ignored.
+        The cost is proportional to the number of changed peers. Peers outside the network's subnets
+        are ignored.
         """
         affected = [entry for id_ in peers for entry in self._list_entries(self._peers.get(id_))]
         affected += [entry for peer in peers.values() for entry in self._list_entries(peer)]
@@ -256,7 +257,7 @@ def clamp_to_min_mtu(mtu: int, version: int) -> int:
 def format_differences(
     desired: AbstractSet[T], actual: AbstractSet[T], prefix: str = ""
 ) -> list[str]:
-    """Return sorted lines for entries in only one of the sets, missing ones first."""
+    """Return one line for each missing entry, then one for each unexpected entry, sorted."""
     return [f"{prefix}{entry} is missing" for entry in sorted(desired - actual)] + [
         f"{prefix}{entry} is unexpected" for entry in sorted(actual - desired)
     ]

@@ -3,8 +3,8 @@
     limited_tcp    every TCP port that is not published on all addresses
     subnets4_tcp   port . subnet on which such a port is published; subnets6_tcp for IPv6
 
-Every table that forwards published ports has its own copy. A port and its limit therefore change in
-one transaction, and no table can be restored without its limits.
+Every table that forwards published ports has its own copy. A port and its address restriction
+therefore change in one transaction, and a table is never restored without its restrictions.
 """
 
 from __future__ import annotations

@@ -138,7 +138,7 @@ class SourceFilter:
 
 
 def _canonicalize(element: str) -> str:
-    """Return an element in readable form, independent of nft's spelling of names and numbers."""
+    """Return an element in canonical form, regardless of how nft formats names and numbers."""
     *leading_parts, last = element.replace('"', "").split(" . ")
     if element.startswith("claims6"):
         last = str(IPv6Address(int(last, 0)))

@@ -7,7 +7,7 @@ from typing import Final
 
 # A healthy target answers a SYN within this time.
 _SYN_TIMEOUT_S = 0.8
-# With exponential backoff, TCP has sent unacknowledged data at least four times by then.
+# With exponential backoff, TCP has sent unacknowledged data at least four times in this period.
 _ACK_TIMEOUT_S = 3
 _SUSPECT_TTL_S = 60.0
 

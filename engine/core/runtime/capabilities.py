@@ -70,5 +70,5 @@ def resolve(
     else:
         defaults = set() if "ALL" in dropped else set(DEFAULT) - set(dropped)
         selected = defaults | set(added)
-    # Unavailable defaults are omitted, not refused.
+    # Default capabilities that are unavailable are silently omitted.
     return [name for name in ALL if name in selected and (name in available or name in added)]

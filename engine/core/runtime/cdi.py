@@ -1,4 +1,4 @@
-"""Container Device Interface (CDI): select the devices for `--gpus` or `--device`, apply edits.
+"""Container Device Interface (CDI): resolve `--gpus` and `--device`, and edit the OCI spec.
 
 A vendor's specification lists devices of a kind ("nvidia.com/gpu"), each with the edits that a
 container needs: device nodes, mounts, environment variables and hooks.
@@ -66,7 +66,7 @@ class Edits(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class CdiDevice(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A device of a specification."""
+    """A device defined in a CDI spec."""
 
     name: str
     container_edits: Edits = Edits()
@@ -91,8 +91,8 @@ def select_devices(
 ) -> list[tuple[CdiSpec, CdiDevice]]:
     """Return the devices that match requests; a later specification overrides an earlier one.
 
-    Driver "cdi" takes qualified names; a request for the capability gpu without a driver selects
-    the GPUs of a specification, by number or by name.
+    The "cdi" driver takes fully qualified device names. A request for the `gpu` capability without
+    a driver selects GPUs from a CDI spec, by count or by name.
     Errors:  InvalidArgument with Docker's message.
     """
     selected: list[tuple[CdiSpec, CdiDevice]] = []

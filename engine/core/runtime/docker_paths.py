@@ -51,7 +51,7 @@ def is_docker_socket(mount: MountRecord) -> bool:
 
 
 def is_limited_socket(mount: MountRecord) -> bool:
-    """Return whether a mount is a task's limited socket."""
+    """Return whether a mount is a task's limited socket, a restricted API socket."""
     return mount.hidden and mount.source.endswith(LIMITED_SOCKET_SUFFIX)
 
 
@@ -67,7 +67,7 @@ def may_be_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:
 
 def with_socket(mount: MountRecord, api_socket: str) -> MountRecord:
     """Return the mount with the daemon's API socket as its source."""
-    # A directory created in place of a missing socket would keep the daemon from starting.
+    # Never create the source: a directory at the socket's path would keep the daemon from starting.
     return replace(mount, source=api_socket, make_source=False)
 
 

@@ -91,7 +91,7 @@ def with_hidden_files(
             source=file.source,
             link=file.link,
             read_only=True,
-            shallow_read_only=True,  # no submounts here, and crun 1.8 rejects `rro` on a file
+            shallow_read_only=True,  # a file has no submounts, and crun 1.8 rejects `rro` on it
             propagation="rprivate",
             hidden=True,
         )

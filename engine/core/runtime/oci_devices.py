@@ -60,7 +60,7 @@ def map_devices(mapping: DeviceMapping, devices: Sequence[Device]) -> list[Devic
 def device_rules(
     mapped: Iterable[tuple[DeviceMapping, Sequence[Device]]], extra: Sequence[str] | None
 ) -> list[dict[str, Any]]:
-    """Return the device cgroup rules of an unprivileged container: default and requested ones."""
+    """Return the default and requested device cgroup rules for an unprivileged container."""
     rules = [{"allow": False, "access": "rwm"}]
     rules += [_allow(*rule) for rule in _DEFAULT_RULES]
     for mapping, devices in mapped:

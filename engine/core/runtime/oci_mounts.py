@@ -63,7 +63,7 @@ def system_mounts(
         _mount("/sys/fs/cgroup", "cgroup", "cgroup", [*hardening, *cgroup_access]),
     ]
     if has_mqueue:
-        # A new mount shows the queues of the namespace in which it is created, even the host's.
+        # An mqueue mount shows the current IPC namespace's queues, so it also suits `--ipc=host`.
         mounts.append(_mount("/dev/mqueue", "mqueue", "mqueue", hardening))
     if no_ipc:
         return mounts

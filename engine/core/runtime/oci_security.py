@@ -104,7 +104,7 @@ def _parse_bool(value: str, option: str) -> bool:
 def masked_paths(
     host_config: HostConfig, options: SecurityOptions, features: KernelFeatures
 ) -> list[str]:
-    """Return the paths that are masked in the container; a requested empty list is kept."""
+    """Return the container's masked paths; an explicit empty list overrides the defaults."""
     if options.unmasked:
         return []
     if host_config.MaskedPaths is not None or host_config.Privileged:
@@ -116,7 +116,7 @@ def masked_paths(
 
 
 def readonly_paths(host_config: HostConfig, options: SecurityOptions) -> list[str]:
-    """Return the read-only paths of the container; a requested empty list is kept."""
+    """Return the container's read-only paths; an explicit empty list overrides the defaults."""
     if options.unmasked:
         return []
     if host_config.ReadonlyPaths is not None or host_config.Privileged:

@@ -59,19 +59,19 @@ class Namespaces(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpecInput:
-    """All inputs of a container's configuration, resolved.
+    """The resolved inputs from which a container's OCI spec is built.
 
     rootfs:           the mounted rootfs on the host.
-    cgroups_path:     in the runtime's format.
+    cgroups_path:     the container's cgroup, in the runtime's format.
     own_network:      the network namespace is not shared.
     files:            host files by their path in the container, such as /etc/hosts.
     shm_source:       a host directory to share as /dev/shm; "" for a private tmpfs.
     host_devices:     all of /dev, for a privileged container.
     devices:          the host devices of each mapping in `host_config.Devices`.
-    block_devices:    the devices of `oci_limits.block_device_paths`, by path.
+    block_devices:    the devices that have block I/O limits, by path.
     init_path:        the host's init binary; "" for none.
     seccomp_profile:  JSON text; "" for the built-in profile.
-    ids:              the maps of the user namespace, unless it is the host's.
+    ids:              the uid and gid maps; None in the host's user namespace.
     """
 
     container_id: str

@@ -73,8 +73,8 @@ def default_filter(
     ]
     rules += [_allow(["personality"], _arg_equals(0, value)) for value in _PERSONALITIES]
     if "CAP_SYS_ADMIN" not in capabilities:
-        # New namespaces need the capability. clone3 keeps its flags in memory, which a filter
-        # cannot read, so return ENOSYS for it: programs then fall back to clone.
+        # Creating namespaces requires CAP_SYS_ADMIN. clone3 passes its flags in memory, which a
+        # filter cannot read, so return ENOSYS for it: programs then fall back to clone.
         flags_index = 1 if name == "s390x" else 0
         rules.append(_allow(["clone"], _masked_arg_equals(flags_index, _NAMESPACE_FLAGS, 0)))
         rules.append({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": _ENOSYS})

@@ -20,14 +20,14 @@ class ProcessUser(Struct, frozen=True):
 
 
 class NoSuchUser(InvalidArgument):
-    """The image's passwd file has no such name."""
+    """The user was not found in the image's /etc/passwd."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"unable to find user {name}: no matching entries in passwd file")
 
 
 class NoSuchGroup(InvalidArgument):
-    """The image's group file has no such name."""
+    """The group was not found in the image's /etc/group."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"unable to find group {name}: no matching entries in group file")

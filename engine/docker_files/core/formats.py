@@ -17,10 +17,10 @@ from engine.core.logs.log_renderer import PREFIX_BYTES, TIMESTAMP_BYTES
 from engine.core.timestamps import format_utc
 from skep.api.types.containers import ContainerInspectResponse
 
-# A run of full records with one prefix, or else any single record.
+# Matches consecutive full-line records with the same prefix, or else any single record.
 _RUN = re.compile(rb"(([0-9T:.+-]{35}) (stdout|stderr) F ).*\n(?:\1.*\n|(?!))*+|.*\n")
 _UTC_TIMESTAMP = re.compile(rb"[0-9T:.-]{29}\+00:00")
-_OPENING = b'{"log":"'
+_LINE_PREFIX = b'{"log":"'
 _NEWLINE = rb"\n"
 # Like Docker, also escape HTML characters. Newlines separate records, so they are not escaped.
 _ESCAPES = {
@@ -32,7 +32,7 @@ _PLAIN_BYTES = bytes(byte for byte in range(0x100) if byte not in _ESCAPES)
 
 
 class JsonLineEncoder:
-    """Converts arbitrary blocks of a log; another encoder can resume from `buffered`."""
+    """Incrementally converts a CRI log to JSON lines. A new encoder can resume from `buffered`."""
 
     def __init__(self, buffered: BufferedOutput) -> None:
         self._incomplete = buffered.incomplete
@@ -66,25 +66,29 @@ class JsonLineEncoder:
                 record, newline, run = run.partition(b"\n")
                 parts.append(self._encode_lines(self._reader.feed(record + newline), _NEWLINE))
             if run:
-                closing = _NEWLINE + self._format_closing(stream, timestamp)
+                closing = _NEWLINE + self._format_line_suffix(stream, timestamp)
                 texts = _escape(run[PREFIX_BYTES:-1])
-                parts += _OPENING, texts.replace(b"\n" + prefix, closing + _OPENING), closing
+                parts += (
+                    _LINE_PREFIX,
+                    texts.replace(b"\n" + prefix, closing + _LINE_PREFIX),
+                    closing,
+                )
         return b"".join(parts)
 
     def flush(self) -> bytes:
-        """Return the unterminated lines, at the end of the log."""
+        """Encode any remaining unterminated lines. Call it at the end of the log."""
         return self._encode_lines(self._reader.flush(), b"")
 
     def _encode_lines(self, lines: Iterable[LogLine], terminator: bytes) -> bytes:
         return b"".join(
-            _OPENING
+            _LINE_PREFIX
             + _escape(line.text)
             + (terminator if line.is_last else b"")
-            + self._format_closing(line.stream, line.timestamp)
+            + self._format_line_suffix(line.stream, line.timestamp)
             for line in lines
         )
 
-    def _format_closing(self, stream: bytes, timestamp: bytes) -> bytes:
+    def _format_line_suffix(self, stream: bytes, timestamp: bytes) -> bytes:
         if not _UTC_TIMESTAMP.fullmatch(timestamp):
             timestamp = format_utc(parse_record_time(timestamp)).encode()
         return b'","stream":"%b",%b"time":"%bZ"}\n' % (

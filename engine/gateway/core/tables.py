@@ -29,7 +29,7 @@ from engine.gateway.core.plan import RoutePlan
 from skep.api.addresses import get_ip_version
 
 Elements = Mapping[tuple[str, str], str]
-"""The values of elements by (map, key); "" for the elements of a set."""
+"""Maps (map or set name, key) to the element's value, which is "" for set elements."""
 
 HOLD_TIMEOUT_S: Final = 10
 # `docker_gwbridge` is the first network that the sandbox joins, so its interface is always eth0.
@@ -106,7 +106,7 @@ chain output {{
     jump steer
 }}
 """
-# The gateway's tables need no connection tracking, which would cost time for every packet.
+# The gateway's tables avoid connection tracking, which would add overhead to every packet.
 OPEN_PORTS_TABLE: Final = GatewayTable(
     "skep-gateway-ports",
     """

@@ -44,7 +44,7 @@ _PAUSE_TO_POLL_RATIO: Final = 4
 
 
 class DeadConnections:
-    """Polls the connections of removed tasks, for as long as there are any."""
+    """Polls open connections to removed tasks, and aborts those that are dead."""
 
     def __init__(self, clock: Clock, get_worker: Callable[[], HaProxyWorker | None]) -> None:
         self._clock = clock
@@ -76,7 +76,9 @@ class DeadConnections:
             started_s = self._clock.now_s()
             await abort_dead_connections(worker.api, namespace, servers)
             polls += 1
-            await self._clock.sleep(_compute_pause_s(_FAST_POLL_S, self._clock.now_s() - started_s))
+            await self._clock.sleep(
+                _compute_poll_delay_s(_FAST_POLL_S, self._clock.now_s() - started_s)
+            )
             if polls >= _FAST_POLLS:
                 await wait_first(self._clock.sleep(_SLOW_POLL_S), self._has_change.wait())
 
@@ -84,7 +86,7 @@ class DeadConnections:
 async def abort_dead_connections(
     api: RuntimeApi, namespace: Path, removed_servers: Collection[str] = ()
 ) -> None:
-    """Abort the gateway's connections whose tasks do not answer. Errors: OSError."""
+    """Abort the gateway's connections to unresponsive tasks. Errors: OSError."""
     removed = set(map(parse_server_address, removed_servers))
     connections = await run_in_new_thread(lambda: list_unanswered_connections(namespace))
 
@@ -115,10 +117,10 @@ async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -
         started_s = clock.now_s()
         with suppress(OSError):  # HAProxy may be restarting
             await abort_dead_connections(api, namespace)
-        await clock.sleep(_compute_pause_s(_STANDBY_POLL_S, clock.now_s() - started_s))
+        await clock.sleep(_compute_poll_delay_s(_STANDBY_POLL_S, clock.now_s() - started_s))
 
 
-def _compute_pause_s(interval_s: float, elapsed_s: float) -> float:
+def _compute_poll_delay_s(interval_s: float, elapsed_s: float) -> float:
     """Return the delay before the next poll, backing off if the last poll was slow."""
     return min(max(interval_s, _PAUSE_TO_POLL_RATIO * elapsed_s), _SLOW_POLL_S)
 

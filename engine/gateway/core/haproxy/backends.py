@@ -43,8 +43,8 @@ REPEATABLE_SETTINGS: Final = (
     # A request may have crashed its task, so it is retried on at most one other task. HAProxy
     # counts failed connections against the same limit.
     "retries 1",
-    # Long enough for a second SYN, and for the probes to withdraw all tasks of a lost node, so that
-    # the retry does not go to another task on that node.
+    # Long enough for one SYN retransmission, and for node probes to remove all tasks of an
+    # unreachable node, so that the retry does not go to another task on that node.
     "timeout connect 1300ms",
     # TCP keep-alive probes, which the task's kernel answers however slow the task is. No probe is
     # sent while data is unacknowledged, and dynamically added servers do not support `tcp-ut`, so
@@ -73,17 +73,17 @@ def is_repeatable_backend(backend: str) -> bool:
 
 
 def parse_slot_number(backend: str) -> int:
-    """Return the slot number in a backend's name."""
+    """Extract the slot number from a backend name."""
     return int(backend.partition(".")[0])
 
 
 def parse_task_id(server: str) -> str:
-    """Return the task id in a server's name."""
+    """Extract the task id from a server name."""
     return server.partition(":")[0]
 
 
 def parse_server_address(server: str) -> tuple[str, int]:
-    """Return the task's address and port in a server's name."""
+    """Extract the task's address and port from a server name."""
     address, port, _ = server.partition(":")[2].rsplit(":", 2)
     return address, int(port)
 

@@ -7,7 +7,7 @@ answers   KIND/SERVICE/PERIOD/SIDE    conn_cnt: answered by a task; gpc0: with a
                                       gpc1: logged
 streams   SERVER                      conn_cur: open WebSockets and event streams
 
-PERIOD changes with each canary weight, and is `NO_PERIOD` for a service that is counted outside a
+PERIOD changes with each canary weight, and is `NO_PERIOD` for an autoscaled service outside a
 rollout. SIDE is `stable`, `canary`, or `chosen` for canary requests that matched a header, cookie
 or preview host. KIND is the index of a latency histogram bucket, a hyphen, and the status. Streams
 routed by canary weight are missing from `streams`, since they already use all of HAProxy's sticky

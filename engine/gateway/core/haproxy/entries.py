@@ -3,7 +3,7 @@
 map      key                 value
 routes   ADDRESS:PORT        the serial of the route that accepts connections there
 routes   SERIAL              the plan for requests to the route's port
-routes   acme/NAME           the thumbprint for the name's challenges
+routes   acme/NAME           the ACME account thumbprint for the host's HTTP-01 challenges
 routes   https/NAME          1: the name has a certificate
 hosts    NAME/PATH/          the plan for requests with this prefix
 proxies  SERIAL/DIGITS/HEX   1: addresses with this prefix are trusted proxies
@@ -78,14 +78,14 @@ class PlanField(IntEnum):
     SETS_COOKIE = 10
     """1 if the gateway sets the sticky cookie itself."""
     MATCHES = 11
-    """From here on, each match has two fields: its name and its value."""
+    """The first of the header and cookie matches, which take two fields each: name and value."""
 
 
 class SplitMode(StrEnum):
     """How a plan splits requests between the stable and the canary tasks.
 
-    STEADY: no split, and no counting. WEIGHTED: by weight, which is 0 for a route that is only
-    counted. MATCHING: by weight, and also by headers and cookies.
+    STEADY: no split, and no counting. WEIGHTED: by canary weight, which is 0 if requests are
+    counted outside a rollout. MATCHING: by weight, and also by headers and cookies.
     """
 
     STEADY = "steady"
@@ -174,8 +174,8 @@ def _join(fields: list[object]) -> str:
 def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     waits = slot.route is not None and slot.route.http.waits_for_task
     wait_fields = ("wait", str(slot.serial)) if waits else ("", "")
-    has_spare = slot.route is not None and len(list_side_tasks(slot.route, side)) > 1
-    repeatable = (has_spare and get_repeatable_backend(slot, side)) or ""
+    has_multiple_tasks = slot.route is not None and len(list_side_tasks(slot.route, side)) > 1
+    repeatable = (has_multiple_tasks and get_repeatable_backend(slot, side)) or ""
     return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, repeatable, ""))
 
 

@@ -43,7 +43,7 @@ _COUNT_REQUEST: Final = (
 )
 _MAX_REPEATABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
-"""The per-service limit, so that a service that fails to start cannot exhaust the connections."""
+"""Limits each service's cold-start queue, so that a failed start cannot exhaust the connections."""
 
 
 def render_route_port_rules() -> str:
@@ -236,7 +236,7 @@ http-after-response add-header set-cookie '%[var(txn.cookie)]; Path=/; HttpOnly;
 
 
 def _render_wait_rule() -> str:
-    """Return the rule that delays a counted request until its backend has a task."""
+    """Return the rule that holds a request during a cold start, until its backend has a task."""
     return (
         "http-request lua.wait_for_task if { var(txn.plan),field(5,~) -m str wait } "
         f"{{ var(txn.plan),field(2,~),nbsrv eq 0 }} {{ sc1_conn_cur le {MAX_WAITING_REQUESTS} }}"

@@ -14,7 +14,7 @@ from msgspec import Struct
 from engine.gateway.core.haproxy.backends import is_repeatable_backend, parse_server_address
 
 SHOW_DESCRIPTORS: Final = "show fd"
-# Connections for repeatable requests are probed after a second of silence.
+# Connections that carry retryable requests send a TCP keep-alive probe after one idle second.
 _REPEATABLE_SILENCE_S: Final = 1.1
 # With Linux's back-off, the seventh retransmission comes after 25 s or more.
 _MAX_RETRANSMITS: Final = 7

@@ -87,7 +87,7 @@ class SlotPool:
         return set(self._by_key)
 
     def find(self, key: str) -> RouteSlot | None:
-        """Return the slot of a route."""
+        """Return the slot that a route occupies, or None."""
         return self._by_key.get(key)
 
     def find_free(self, key: str) -> RouteSlot | None:
@@ -103,7 +103,7 @@ class SlotPool:
         return RouteSlot(number=slot.number, serial=self._last_serial + 1)
 
     def put(self, slot: RouteSlot) -> None:
-        """Replace the slot of the same number."""
+        """Store a slot, replacing the existing slot with the same number."""
         if (old := self._slots[slot.number]).route is not None:
             del self._by_key[old.key]
         self._slots[slot.number] = slot

@@ -51,7 +51,7 @@ class DesiredState:
         self._entries: dict[EntryKey, dict[int, str]] = {}
 
     def replace(self, old: RouteSlot, new: RouteSlot, scope: ChangeScope) -> None:
-        """Replace a slot's part of the state, and add that part to the scope."""
+        """Replace a slot's entries, servers and certificates, and record the changes in `scope`."""
         old_entries, new_entries = build_entries(old), build_entries(new)
         for key in old_entries:
             del self._entries[key][old.number]
@@ -80,7 +80,7 @@ class DesiredState:
         return parse_task_id(server) in map(parse_task_id, names)
 
     def full_scope(self, loaded: LoadedState) -> ChangeScope:
-        """Return the scope of everything that is desired or loaded."""
+        """Return a scope that covers all desired and all loaded entries and backends."""
         return ChangeScope(
             dict.fromkeys([*self._entries, *loaded.entries]), {*self.servers, *loaded.enabled}
         )
