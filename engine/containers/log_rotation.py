@@ -79,14 +79,14 @@ async def _wait_for_limit(env: ContainersEnv, path: Path, rotation: Rotation) ->
     rotator = env.log_rotator
     while True:
         # Start watching before checking the size, so that no write is missed.
-        grown = rotator.watch_next_write(path)
+        log_written = rotator.watch_next_write(path)
         try:
             remaining_bytes = rotation.max_bytes - await rotator.size(path)
             if remaining_bytes <= 0:
                 return
-            await grown
+            await log_written
         finally:
-            grown.cancel()
+            log_written.cancel()
         await env.clock.sleep(
             min(max(remaining_bytes / _MAX_BYTES_PER_S, _MIN_SLEEP_S), _MAX_SLEEP_S)
         )

@@ -50,7 +50,7 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
 
 
 def render_tag_or_id(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
-    """Return the tag of an existing container; its short id if the template fails.
+    """Return an existing container's log tag, or its short id if the template fails.
 
     The template was valid at create time, but may fail after a rename. Logging must continue.
     """

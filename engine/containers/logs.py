@@ -59,7 +59,7 @@ def resolve_for_logs(env: ContainersEnv, ref: str) -> ContainerRecord:
 
 
 def build_details_prefix(env: ContainersEnv, record: ContainerRecord) -> bytes:
-    """Return the prefix of each line for `details`."""
+    """Return the prefix that `docker logs --details` adds to each line."""
     config = record.config
     options = record.host_config.LogConfig.Config or {}
     return format_log_details(
@@ -104,7 +104,7 @@ async def _stream_log(
     *,
     follow: bool,
 ) -> AsyncGenerator[bytes, None]:
-    """Yield an empty chunk once the log is open at the first requested line, then its chunks."""
+    """Yield the log's chunks, after an empty chunk that signals that the log is open."""
     if not record.log_path:
         return
     current = env.store.find(record.id)

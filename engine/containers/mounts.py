@@ -95,7 +95,8 @@ async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> st
 
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
     """Undo the mounts of `resolve_sources` and `pin_init`. Idempotent. Errors: Internal."""
-    await env.volumes.pins.release(record.id)  # the policy may have changed since the start
+    # Release unconditionally: the policy may have changed since the container started.
+    await env.volumes.pins.release(record.id)
 
 
 def _must_stay_read_only(mount: MountRecord) -> bool:

@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 async def save_network_change(
     env: ContainersEnv, before: ContainerRecord, after: ContainerRecord
 ) -> None:
-    """Record a running container's changed networks, and write their addresses to its files.
+    """Record a running container's changed networks, and update its /etc files to match.
 
     The files always contain the recorded addresses: lines are added before the record changes, and
     removed after it.

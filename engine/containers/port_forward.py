@@ -58,7 +58,7 @@ async def _copy_both_ways(client: Duplex, connection: socket.socket) -> None:
 
 
 async def _copy_output(connection: socket.socket, client: Duplex) -> bool:
-    """Send the port's output to the client; return whether it was complete."""
+    """Send the port's output to the client; return True at EOF, False on a read error."""
     while True:
         try:
             data = await asyncio.get_running_loop().sock_recv(connection, _READ_BYTES)

@@ -15,7 +15,7 @@ from skep.registry.core.manifest import Descriptor
 class ContainerRecord(Struct, frozen=True, kw_only=True):
     """A stored container. `config` is the request merged with the image's configuration.
 
-    `name` has no leading slash. `created_ns` is since the epoch. `chain_ids` are the image's
+    `name` has no leading slash. `created_ns` is a Unix time. `chain_ids` are the image's
     layers, base first. `endpoints` and `ports` belong to the last sandbox; before the first start,
     `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
     None without a health check, and is written to disk when its status changes. `secret_env` maps
@@ -58,8 +58,8 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     requested_network_mode: str = ""
     is_restricted: bool = False
     image_manifest: Descriptor | None = None
-    apparmor_profile: str = ""  # of the last start
-    process_label: str = ""  # SELinux
+    apparmor_profile: str = ""  # the profile used for the last start
+    process_label: str = ""  # the SELinux process label
     mount_label: str = ""
 
     @property

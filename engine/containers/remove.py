@@ -43,7 +43,8 @@ async def remove(
         await terminate(env, record, KILL, _KILL_TIMEOUT_S)
     live = env.live.get_or_create(record.id)
     async with live.lock:
-        if current := env.store.find(record.id):  # unless AutoRemove has removed the container
+        # AutoRemove may have removed the container already.
+        if current := env.store.find(record.id):
             try:
                 unregistered = await unregister(env, current, volumes=volumes)
             except Conflict as error:

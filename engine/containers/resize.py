@@ -40,7 +40,7 @@ async def resize(env: ContainersEnv, ref: str, height: int, width: int) -> None:
 
 
 async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int) -> None:
-    """Set the size in characters; a process without a terminal ignores it.
+    """Set an exec's terminal size in characters; ignored if the exec has no TTY.
 
     Clients send the initial size while the command is still starting, so wait until it has started.
     Errors:  NoSuchExec, InvalidArgument, Conflict if the process is not running.

@@ -74,7 +74,7 @@ async def restore(env: ContainersEnv) -> None:
 async def wait_for_boot_starts(
     env: ContainersEnv, wait_for_swarm: Callable[[], Awaitable[bool]]
 ) -> None:
-    """Wait, up to a timeout, for the containers that `restore` starts by restart policy.
+    """Wait, up to a timeout, for the containers that restart policies start at daemon startup.
 
     wait_for_swarm:  returns True once the managers can assign addresses, False if they cannot.
     """
@@ -129,7 +129,8 @@ async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> 
         if current is not None:
             # This is not a stop by the user, so the restart policy applies at the next startup.
             current = replace(current, stopped_by_user=record.stopped_by_user)
-            if current.is_task and not current.state.exit_code:  # it has not finished its work
+            # Record an error, so that an interrupted task is not mistaken for a completed one.
+            if current.is_task and not current.state.exit_code:
                 current = replace(current, state=replace(current.state, error=_STOPPED_WITH_DAEMON))
             await env.store.put(current)
     except SkepError as error:
@@ -144,7 +145,8 @@ async def _undo_interrupted_creations(env: ContainersEnv) -> None:
             continue
         log.info("container.creation_undone", container_id=record.id)
         others = (other for other in env.store.all() if other.id != record.id)
-        shared = {mount.volume for other in others for mount in other.mounts}  # --volumes-from
+        # Keep the volumes that other containers use through --volumes-from.
+        shared = {mount.volume for other in others for mount in other.mounts}
         for mount in record.mounts:
             if mount.anonymous and mount.volume and mount.volume not in shared:
                 await _remove_volume(env, mount.volume)

@@ -117,7 +117,7 @@ async def _list_etc_binds(env: ContainersEnv, record: ContainerRecord) -> list[B
         return []
     try:
         paths = etc_paths(env, record)
-    except NoSuchContainer:  # they were removed with the container whose network it shared
+    except NoSuchContainer:  # the network's owner was removed, along with these files
         return []
     missing = await env.files.find_missing_paths(list(paths.values()))
     mounted = {mount.destination for mount in record.mounts}

@@ -32,7 +32,7 @@ class NodeScopes:
     def set_source(self, source: PolicySource) -> None:
         """Set the policy source once it is loaded.
 
-        The engine starts before then, because the policy is stored in the engine's database.
+        The engine starts without a source, because the policy is stored in the engine's database.
         """
         self._source = source
         self.is_loaded.set()
@@ -42,7 +42,7 @@ class NodeScopes:
         return None if self._source is None else self._source.get_policy()
 
     def get_index(self) -> ScopeIndex | None:
-        """Return the current scopes; None without a policy."""
+        """Return the index of the current scopes, or None if there is no access policy."""
         policy = self.get_policy()
         if policy is None:
             return None

@@ -21,7 +21,7 @@ def list_secret_names(record: ContainerRecord) -> list[str]:
 async def read_secret_env(env: ContainersEnv, record: ContainerRecord) -> list[str]:
     """Return a container's secret variables as `NAME=VALUE`.
 
-    Errors:  InvalidArgument for content that cannot be a variable; Conflict if a file is gone.
+    Errors:  InvalidArgument (not a valid variable value), Conflict (a secret file is missing).
     """
     paths = [*{*record.secret_env.values(), *record.secret_env_files.values()}]
     if not paths:

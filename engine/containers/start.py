@@ -17,7 +17,7 @@ from skep.process.tasks import run_to_completion
 
 
 async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) -> None:
-    """Run a container's process; return once it runs and is recorded as running.
+    """Start a container's process; return once the container is recorded as running.
 
     A failed start is rolled back, and records the error and an exit code (126 not executable, 127
     not found, 128 otherwise); a container with AutoRemove is then removed. With
@@ -35,8 +35,8 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
         try:
             async with prepare_delivery(env, record) if needs_log_server else nullcontext():
                 await launch(env, record, supervise)
-        except BaseException:  # whatever the error, `docker run --rm` waits for the removal
-            # A container whose process runs is removed after its exit.
+        except BaseException:  # `docker run --rm` waits for the removal after any error
+            # If the process did start, the container is removed when it exits instead.
             if record.host_config.AutoRemove and live.monitored is None:
                 await run_to_completion(auto_remove(env, env.store.get(record.id)))
             raise

@@ -15,7 +15,7 @@ from skep.api.types.stats import ContainerStatsResponse, CpuStats
 from skep.process.times import ZERO_TIME, to_api_time
 
 _INTERVAL_S = 1.0
-# Time between two samples; long enough for the host's CPU time, whose resolution is 10 ms.
+# Time between two samples. It must be well above the 10 ms resolution of the host's CPU time.
 _SAMPLE_GAP_S = 0.5
 
 
@@ -24,7 +24,7 @@ async def stats_once(
 ) -> ContainerStatsResponse:
     """Return one response; unless `one_shot`, `precpu_stats` is sampled half a second earlier.
 
-    All counters are empty if the container is not running. `os_type` adds the field of that name.
+    All counters are empty if the container is not running. `os_type` sets the OS type field.
 
     Errors:  NoSuchContainer.
     """

@@ -14,7 +14,7 @@ from skep.api.errors import AmbiguousPrefix, Conflict, NoSuchContainer
 
 
 class NameInUse(Conflict):
-    """Another container has the name."""
+    """The name is already in use by another container."""
 
     def __init__(self, name: str, holder: str) -> None:
         super().__init__(

@@ -1,4 +1,4 @@
-"""Release the resources of a container's run: network, cgroup, mounts, bundle."""
+"""Release a stopped container's runtime resources: network, cgroup, mounts and bundle."""
 
 from __future__ import annotations
 

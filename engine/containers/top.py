@@ -16,7 +16,7 @@ DEFAULT_PS_ARGUMENTS = "-ef"
 
 
 async def top(env: ContainersEnv, ref: str, ps_arguments: str) -> ProcessTable:
-    """Return the container's processes with the columns that the arguments of `ps` select.
+    """Return the container's processes with the columns that `ps_arguments` selects.
 
     Errors:  NoSuchContainer, NotRunning, Conflict (restarting), InvalidArgument, Forbidden.
     """

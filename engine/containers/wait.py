@@ -21,8 +21,8 @@ def wait(
     """Register a wait; return a function that awaits the condition and returns the response.
 
     Registering first ensures that a client that has read the response headers misses no exit.
-    Attached clients receive the last output before the exit code, because a client that has the
-    exit code expects to have all output, even if the daemon is killed in between.
+    Output is flushed to attached clients before the exit code is sent. Clients treat the output as
+    complete once they have the exit code, even if the daemon is killed right afterwards.
 
     Conditions: not-running (the default; also met by a stopped container), next-exit, removed. A
                 container that AutoRemove has just removed meets all of them.

@@ -94,7 +94,7 @@ def matches(
     """Return whether a container matches all filters; values are ORed, but labels are ANDed.
 
     As in Docker, `expose` and `publish` count as one key. The caller compares `before` and `since`,
-    since it knows the times.
+    because it has the creation times.
     """
     exposed, published = filters.get("expose", ()), filters.get("publish", ())
     if (exposed or published) and not (

@@ -89,7 +89,7 @@ def absolute_path(path: str) -> str:
 
 
 def base_name(path: str) -> str:
-    """Return the last component of an absolute path; the entries of its tar start with it."""
+    """Return the last component of an absolute path, which prefixes the tar entry names."""
     return path.rstrip("/").rpartition("/")[2] or "/"
 
 

@@ -1,6 +1,6 @@
 """The container state machine, and the status texts of `docker ps`.
 
-A missing transition is an error with Docker's message, because scripts match on it.
+An invalid transition raises an error with Docker's exact message, because scripts match on it.
 
 Source:  Engine API 1.56, ContainerState.Status.
 """
@@ -51,7 +51,7 @@ class LifecycleEvent(StrEnum):
 
 
 class LifecycleState(Struct, frozen=True, kw_only=True):
-    """A container's state; times are nanoseconds since the epoch, 0 is never.
+    """A container's state; times are nanoseconds since the epoch, or 0 if unset.
 
     `error` is why the last start failed. `exit_code` is 128+n after signal n.
     """

@@ -1,6 +1,6 @@
 """Reject invalid requests to create a container, before anything is created.
 
-Limits and mounts have their own rules (oci_limits, mount_points). Messages are Docker's.
+Limits and mounts are validated in `oci_limits` and `mount_points`. Error messages match Docker's.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ _TRANSITIONS: dict[tuple[ExecPhase, ExecEvent], ExecPhase] = {
 
 
 class ExecState(Struct, frozen=True):
-    """The phase with its details; `exit_code` is None until the process exits."""
+    """An exec's phase, PID and exit code; `exit_code` is None until the process exits."""
 
     phase: ExecPhase = ExecPhase.CREATED
     pid: int = 0

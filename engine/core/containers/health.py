@@ -44,7 +44,7 @@ class Probe(Struct, frozen=True, kw_only=True):
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
-    """The result of one probe; times since the epoch. `exit_code` is -1 if it was killed."""
+    """The result of one probe, with Unix timestamps. `exit_code` is -1 if it was killed."""
 
     start_ns: int
     end_ns: int
@@ -117,7 +117,7 @@ def apply_result(
 
 
 def health_after_exit(state: HealthState | None) -> HealthState | None:
-    """Return the health after the exit: a stopped container is not healthy, as clients expect."""
+    """Return a stopped container's health state, which clients expect to be `unhealthy`."""
     return replace(state, status=HealthStatus.UNHEALTHY) if state is not None else None
 
 

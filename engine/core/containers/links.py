@@ -49,7 +49,7 @@ def build_link_environment(
 ) -> list[str]:
     """Return the environment variables that describe a linked container.
 
-    `ports` have the form "80/tcp"; `variables` are the linked container's own.
+    `ports` have the form "80/tcp"; `variables` is the linked container's environment.
     """
     prefix = alias.upper().replace("-", "_").replace(".", "_")
     environment = [f"{prefix}_NAME=/{owner}/{alias}"]

@@ -1,7 +1,7 @@
 """Restart policies: whether and when an exited container is restarted.
 
-Source: Docker's documentation of --restart, and its measured back-off: 100 ms, doubling up to a
-        minute, and reset after ten seconds of running.
+Source: Docker's documentation of --restart, and its observed back-off: 100 ms, doubling up to a
+        minute, and reset after ten seconds of uptime.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ _NO_LIMIT = (1 << 64) - 1
 
 
 class Sample(Struct, frozen=True, kw_only=True):
-    """The counters at one moment; times are since the epoch."""
+    """A snapshot of a container's counters, taken at the Unix time `read_ns`."""
 
     read_ns: int
     cpu: CpuStats
@@ -48,7 +48,7 @@ def parse_sample(
     read_ns: int,
     host_memory_bytes: int,
 ) -> Sample:
-    """Return a sample from the texts of the kernel's files; missing values count as 0."""
+    """Parse a sample from the contents of cgroup and /proc files; missing values count as 0."""
     parse_cpu, parse_memory, parse_blkio = (
         (_parse_cpu_v2, _parse_memory_v2, _parse_blkio_v2) if version == 2 else _V1_PARSERS
     )

@@ -1,6 +1,6 @@
 """Apply a `docker update` request to a `HostConfig`.
 
-Messages are Docker's, since clients display them.
+Error messages match Docker's, since clients display them.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def without_ignored_fields(
 ) -> tuple[ContainerUpdateRequest, list[str]]:
     """Return the request without fields that its API version ignores, and warnings about them."""
     _, warnings = without_newer_fields(request, version, _FIELDS_ADDED_IN)
-    # Empty values are reset too, because here they remove a limit.
+    # Reset empty values too, because in an update an empty value removes a limit.
     newer = [name for name, since in _FIELDS_ADDED_IN.items() if version < since]
     return replace(request, **dict.fromkeys(newer)), warnings
 
@@ -65,7 +65,7 @@ def list_ignored_changes(host_config: HostConfig, request: ContainerUpdateReques
 
 
 def _is_set(request: ContainerUpdateRequest, name: str) -> bool:
-    if name == "MemorySwappiness":  # 0 is a value, and -1 the default
+    if name == "MemorySwappiness":  # 0 is a valid setting; -1 means unset
         return request.MemorySwappiness not in {None, -1}
     return bool(getattr(request, name))
 
@@ -73,8 +73,8 @@ def _is_set(request: ContainerUpdateRequest, name: str) -> bool:
 def apply_update(host_config: HostConfig, request: ContainerUpdateRequest) -> HostConfig:
     """Return the host configuration after an update, with the same checks as at creation.
 
-    Errors:  Conflict if the change contradicts current limits, InvalidArgument if it contradicts
-             itself.
+    Errors:  Conflict if the request conflicts with the current limits, InvalidArgument if its own
+             options conflict.
     """
     _check_cpu(host_config, request)
     _check_memory(host_config, request)

@@ -68,7 +68,7 @@ def is_single_scope(namespace: str) -> bool:
 def add_namespace(namespace: str, name: str) -> str:
     """Return the stored form of a normalized reference. Errors: InvalidArgument (too long)."""
     domain, _, rest = name.partition("/")
-    component = domain.replace(":", "_")  # a domain has no underscore
+    component = domain.replace(":", "_")  # reversible: domains never contain underscores
     if not _PLAIN.fullmatch(component):
         component = _HEX_PREFIX + domain.encode().hex()
     stored = f"{_DOMAIN}{namespace}/{component}/{rest}"
@@ -80,7 +80,7 @@ def add_namespace(namespace: str, name: str) -> str:
 
 
 def split_namespace(stored: str) -> tuple[str, str]:
-    """Return the namespace of a stored reference, "" if it is shared, and the plain reference."""
+    """Split a stored reference into its namespace ("" if shared) and the plain reference."""
     if not stored.startswith(_DOMAIN) or stored.count("/") < 3:
         return "", stored
     _, namespace, component, rest = stored.split("/", 3)

@@ -46,7 +46,7 @@ _ACK_BYTES = len(msgpack.encode({"ack": "x" * _CHUNK_ID_LENGTH}))
 
 
 def check_options(options: Mapping[str, str]) -> None:
-    """Reject values that Docker refuses. Errors: InvalidArgument."""
+    """Validate the driver's options as Docker does. Errors: InvalidArgument."""
     for key in _BOOL_OPTIONS:
         _parse_bool(options, key)
     for key in _DURATION_OPTIONS:

@@ -42,7 +42,7 @@ _MAX_CHUNKS = 128
 
 
 def check_options(options: Mapping[str, str]) -> None:
-    """Reject values that Docker refuses. Errors: InvalidArgument."""
+    """Validate the driver's options as Docker does. Errors: InvalidArgument."""
     network = list_servers(options)[0].network
     for key, allowed in (
         ("gelf-compression-type", _COMPRESSORS.keys()),
@@ -114,7 +114,7 @@ def create_encoder(
 
 
 def _split_into_chunks(message: bytes) -> list[bytes]:
-    """Split a long message into GELF chunks; drop it if it needs too many."""
+    """Split a long message into GELF chunks; drop it if it exceeds the chunk limit."""
     if len(message) <= _CHUNK_BYTES:
         return [message]
     size = _CHUNK_BYTES - _CHUNK_HEADER_BYTES

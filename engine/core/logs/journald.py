@@ -1,4 +1,4 @@
-"""The log driver `journald`: lines in the journal's native protocol.
+"""The `journald` log driver: encodes lines in the journal's native protocol.
 
 Message format:       `KEY=value` and a newline for each field; a value with newlines is written as
                      KEY, newline, its length (uint64, little-endian), value, newline.

@@ -98,7 +98,7 @@ def parse_rotation(config: LogConfig) -> Rotation | None:
 
 
 def is_readable(config: LogConfig) -> bool:
-    """Return whether `docker logs` reads the log of this driver. Errors: InvalidArgument."""
+    """Return whether `docker logs` works with this log config. Errors: InvalidArgument."""
     if not _has_cache(config.Type):
         return config.Type != "none"
     text = (config.Config or {}).get("cache-disabled", "")
@@ -178,7 +178,7 @@ def _check_mode(options: Mapping[str, str]) -> None:
 
 def _check_pattern(pattern: str) -> None:
     try:
-        if pattern:  # the default needs no check, and would load RE2
+        if pattern:  # skip the empty default, to avoid importing RE2
             compile_pattern(pattern)
     except InvalidArgument as error:
         raise InvalidLogOption(error.message) from error

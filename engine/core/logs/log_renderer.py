@@ -36,12 +36,12 @@ _PARTIAL = {b"stdout P ": Stream.STDOUT, b"stderr P ": Stream.STDERR}
 
 
 class LogQuery(Struct, frozen=True, kw_only=True):
-    """A client's request for a log; times are nanoseconds since the epoch, 0 means none.
+    """A client's request for a log; times are nanoseconds since the epoch, or 0 if unset.
 
     `tail` is a number of lines, None means all. `raw` sends text alone, without frames.
     `details` is a prefix for each line; partial lines are then joined. `skip` is the number of
     records with the exact time `since_ns` to leave out. `block_bytes` limits each read of the file.
-    `reports_end` requests an empty chunk whenever a followed log has no more output.
+    `reports_end` requests an empty chunk whenever a follower catches up with the end of the log.
     """
 
     stdout: bool = True
@@ -72,9 +72,9 @@ class _FrameHeaderCache(dict[int, bytes]):
 
 
 class LogRenderer:
-    """Renders consecutive blocks of one log, split anywhere, for the client.
+    """Renders consecutive blocks of one log for the client. A block may end mid-record.
 
-    `finished`: a record later than `until` was found, so no more output follows.
+    `finished` is set once a record later than `until` is found; no more output follows.
     """
 
     def __init__(self, query: LogQuery) -> None:
@@ -263,7 +263,7 @@ class LogRenderer:
 
 
 def record_timestamp(record: bytes) -> bytes:
-    """Return the time of a record as `format_utc` writes it, whatever zone it was written in."""
+    """Return a record's timestamp converted to UTC, in the format of `format_utc`."""
     if record[_ZONE] == _UTC:
         return record[:TIMESTAMP_BYTES]
     try:

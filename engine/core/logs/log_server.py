@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsOptions:
-    """Paths of TLS files, "" for none, and whether to verify the server."""
+    """TLS file paths ("" if unset), and whether to verify the server's certificate."""
 
     ca: str = ""
     cert: str = ""

@@ -48,8 +48,8 @@ def format_log_details(
 ) -> bytes:
     """Return the prefix `key=value,key=value `, sorted and percent-encoded; " " if it is empty.
 
-    `options` are the log driver's: labels, labels-regex, env, env-regex. `variables` are the
-    container's NAME=value; `tag` is the expanded `tag` option.
+    `options` are the log options labels, labels-regex, env and env-regex. `variables` is the
+    container's environment, as NAME=value. `tag` is the expanded `tag` option.
     Errors:  InvalidArgument for an invalid regular expression.
     Source:  Docker's json-file driver, `--log-opt labels=…`, `env=…`.
     """

@@ -17,14 +17,14 @@ from skep.api.templates.limits import Budget
 from skep.api.templates.log_functions import LOG_FUNCTIONS, build_time_record
 from skep.api.templates.values import Function, Record, encode_map
 
-# The tag is limited because every log message includes it.
+# The tag's size is limited because every log message includes it.
 TAG_LIMIT_BYTES = 4096
 TEMPLATE_LIMIT_BYTES = 64 << 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TagContext:
-    """The properties of a container that a tag may show."""
+    """The container properties that are available to a tag template."""
 
     container_id: str = ""
     name: str = ""

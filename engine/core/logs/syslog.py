@@ -40,7 +40,7 @@ _HeaderFormat = Callable[[LogSource, bytes, int], str]
 
 
 def check_options(options: Mapping[str, str]) -> None:
-    """Reject values that Docker refuses. Errors: InvalidArgument."""
+    """Validate the driver's options as Docker does. Errors: InvalidArgument."""
     list_servers(options)
     _parse_facility(options.get("syslog-facility", ""))
     if options.get("syslog-format", "") not in _HEADER_FORMATS:
@@ -145,7 +145,7 @@ def _has_tls(options: Mapping[str, str]) -> bool:
 
 def _parse_skip_verify(options: Mapping[str, str]) -> bool:
     text = options.get("syslog-tls-skip-verify")
-    skip_verify = parse_bool(text or "true")  # Docker only checks that the option is set.
+    skip_verify = parse_bool(text or "true")  # as in Docker, an empty value means true
     if skip_verify is None:
         raise InvalidArgument(f"invalid value for syslog-tls-skip-verify: {text}")
     return skip_verify and text is not None

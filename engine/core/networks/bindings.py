@@ -156,8 +156,8 @@ def select_host_addresses(
     """Return the host addresses to bind, for an endpoint with these IP versions (4, 6).
 
     If the request has no host IP, the network's default is used, or else the wildcard addresses.
-    For TCP and UDP, the userland proxy also serves an IP version that the container lacks. `routed`
-    IP versions use no host port, because the container's own port is opened.
+    For TCP and UDP, the userland proxy also serves an IP version that the container lacks. IP
+    versions in `routed` need no host port, because clients reach the container's port directly.
     Errors:  AddressFamilyUnavailable.
     """
     supported_versions = {4, 6} if request.protocol in PROXIED_PROTOCOLS else families

@@ -70,8 +70,8 @@ class DnsDirectory:
     """The DNS entries of all networks.
 
     Each change increments `generation`, and calls `on_change`.
-    A container's key is its id. The keys of overlay networks' members and services begin with the
-    network's id and a slash.
+    Local containers are keyed by id. Keys for overlay network members and services are prefixed
+    with the network id and a slash.
     """
 
     def __init__(self) -> None:
@@ -111,7 +111,7 @@ class DnsDirectory:
                     del addresses[address]
 
     def get_entries(self) -> dict[str, dict[str, DnsEntry]]:
-        """Return all entries by key and network id. Do not change or keep the result."""
+        """Return all entries by key and network id. Do not mutate or retain the result."""
         return self._entries
 
     def restore_overlay_entries(self, entries: Mapping[str, dict[str, DnsEntry]]) -> None:
@@ -212,7 +212,7 @@ def _find_ptr_records(query: Query, directory: DnsDirectory, view: DnsView) -> l
 
 
 def _is_local_zone(query: Query, view: DnsView) -> bool:
-    """Return whether a query is for an address or a name within our networks."""
+    """Return whether a query is for an address or a name within the container's networks."""
     address = parse_ptr_name(query.name) if query.qtype == PTR else ""
     if address:
         parsed = ip_address(address)
