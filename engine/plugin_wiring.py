@@ -1,4 +1,4 @@
-"""Choose the adapters of managed plugins."""
+"""Wire up the dependencies of managed plugins."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from skep.api.types.containers import HostConfig
 
 
 def create_plugins_env(containers: ContainersEnv, catalog: PluginCatalog) -> PluginsEnv:
-    """Return the environment of managed plugins, which is not yet restored."""
+    """Build the environment for managed plugins. The caller must restore their state."""
     current = containers.settings.current
     disk = PluginDisk(current.data_root, current.exec_root, container_root_ids(current))
     # Use a separate exec root, or restoring containers would remove the plugins as leftovers.

@@ -63,7 +63,7 @@ async def _open(
     async with env.store.lock(request.container_id), AsyncExitStack() as undo:
         check_no_overlap(networks)
         endpoints = await _create_endpoints(env, request, networks, port_requests, undo)
-        # Look them up again: a network may have been removed during a plugin call.
+        # Look up the networks again: one may have been removed during a plugin call.
         networks = [env.store.get(endpoint.network_id) for endpoint in endpoints]
         default_gateways = choose_gateways(list(zip(networks, endpoints, strict=True)))
         mappings = reserve_port_mappings(
@@ -141,7 +141,7 @@ async def _create_endpoints(
     port_requests: list[PortRequest],
     undo: AsyncExitStack,
 ) -> list[EndpointRecord]:
-    """Create the requested endpoints, and then one on `docker_gwbridge` if they need it."""
+    """Create the requested endpoints, plus a `docker_gwbridge` endpoint if needed."""
     endpoints: list[EndpointRecord] = []
     owner = EndpointOwner(
         request.container_id,

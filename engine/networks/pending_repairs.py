@@ -1,4 +1,4 @@
-"""Failed network changes for running containers, which the keeper retries and reports."""
+"""Track failed network changes of running containers, so that they can be retried and reported."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class _Pending(NamedTuple):
 
 
 class PendingRepairs:
-    """The failed changes by name. The `on_added` callback should schedule a call to `retry`."""
+    """Pending repairs, keyed by name. The `on_added` callback should schedule a call to `retry`."""
 
     def __init__(self) -> None:
         self.on_added: Callable[[], None] = lambda: None

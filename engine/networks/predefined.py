@@ -105,7 +105,7 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
 
     In order of preference: `--bip`, the previous subnet, the subnet that is configured on the
     interface, `--fixed-cidr`, and a free subnet from the address pools. A subnet outside
-    `--fixed-cidr` would have no address for containers.
+    `--fixed-cidr` is skipped, because it would leave no addresses for containers.
     """
     settings = env.settings.current
     if settings.bip:

@@ -73,9 +73,9 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     routed, unprotected, isolated, inhibit_ipv4:  see `NetworkOptions`.
     configuration:   the IPAM template of a config-only network.
     config_from:     the name of the config-only network that this network was created from.
-    is_instance:     it is this node's instance of a swarm network that is not an overlay.
-    is_remote:       `driver` names a plugin.
-    ipam_driver:     "null" or an IPAM plugin, whose address pools are `pools`; "" for the default.
+    is_instance:     whether this is the node-local instance of a non-overlay swarm network.
+    is_remote:       whether `driver` names a plugin.
+    ipam_driver:     an IPAM plugin (see `pools`), "null", or "" for the default IPAM driver.
     """
 
     id: str

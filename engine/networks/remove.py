@@ -1,4 +1,4 @@
-"""Remove user-defined networks: one by its name, or all unused ones."""
+"""Remove a user-defined network, or prune all unused networks."""
 
 from __future__ import annotations
 

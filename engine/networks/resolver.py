@@ -16,7 +16,8 @@ from engine.networks.sandbox import SYSTEM_SANDBOXES
 def needs_resolver(record: SandboxRecord) -> bool:
     """Return whether a container can resolve other containers' names.
 
-    The default bridge has no names, and the ingress and HTTP gateway sandboxes send no queries.
+    The default bridge has no DNS-based discovery, and the ingress and HTTP gateway sandboxes never
+    send DNS queries.
     """
     has_names = any(endpoint.network_name != DEFAULT_BRIDGE for endpoint in record.endpoints)
     return has_names and record.container_id not in SYSTEM_SANDBOXES

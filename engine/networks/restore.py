@@ -132,7 +132,7 @@ async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord)
 
 
 async def _retry_port(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
-    """Try once to reserve the port. Waiting could leak it if the container stopped meanwhile."""
+    """Reserve the port without retrying, which could leak it if the container stops meanwhile."""
     if mapping in record.port_mappings:
         env.reservations.reserve(mapping.protocol, mapping.host_ip, mapping.host_port)
         forward_ports(env, [mapping])

@@ -24,7 +24,7 @@ HOST_NETNS = "/proc/thread-self/ns/net"
 class SandboxRequest:
     """A container's network configuration. Not used for the modes `host` and `container:ID`.
 
-    `endpoints` are by network name or id (none in mode `none`). `exposed` and the keys of
+    `endpoints` is keyed by network name or id (empty in mode `none`). `exposed` and the keys of
     `port_bindings` have the form "80/tcp". `nameservers` resolve external names. `owner` is the
     user namespace that owns the network namespace; None means the host's. With `needs_gwbridge`,
     the sandbox joins `docker_gwbridge` regardless of its other networks.

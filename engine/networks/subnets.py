@@ -168,8 +168,8 @@ def _parse_address(field: str, text: str, network: IPv4Network | IPv6Network) ->
 class SubnetsOverlap(Forbidden):
     """Two networks of a container have overlapping subnets.
 
-    Local networks never overlap. But managers choose the subnets of cluster networks without
-    knowing a node's local subnets.
+    Local networks never overlap each other, but a swarm network can overlap them, because managers
+    allocate subnets without knowing a node's local subnets.
     """
 
     def __init__(self, network: str, subnet: str, other: str, other_subnet: str) -> None:

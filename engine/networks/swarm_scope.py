@@ -1,4 +1,4 @@
-"""The node's instances of swarm networks that are not overlays (`--scope swarm`).
+"""Node-local instances of non-overlay swarm networks (`--scope swarm`).
 
 An instance is a local network with the swarm network's id. It is created for the node's first
 container on the network, and removed when the last container leaves.
@@ -50,7 +50,7 @@ async def ensure_instance(env: NetworksEnv, network: ClusterNetwork) -> None:
 
 
 async def remove_instance(env: NetworksEnv, record: NetworkRecord) -> bool:
-    """Remove an instance; return False while containers are on it. Errors: Internal."""
+    """Remove an instance; return False if it is still in use. Errors: Internal."""
     try:
         with suppress(NoSuchNetwork):
             async with env.store.lock(record.id):

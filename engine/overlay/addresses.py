@@ -40,7 +40,7 @@ class AddressMissing(Unavailable):
 
 
 class StaticMacUnsupported(Unsupported):
-    """A container on an overlay network must have the MAC address that other nodes derive."""
+    """A container on an overlay network cannot have a static MAC address."""
 
     def __init__(self, network: str) -> None:
         super().__init__(
@@ -112,7 +112,7 @@ def release_addresses(
 async def wait_for_release(
     env: OverlayEnv, container_id: str, teardown: asyncio.Future[None] | None
 ) -> None:
-    """Wait until the managers have released the addresses that a container has given up."""
+    """Wait until the managers have released the addresses that a container no longer uses."""
     if container_id in env.state.preallocated:
         return
     networks = (env.store.find(id_) for _, id_ in _list_attachments(env, container_id))

@@ -76,7 +76,7 @@ async def update_balancers(
 async def _rebuild_restored(env: OverlayEnv, record: SandboxRecord) -> None:
     """Rebuild a running sandbox's table after a daemon restart, once all services are known.
 
-    A sandbox that is just being opened is left to `rebuild_balancer`.
+    A sandbox that is still being opened is skipped; `rebuild_balancer` creates its table.
     """
     networks = list_overlay_networks(env, record)
     is_restored = record.container_id in env.state.restored

@@ -161,7 +161,7 @@ async def _remove_table(env: OverlayEnv, key: str, table: ConnectionTable) -> No
 def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
     """Return an empty counting table.
 
-    The name of the host's table starts with the firewall table's, since daemons may share a host.
+    The host's table is prefixed with the firewall table name, since daemons may share a host.
     """
     is_host = key == _HOST_KEY
     name = f"{env.settings.current.firewall_table}-connections" if is_host else TABLE

@@ -39,7 +39,7 @@ from engine.overlay.namespace import (
     open_namespace,
     remove_stale_namespaces,
 )
-from engine.overlay.path_mtu import limit_sandbox
+from engine.overlay.path_mtu import apply_route_mtu
 from engine.ports.network import LinkSpec
 from skep.api.errors import SkepError
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
@@ -105,7 +105,7 @@ class OverlayDriver(NetworkDriver):
 
     async def sync_sandbox(self, sandbox: SandboxRecord) -> None:
         """Set up load balancing for the services on all of the sandbox's networks."""
-        await limit_sandbox(self._env, sandbox)
+        await apply_route_mtu(self._env, sandbox)
         await rebuild_balancer(self._env, sandbox)
         if self._env.state.gateway is not None:
             await self._env.state.gateway.steer(sandbox.container_id)
@@ -131,7 +131,7 @@ class OverlayDriver(NetworkDriver):
     async def wait_for_release(
         self, container_id: str, teardown: asyncio.Future[None] | None
     ) -> None:
-        """Wait until the managers have released the addresses that a container has given up."""
+        """Wait until the managers have released the addresses that a container no longer uses."""
         await wait_for_release(self._env, container_id, teardown)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
@@ -162,7 +162,7 @@ class OverlayDriver(NetworkDriver):
         spec = self.link_spec(network, endpoint, {})
         await self._env.links.remove_link(sandbox.container_id, spec)
         await self._env.links.attach(sandbox.container_id, spec)
-        await limit_sandbox(self._env, sandbox)
+        await apply_route_mtu(self._env, sandbox)
         return True
 
     async def shut_down(self) -> None:

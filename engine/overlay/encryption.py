@@ -58,7 +58,7 @@ async def enable_encryption(env: OverlayEnv, network: NetworkRecord) -> None:
 
 
 async def filter_cleartext(env: OverlayEnv, network: NetworkRecord) -> None:
-    """Add a table that blocks an encrypted network's cleartext even if the host's tables are gone.
+    """Block cleartext inside an encrypted network's namespace, in case host rules are flushed.
 
     Call it once the namespace exists, and before a container or a peer is added to it.
     Errors:  Internal.
@@ -92,7 +92,7 @@ async def is_rekeying_due(env: OverlayEnv) -> bool:
 async def remove_stale_encryption(env: OverlayEnv) -> None:
     """At daemon startup, remove the IPsec configuration that no network uses.
 
-    Without any encrypted network, the kernel is not queried. Errors: Internal.
+    The kernel is not queried if there are no encrypted networks. Errors: Internal.
     """
     if any(map(is_encrypted, env.store.all())) and not env.state.encryption.networks:
         env.state.encryption.applied = None

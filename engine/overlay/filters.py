@@ -1,4 +1,4 @@
-"""Filter overlay traffic: drop spoofed source addresses, and VXLAN packets of foreign hosts."""
+"""Filter overlay traffic: drop spoofed source addresses, and VXLAN packets from unknown hosts."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ _WILDCARD_ADDRESSES = "0.0.0.0", "::"  # noqa: S104  (a published address; nothi
 
 
 class PublishedTargets(NamedTuple):
-    """The weighted targets of each published port, in the host's table and in the sandbox's."""
+    """The weighted targets of each published port, for the host and sandbox nftables tables."""
 
     host: TargetsByPort
     sandbox: TargetsByPort
@@ -237,7 +237,7 @@ async def _run_or_rebuild(
 def compute_published_targets(
     env: OverlayEnv, network: NetworkRecord, services: Iterable[OverlayService]
 ) -> PublishedTargets:
-    """Return the targets for the host's table and for the sandbox's, by published port."""
+    """Return the targets for the host and sandbox nftables tables, by published port."""
     members = get_network_state(env, network).members
     gwbridge_addresses = map_gwbridge_addresses(env, network.id)
     sandbox = env.store.sandbox(INGRESS_SANDBOX)

@@ -51,7 +51,7 @@ async def put_overlay(env: OverlayEnv, record: NetworkRecord) -> None:
 
 
 async def remove_overlay(env: OverlayEnv, network_id: str) -> bool:
-    """Remove a network; return False while containers of this node are on it. Errors: Internal."""
+    """Remove a network; return False if local containers still use it. Errors: Internal."""
     async with env.store.change_lock:
         network = env.store.find(network_id)
         if network is None or network.overlay is None:
@@ -170,8 +170,8 @@ async def set_services(
 async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[TargetsChange]) -> None:
     """Add and remove targets of known services.
 
-    While all nodes are reachable, the cost depends on the change, not on the services' size. Added
-    targets must be known members. Removed targets need not be members any more.
+    While all nodes are reachable, the cost is proportional to the change, not to the service size.
+    Added targets must be known members. Removed targets may already have left the network.
     Errors:  NoSuchNetwork.
     """
     network = env.store.get(network_id)

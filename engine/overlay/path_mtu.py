@@ -1,7 +1,7 @@
-"""Limit the packets that containers send on overlay networks to the link MTU.
+"""Limit the size of containers' overlay packets so that they fit the path MTU between nodes.
 
-The limit is on the containers' routes, not on their interfaces: an interface also drops larger
-packets that arrive, and other nodes may not have lowered their limit yet.
+The MTU is set on the containers' routes, not on their interfaces: an interface would also drop
+oversized incoming packets, and other nodes may not have lowered their MTU yet.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 
 
 def get_route_mtu(network: NetworkRecord, link_mtu: int) -> int:
-    """Return the MTU of the routes to a network; 0 if its own MTU fits, or the user has set it."""
+    """Return the route MTU for a network; 0 if the network's MTU fits or was set explicitly."""
     if network.overlay is None or not link_mtu or has_explicit_mtu(network):
         return 0
     mtu = compute_inner_mtu(network.overlay.address, link_mtu, is_encrypted=is_encrypted(network))
@@ -36,14 +36,14 @@ async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_raise: bool) -> bo
         return True
     is_complete = True
     for container_id in [sandbox.container_id for sandbox in env.store.all_sandboxes()]:
-        # The lock waits for a sandbox that is being set up, or connected to a network.
+        # Take the lock to wait for any sandbox setup or network connect in progress.
         async with env.store.lock(container_id):
             if (sandbox := env.store.sandbox(container_id)) is not None:
-                is_complete &= await limit_sandbox(env, sandbox, may_raise=may_raise)
+                is_complete &= await apply_route_mtu(env, sandbox, may_raise=may_raise)
     return is_complete
 
 
-async def limit_sandbox(
+async def apply_route_mtu(
     env: OverlayEnv, sandbox: SandboxRecord, *, may_raise: bool = False
 ) -> bool:
     """Apply the link MTU to a sandbox's overlay routes; on failure, log it and return False."""

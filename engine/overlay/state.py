@@ -60,7 +60,7 @@ class EncryptionState:
     """Encrypted networks by id, their keys, and the spec last applied to the kernel.
 
     inherited:  the previous daemon's security associations, used until the managers send the keys.
-    on_use:     called before a network is encrypted, so that the keeper starts watching IPsec.
+    on_use:     called before a network is encrypted, to start monitoring the IPsec state.
     """
 
     networks: dict[str, OverlayRecord] = field(default_factory=dict)
@@ -87,9 +87,9 @@ class FlowTarget(NamedTuple):
 class NetworkState:
     """Members and services of one network, from the managers' updates.
 
-    `is_open` means that its namespace exists, `is_synced` that the list of services is complete.
-    `services` are as the managers sent them. Load balancing uses `get_usable_service`, which omits
-    the targets on the nodes at the `unreachable` addresses.
+    `is_open` is set while the namespace exists, and `is_synced` once all services are known.
+    `services` is unfiltered. Load balancing uses `get_usable_service` instead, which omits targets
+    on unreachable nodes. `unreachable` holds the addresses of those nodes.
     """
 
     def __init__(self, tunnels: tuple[VxlanTunnel, ...]) -> None:
@@ -111,8 +111,10 @@ class NetworkState:
 
     def filter_service(self, service: OverlayService) -> OverlayService:
         """Return a service without its unreachable targets; the same object if none is removed."""
-        side = self.services.get(canary_side_id(service.id))
-        return filter_targets(service, self.members, self.unreachable, side.targets if side else ())
+        canary = self.services.get(canary_side_id(service.id))
+        return filter_targets(
+            service, self.members, self.unreachable, canary.targets if canary else ()
+        )
 
     def list_withdrawn_addresses(self, nodes: Collection[str] | None = None) -> set[str]:
         """Return the addresses of withdrawn targets, limited to `nodes` if given."""

@@ -1,4 +1,4 @@
-"""Keep sockets on the tunnels of the node's networks, and list the paths to probe."""
+"""Manage the probe sockets on the node's overlay tunnels, and list the paths to probe."""
 
 from __future__ import annotations
 

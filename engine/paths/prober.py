@@ -33,8 +33,8 @@ _RETRY_S = 2.0
 _MACHINES_PER_CHECK = 16
 _MACHINE_CHECK_S = 2.0
 # Reset stuck connections only after an outage this long, so that they survive shorter outages.
-_GIVE_UP_TICKS = 300
-_GIVE_UP_INTERVAL_S = 5.0
+_RESET_AFTER_TICKS = 300
+_RESET_INTERVAL_S = 5.0
 _PROBE_NOW_TIMEOUT_S = 8.0
 
 
@@ -69,7 +69,8 @@ class Prober:
         self._monitor = PathMonitor(secrets.randbits(32))
         self._withdrawal = TargetWithdrawal(env)
         self._withdrawn: frozenset[PathKey] = frozenset()
-        self._machines: dict[PathKey, bool] = {}  # whether each is up, oldest check first
+        # Whether the peer host of each failed path is up, least recently checked first.
+        self._machines: dict[PathKey, bool] = {}
         self._refreshed_at = -_REFRESH_TICKS
         self._refresh_ticks = 0
         self._must_apply = asyncio.Event()
@@ -82,7 +83,10 @@ class Prober:
         self._env.state.probe_paths = self._probe_now
         try:
             await wait_first(
-                self._probe(), self._apply(), self._check_machines(), self._give_up_connections()
+                self._probe(),
+                self._apply(),
+                self._check_machines(),
+                self._reset_stuck_periodically(),
             )
         finally:
             self._env.state.probe_paths = None
@@ -114,7 +118,8 @@ class Prober:
             self._monitor.set_paths(paths)
             self._refresh_ticks = self._networks.member_count // _MEMBERS_PER_REFRESH_TICK
             if self._withdrawn:
-                self._must_apply.set()  # a new network starts with all targets
+                # Reapply the withdrawals, because a new network starts with none.
+                self._must_apply.set()
 
     def _publish(self) -> None:
         """Publish the monitor's withdrawn and broken paths, and log any changes."""
@@ -123,8 +128,8 @@ class Prober:
             for key in withdrawn - self._withdrawn:
                 log.info("path.withdrawn", address=key.address, is_encrypted=key.is_encrypted)
             for key in self._withdrawn - withdrawn:
-                is_back = self._monitor.has_answered(key)
-                event = "path.restored" if is_back else "path.no_longer_probed"
+                is_restored = self._monitor.has_answered(key)
+                event = "path.restored" if is_restored else "path.no_longer_probed"
                 log.info(event, address=key.address, is_encrypted=key.is_encrypted)
                 self._machines.pop(key, None)
             self._withdrawn = withdrawn
@@ -140,7 +145,7 @@ class Prober:
         self._ticked.notify()
 
     def _describe(self, path: Path) -> BrokenPath | None:
-        """Return a path's report; None until its machine has been checked."""
+        """Return a path's report; None until the peer host has been checked."""
         key, mtu_bytes = path.key, 0
         is_withdrawn = self._monitor.is_long_withdrawn(path)
         if path.loss.is_high and not (is_withdrawn and path.is_failed):
@@ -189,14 +194,14 @@ class Prober:
             if all(path.key in self._machines for path in self._monitor.list_failed()):
                 await self._clock.sleep(_MACHINE_CHECK_S / 2)
 
-    async def _give_up_connections(self) -> None:
+    async def _reset_stuck_periodically(self) -> None:
         while True:
             await self._has_failures.wait_for(lambda: bool(self._withdrawn))
-            await self._clock.sleep(_GIVE_UP_INTERVAL_S)
-            before = self._monitor.tick - _GIVE_UP_TICKS
+            await self._clock.sleep(_RESET_INTERVAL_S)
+            cutoff = self._monitor.tick - _RESET_AFTER_TICKS
             failed = self._monitor.list_failed()
-            if paths := [path.key for path in failed if (path.withdrawn_at or 0) <= before]:
-                await self._withdrawal.give_up_connections(paths)
+            if paths := [path.key for path in failed if (path.withdrawn_at or 0) <= cutoff]:
+                await self._withdrawal.reset_stuck_connections(paths)
 
     async def _probe_now(self) -> None:
         if not self._env.state.has_peers:

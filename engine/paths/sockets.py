@@ -1,4 +1,4 @@
-"""The sockets that probe overlay tunnels, and the machines at their ends.
+"""Sockets for probing overlay tunnels and checking whether peer hosts are up.
 
 A probe enters the tunnel as a container's frame would, so it passes the same forwarding entries,
 encryption and firewalls.
@@ -51,7 +51,7 @@ class _Tunnel:
 
 
 class TunnelSockets:
-    """The sockets of all probed networks. Only `open` and `close` wait."""
+    """The sockets of all probed networks. Sending and receiving never block."""
 
     def __init__(self) -> None:
         self._networks: dict[str, dict[int, _Tunnel]] = {}
@@ -64,7 +64,7 @@ class TunnelSockets:
         return set(self._networks)
 
     async def open(self, network_id: str, namespace: str, vnis: Sequence[int], mark: int) -> None:
-        """Open the sockets of a network's tunnels; probes get this mark. Errors: Internal."""
+        """Open a network's tunnel sockets, and set `SO_MARK` to `mark`. Errors: Internal."""
         tunnels = await run_in_new_thread(
             lambda: _open_tunnels(network_id, Path(namespace), vnis), _close_tunnels
         )
@@ -83,7 +83,8 @@ class TunnelSockets:
                 del self._by_descriptor[opened.fileno()]
                 self._epoll.unregister(opened)
         if tunnels:
-            await finish_in_thread(_close_tunnels, tunnels)  # each waits for an RCU grace period
+            # Use a thread: closing a packet socket blocks for an RCU grace period.
+            await finish_in_thread(_close_tunnels, tunnels)
 
     async def close_all(self) -> None:
         """Close all sockets and the epoll instance."""
@@ -109,7 +110,7 @@ class TunnelSockets:
         return True
 
     def receive(self) -> tuple[list[bytes], list[tuple[str, bytes]]]:
-        """Return the answers to probes, and samples of traffic with their network."""
+        """Return the probe replies, and sampled traffic as (network id, frame) pairs."""
         answers: list[bytes] = []
         samples: list[tuple[str, bytes]] = []
         for descriptor, _ in self._epoll.poll(0):
@@ -172,7 +173,7 @@ def _drain(opened: socket.socket, limit: int) -> Iterator[bytes]:
 
 
 async def is_machine_up(address: str) -> bool:
-    """Return whether the machine answers a ping, or else a TCP connection."""
+    """Return whether the machine responds to a ping or a TCP connection attempt."""
     for check in (_ping, _connect):
         with suppress(OSError):
             async with asyncio.timeout(_MACHINE_TIMEOUT_S):

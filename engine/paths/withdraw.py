@@ -52,7 +52,7 @@ class TargetWithdrawal:
             if (net_state := env.state.find(network_id)) is not None:
                 await move_flows(env, network_id, net_state.list_withdrawn_addresses())
 
-    async def give_up_connections(self, paths: Collection[PathKey]) -> None:
+    async def reset_stuck_connections(self, paths: Collection[PathKey]) -> None:
         """Reset established connections over these paths that are stuck waiting for a reply."""
         for network in list_overlay_networks(self._env):
             if (net_state := self._env.state.find(network.id)) is not None:

@@ -51,7 +51,7 @@ class PluginCatalog:
                 log.warning("plugins.not_restored", reason=error.message)
 
     async def load_env(self) -> PluginsEnv:
-        """Return the environment of the operations on managed plugins."""
+        """Return the managed plugins' environment, creating and restoring it on first use."""
         async with self._env_lock:
             if self._env is not None:
                 return self._env
@@ -79,7 +79,7 @@ class PluginCatalog:
         return [await self.get(name, capability) for name in names]
 
     async def list_names(self) -> dict[str, builtins.list[str]]:
-        """Return the names of the usable plugins, by their capability in lower case."""
+        """Return the names of the usable plugins, keyed by lowercase capability."""
         files = await asyncio.to_thread(discovery.list_legacy_plugins, self._directories)
         plugins = await self._legacy.probe(files) if files else {}
         for record in self._env.store.all() if self._env else ():
@@ -102,11 +102,11 @@ class PluginCatalog:
         self._users.discard((name, user))
 
     def list_users(self, names: Collection[str]) -> builtins.list[str]:
-        """Return the users that have acquired one of these names."""
+        """Return the objects that have acquired a plugin under any of these names."""
         return sorted({user for name, user in self._users if name in names})
 
     def subscribe(self, callback: Callable[[], None]) -> None:
-        """Call a function after each change of a managed plugin."""
+        """Register a callback that runs whenever a managed plugin changes."""
         self._subscribers.append(callback)
 
     def notify(self) -> None:

@@ -88,7 +88,7 @@ async def pull_content(
     auth: AuthConfig | None,
     progress: ProgressOutput,
 ) -> PluginContent:
-    """Check the signature, then download and unpack a plugin. Errors: also UntrustedImage."""
+    """Check the signature, then download and unpack a plugin. May raise UntrustedImage."""
     reference, manifest = plugin.reference, plugin.manifest
     for warning in await env.check_trust(reference, plugin.digest, auth):
         progress.report_message(f"Warning: {warning}")

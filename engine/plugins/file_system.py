@@ -1,4 +1,4 @@
-"""Access a plugin's file system, which can block a thread forever."""
+"""Access a plugin's file system with a timeout, because a hung mount can block forever."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ async def access_files(plugin: str, work: Callable[[], T], timeout_s: float) -> 
     Errors:  PluginUnavailable; any error raised by `work`.
     """
     blocked_name = f"blocked:{plugin}"
-    hangs = PluginUnavailable(plugin, "mount point", "the file system hangs")
+    hang_error = PluginUnavailable(plugin, "mount point", "the file system hangs")
     if sum(thread.name == blocked_name for thread in threading.enumerate()) >= MAX_BLOCKED_THREADS:
-        raise hangs
+        raise hang_error
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()
 
@@ -43,7 +43,7 @@ async def access_files(plugin: str, work: Callable[[], T], timeout_s: float) -> 
     try:
         return await asyncio.wait_for(asyncio.wrap_future(result), timeout_s)
     except TimeoutError:
-        raise hangs from None
+        raise hang_error from None
     finally:
         if not result.done():
             thread.name = blocked_name

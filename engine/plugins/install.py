@@ -90,7 +90,7 @@ async def upgrade(
 
 
 async def _commit_upgrade(env: PluginsEnv, record: PluginRecord, staged: Path) -> None:
-    # After a failure both versions stay, and the next daemon keeps the one in the stored record.
+    # A failure leaves both versions on disk; startup then deletes the unreferenced version.
     await run_on_disk(env.disk.add_content, record, staged)
     await env.store.put(record)
     await run_on_disk(env.disk.delete_unused_content, record)

@@ -1,1 +1,1 @@
-"""Decisions about paths to other nodes, without I/O."""
+"""Pure logic for probing the network paths to other nodes, without I/O."""

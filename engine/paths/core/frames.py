@@ -4,8 +4,8 @@ The responder's kernel replies to both kinds of probe, so no process has to list
 request gets an echo reply, and a stray TCP segment gets a reset. TCP probes are for containers that
 ignore pings. ARP and neighbour discovery won't work: VXLAN devices answer or drop them locally.
 
-A probe carries a token, which the reply echoes. The token's complement is next to it, so that the
-checksum is the same for all tokens.
+A probe carries a token, which the reply echoes. It also carries the token's bitwise complement, so
+that the checksum is the same for all tokens.
 
 Source:  RFC 792 and 4443 (echo), RFC 9293 3.10.7.1 (reset), RFC 1071 (checksum).
 """
@@ -44,7 +44,7 @@ _TOKENS: Final = struct.Struct("!II")
 
 
 class ProbeKind(Enum):
-    """The packet that a probe sends."""
+    """The type of packet used as a probe."""
 
     ECHO = auto()
     TCP = auto()
@@ -83,7 +83,7 @@ def build_echo_request(version: int) -> bytes:
 def _build_template(
     source: tuple[str, ...], responder: tuple[str, ...], kind: ProbeKind, size: int
 ) -> tuple[bytes, int]:
-    """Return a probe's headers without its token, and the number of zeros that pad it."""
+    """Return a probe's headers without its token, and the number of padding bytes."""
     sources = {get_ip_version(address): address for address in source}
     target = next(address for address in responder if get_ip_version(address) in sources)
     version = get_ip_version(target)

@@ -43,7 +43,8 @@ class PathMonitor:
         self._paths: dict[PathKey, Path] = {}
         self._used: deque[Path] = deque()
         self._unused: list[Path] = []
-        self._busy: OrderedDict[Path, int] = OrderedDict()  # with the tick of the last traffic
+        # Maps each recently active path to the tick at which it last carried traffic.
+        self._busy: OrderedDict[Path, int] = OrderedDict()
         self._waiting: dict[Path, None] = {}
         self._withdrawn: dict[Path, None] = {}
         self._impaired: dict[Path, None] = {}
@@ -72,7 +73,7 @@ class PathMonitor:
 
     @property
     def is_settled(self) -> bool:
-        """Whether each path has answered its small and large probes, or is known as broken."""
+        """Whether every path has answered its small and large probes, or is known to be broken."""
         broken = set(self.list_broken())
         return all(
             path in broken or (path.withdrawn_at is None and not path.is_checking_sizes)
@@ -85,7 +86,7 @@ class PathMonitor:
         return key in self._paths and self._paths[key].has_answered
 
     def list_failed(self) -> list[Path]:
-        """Return the paths that do not answer at present."""
+        """Return the paths that are currently unresponsive."""
         return [path for path in self._withdrawn if path.is_failed]
 
     def list_broken(self) -> list[Path]:
@@ -115,8 +116,8 @@ class PathMonitor:
                 self._forget(path)
                 self._paths[key] = Path(key, spec)
         used = {path: None for path in self._paths.values() if path.spec.is_in_use}
-        in_turn = dict.fromkeys(path for path in self._used if path in used)
-        self._used = deque(in_turn | used)
+        already_queued = dict.fromkeys(path for path in self._used if path in used)
+        self._used = deque(already_queued | used)
         self._round_at = min(self._round_at, self.tick + ROUND_TICKS)
         self._unused = [path for path in self._paths.values() if path not in used]
 
@@ -131,11 +132,11 @@ class PathMonitor:
     ) -> list[tuple[int, Probe]]:
         """Advance time by `ticks`, and return the probes to send, each with its token.
 
-        tokens:  the tokens of all answers that have arrived.
+        tokens:  the tokens of the probe replies received since the last call.
         heard:   paths that have carried replies to client traffic since the last call.
         """
         self.tick += ticks
-        self._record_answers(tokens)
+        self._record_replies(tokens)
         self._record_traffic(heard)
         due = [(path, path.check_timeouts(self.tick)) for path in self._waiting if path.is_waiting]
         for path, _ in due:
@@ -158,7 +159,7 @@ class PathMonitor:
         self._waiting = {path: None for path, _ in due if path.is_waiting}
         return [self._register(path, probe) for path, probes in due for probe in probes]
 
-    def _record_answers(self, tokens: Iterable[int]) -> None:
+    def _record_replies(self, tokens: Iterable[int]) -> None:
         for token in tokens:
             if (sent := self._sent.pop(token, None)) is not None:
                 sent.path.on_answer(sent.probe, sent.tick, self.tick)
@@ -186,13 +187,14 @@ class PathMonitor:
             return ()
         if len(self._used) <= PATHS_PER_ROUND:
             selected = dict.fromkeys(self._used)
-            self._used.rotate(-_SIZE_CHECKS_PER_ROUND)  # the first paths get the large probes
+            # Rotate the queue, because only the first few paths get MTU probes in each round.
+            self._used.rotate(-_SIZE_CHECKS_PER_ROUND)
         else:
             selected = dict.fromkeys(self._take_busy_paths())
             count = PATHS_PER_ROUND - len(selected)
             selected |= dict.fromkeys(islice(self._used, count))
             self._used.rotate(-count)
-        # An unused path takes part in every round only while its state is changing.
+        # Unused paths are probed less often, except while their state is changing.
         selected = {path: None for path in self._unused if _is_changing(path)} | selected
         self._round_at = self.tick + (ROUND_TICKS if selected else _UNUSED_ROUND_TICKS)
         if self.tick >= self._unused_round_at:
@@ -202,9 +204,9 @@ class PathMonitor:
 
     def _take_busy_paths(self) -> Iterator[Path]:
         """Yield paths with recent traffic, least recently probed or active first."""
-        for path, heard_at in list(islice(self._busy.items(), _BUSY_PATHS_PER_ROUND)):
+        for path, last_traffic_at in list(islice(self._busy.items(), _BUSY_PATHS_PER_ROUND)):
             self._busy.move_to_end(path)
-            if self.tick - heard_at > _BUSY_TICKS and path not in self._withdrawn:
+            if self.tick - last_traffic_at > _BUSY_TICKS and path not in self._withdrawn:
                 del self._busy[path]
             else:
                 yield path

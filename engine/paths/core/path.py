@@ -36,11 +36,12 @@ _LOSS_SAMPLES: Final = 32
 _HIGH_LOSS_COUNT, _NORMAL_LOSS_COUNT = 8, 3
 
 
-# Check that full-sized packets arrive, and otherwise search for the largest size that does.
+# The number of consecutive failed attempts that ends a phase of path MTU discovery.
 
-_ATTEMPTS: Final = 3
-# Every link has a larger MTU. If nothing larger arrives, the responder is rejecting the probes.
-_SMALLEST_LIMIT_BYTES: Final = 400
+_MAX_MTU_ATTEMPTS: Final = 3
+# The lower bound of the MTU search. Every real link has a larger MTU, so if no larger probe gets a
+# reply, the responder is rejecting the probes and the result is discarded.
+_MTU_FLOOR_BYTES: Final = 400
 
 
 class SizeSearch:
@@ -67,13 +68,13 @@ class SizeSearch:
     def start_attempt(self) -> list[int]:
         """Return the sizes to send. Call it once per timeout, while small probes get replies."""
         self._attempts += 1
-        if self._attempts > _ATTEMPTS and self._largest_bytes:
-            is_conclusive = self._largest_bytes > _SMALLEST_LIMIT_BYTES
+        if self._attempts > _MAX_MTU_ATTEMPTS and self._largest_bytes:
+            is_conclusive = self._largest_bytes > _MTU_FLOOR_BYTES
             self.limit_bytes = self._largest_bytes if is_conclusive else 0
             self._largest_bytes = self._attempts = 0
             return []
-        if self._attempts > _ATTEMPTS:
-            self._largest_bytes, self._attempts = _SMALLEST_LIMIT_BYTES, 1
+        if self._attempts > _MAX_MTU_ATTEMPTS:
+            self._largest_bytes, self._attempts = _MTU_FLOOR_BYTES, 1
         if not (largest := self._largest_bytes):
             return [self.full_bytes]
         # Each attempt finds the highest bit of the remaining distance to the limit.
@@ -110,7 +111,7 @@ class LossMeter:
         self._pending.append((probe, tick))
 
     def on_answer(self, probe: Hashable, sent: int) -> None:
-        """Record the answer to any small probe that was sent at the tick `sent`."""
+        """Record the reply to a small probe that was sent at tick `sent`."""
         for other, tick in [*self._pending]:
             if tick <= sent and other == probe:
                 self._pending.remove((other, tick))
@@ -132,7 +133,7 @@ class Probe(NamedTuple):
 
 
 class Path:
-    """The probes and answers of one path. Methods take the current tick."""
+    """The probing state machine of one path. Methods take the current tick."""
 
     def __init__(self, key: PathKey, spec: PathSpec) -> None:
         self.key = key
@@ -142,19 +143,19 @@ class Path:
         self.withdrawn_at: int | None = None
         self.sizes = SizeSearch(0)
         self.loss = LossMeter()
-        self._size_due = 0
-        self._usual: Probe | None = None  # the small probe that was last answered
-        self._usual_spec = spec  # the spec that `_usual` was last validated against
+        self._mtu_check_at = 0
+        self._preferred: Probe | None = None  # the small probe that was last answered
+        self._preferred_spec = spec  # the spec it was last validated against
         self._answered_at = -1
-        self._unanswered: list[int] = []  # the ticks of the rounds since the last answer
+        self._unanswered: list[int] = []  # the start tick of each unanswered round
         self._next_route = 0
         self._round_trip = 0.0
-        self._hold = 0
+        self._hold_ticks = 0
         self._resume_at = 0
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a round of probes awaits its answer."""
+        """Whether a round of probes is still waiting for a reply."""
         return bool(self._unanswered)
 
     @property
@@ -169,8 +170,8 @@ class Path:
 
     @property
     def is_checking_sizes(self) -> bool:
-        """Whether a check of large packets is due or under way."""
-        return not self.is_failed and not (self._size_due and self.sizes.is_idle)
+        """Whether a path MTU check is due or in progress."""
+        return not self.is_failed and not (self._mtu_check_at and self.sizes.is_idle)
 
     def set_spec(self, spec: PathSpec) -> None:
         """Update the routes. Unanswered probes to a responder that has since left are ignored."""
@@ -186,22 +187,22 @@ class Path:
             return self._try_next_routes(1)
         self._unanswered.append(tick)
         self._next_route = 0
-        if self._usual_spec is not self.spec:
-            self._review_usual_probe()
-        probe = self._usual or Probe(self.spec.routes[0], ProbeKind.ECHO)
+        if self._preferred_spec is not self.spec:
+            self._revalidate_preferred_probe()
+        probe = self._preferred or Probe(self.spec.routes[0], ProbeKind.ECHO)
         self.loss.on_sent(probe, tick)
         return [probe]
 
     def check_sizes(self, tick: int) -> list[Probe]:
         """Return the large probes that are due. Call it after `start_round` has returned probes."""
-        usual = self._usual
-        if usual is None or self.is_failed or tick < self._size_due:
+        preferred = self._preferred
+        if preferred is None or self.is_failed or tick < self._mtu_check_at:
             return []
-        if self.sizes.full_bytes != usual.route.mtu:
-            self.sizes = SizeSearch(usual.route.mtu)
+        if self.sizes.full_bytes != preferred.route.mtu:
+            self.sizes = SizeSearch(preferred.route.mtu)
         sizes = self.sizes.start_attempt()
-        self._size_due = tick + (self._timeout if sizes else _SIZE_CHECK_TICKS)
-        return [usual._replace(size_bytes=size) for size in sizes]
+        self._mtu_check_at = tick + (self._timeout if sizes else _SIZE_CHECK_TICKS)
+        return [preferred._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
         """Return a retry burst on other routes if a probe is overdue; fail after several rounds."""
@@ -220,22 +221,23 @@ class Path:
         if probe.size_bytes != SMALL_BYTES:
             self.sizes.on_answer(probe.size_bytes)
             if self.sizes.is_idle:
-                self._size_due = tick + _SIZE_CHECK_TICKS
+                self._mtu_check_at = tick + _SIZE_CHECK_TICKS
             return
         self.loss.on_answer(probe, sent)
-        if sent > self._answered_at:  # a round's first answer comes over its best route
-            self._usual, self._answered_at = probe, sent
+        # Use only the first reply of each round, which identifies the best route.
+        if sent > self._answered_at:
+            self._preferred, self._answered_at = probe, sent
             sample = min(tick - sent, _MAX_ROUND_TRIP_TICKS)
             self._round_trip = max(sample, self._round_trip * _ROUND_TRIP_DECAY)
             self.on_traffic(tick)
 
     def on_traffic(self, tick: int) -> None:
-        """Record that the peer has answered a probe or a client."""
+        """Record a reply from the peer, either to a probe or to client traffic."""
         self.has_answered = True
         self._unanswered.clear()
         if self.is_failed:
             self.is_failed = False
-            self._resume_at, self._size_due = tick + self._hold, 0
+            self._resume_at, self._mtu_check_at = tick + self._hold_ticks, 0
 
     def resume_if_due(self, tick: int) -> None:
         """End the withdrawal if the path has answered throughout its hold time."""
@@ -243,9 +245,9 @@ class Path:
             self.withdrawn_at = None
 
     def request_size_check(self) -> None:
-        """Check large packets in the next round."""
+        """Schedule a path MTU check for the next round."""
         if self.sizes.is_idle:
-            self._size_due = 0
+            self._mtu_check_at = 0
 
     @property
     def _timeout(self) -> int:
@@ -253,19 +255,23 @@ class Path:
             return _FIRST_TIMEOUT_TICKS
         return 1 if self._round_trip <= 1 else ceil(self._round_trip) + 1
 
-    def _review_usual_probe(self) -> None:
+    def _revalidate_preferred_probe(self) -> None:
         """Reset the preferred probe if its route is gone or the best route has changed.
 
         Routes are computed lazily, when a path is probed, which saves work in large clusters.
         """
-        old, routes = self._usual_spec.routes, self.spec.routes
-        if self._usual is not None and (self._usual.route not in routes or old[:1] != routes[:1]):
-            self._usual = None
-        self._usual_spec = self.spec
+        old, routes = self._preferred_spec.routes, self.spec.routes
+        if self._preferred is not None and (
+            self._preferred.route not in routes or old[:1] != routes[:1]
+        ):
+            self._preferred = None
+        self._preferred_spec = self.spec
 
     def _fail(self, tick: int) -> None:
-        is_flapping = self._hold and tick - self._resume_at < _STABLE_TICKS
-        self._hold = min(2 * self._hold, _MAX_HOLD_TICKS) if is_flapping else _MIN_HOLD_TICKS
+        is_flapping = self._hold_ticks and tick - self._resume_at < _STABLE_TICKS
+        self._hold_ticks = (
+            min(2 * self._hold_ticks, _MAX_HOLD_TICKS) if is_flapping else _MIN_HOLD_TICKS
+        )
         self.is_failed = True
         self._unanswered.clear()
         self.sizes.abort()

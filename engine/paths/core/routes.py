@@ -1,6 +1,6 @@
 """Choose the paths to probe, and the members between which the probes travel.
 
-A *path* leads to another node, through plain or through encrypted tunnels. A *route* is one way to
+A *path* leads to another node, over either plaintext or encrypted tunnels. A *route* is one way to
 probe it: from the address of a local member to a *responder*, a member on the peer. A tunnel only
 carries frames between members that both nodes know. All nodes on a network know its tasks. A node
 knows other nodes' ingress sandboxes and gateways once it has a task there. It always knows the
@@ -83,7 +83,7 @@ class PathSpec:
 
     @property
     def network_ids(self) -> tuple[str, ...]:
-        """The networks that both nodes are on."""
+        """The ids of the networks that both nodes share."""
         return tuple(sorted({shared.network.id for shared in self.shared}))
 
     @cached_property

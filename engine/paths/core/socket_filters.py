@@ -27,7 +27,7 @@ class _Field(NamedTuple):
 
 
 def build_answer_filter() -> Program:
-    """Return the program that accepts the answers to probes."""
+    """Return the program that accepts probe replies."""
     rules = []
     for version, start in _list_transport_offsets():
         rules += [

@@ -1,1 +1,1 @@
-"""Decisions about managed plugins, without I/O."""
+"""Pure logic for managed plugins, without I/O."""

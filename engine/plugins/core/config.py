@@ -95,7 +95,7 @@ def check_privileges(config: PluginConfig, granted: Sequence[PluginPrivilege]) -
 
 
 def parse_assignments(config: PluginConfig, assignments: Iterable[str]) -> dict[str, str]:
-    """Parse `NAME[.FIELD]=VALUE` into a dict. Errors: InvalidArgument, which omits the values."""
+    """Parse `NAME[.FIELD]=VALUE` into a dict. Errors: InvalidArgument (never quotes a value)."""
     options = _index_options(config)
     values = {}
     for assignment in assignments:
@@ -124,7 +124,7 @@ def carry_over_values(
 
 
 def resolve_settings(record: PluginRecord) -> PluginSettings:
-    """Return a plugin's options with the user's values."""
+    """Return a plugin's effective settings: its defaults, overridden by the user's values."""
     config = record.config
     options = _index_options(config)
 

@@ -30,9 +30,9 @@ class PluginContent(Struct, frozen=True, kw_only=True):
 class PluginRecord(Struct, frozen=True, kw_only=True):
     """A managed plugin.
 
-    values:      the values of `docker plugin set`, by the option's name.
+    values:      the values set with `docker plugin set`, keyed by option name.
     service_id:  the swarm service that has installed the plugin, if any.
-    variables:   that service's `NAME=value` pairs, which need not be settable.
+    variables:   that service's environment (`NAME=value`), applied even if not marked as settable.
     """
 
     id: str

@@ -1,6 +1,6 @@
 """Start and stop the log stream of a container in a plugin.
 
-A FIFO's name starts with the container's ID, and the FIFO exists until `StopLogging` was called.
+A FIFO's name starts with the container's ID, and the FIFO exists until `StopLogging` is called.
 A restarted daemon therefore finds the streams that its predecessor left open.
 """
 
@@ -105,11 +105,11 @@ class PluginDestination:
                 await finish_in_thread(path.unlink, missing_ok=True)
 
     def _locate_fifos(self, plugin: Plugin) -> tuple[Path, Path]:
-        """Return the directory of the FIFOs, as the plugin and as the host see it."""
+        """Return the FIFO directory's path inside the plugin and its path on the host."""
         on_host = plugin.host_path(str(_FIFO_DIRECTORY))
         if on_host != _FIFO_DIRECTORY:
             return _FIFO_DIRECTORY, on_host
-        # A legacy plugin sees the host's files, where /run/docker belongs to Docker.
+        # Legacy plugins run on the host, where Docker owns /run/docker, so use our exec root.
         return self._exec_root / "logging", self._exec_root / "logging"
 
 

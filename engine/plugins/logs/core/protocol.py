@@ -50,7 +50,7 @@ class LoggerResponse(Struct, frozen=True):
 
 
 def encode_entry(source: LogSource, line: LogLine) -> list[bytes]:
-    """Return the message of a line, or of a part of a long line."""
+    """Encode a log line, or one chunk of a long line, as a length-prefixed `LogEntry`."""
     entry = _encode_origin(line.stream, line.timestamp) + _encode_bytes(3, line.text)
     if line.ordinal:
         metadata = (

@@ -40,14 +40,14 @@ class PluginCall(Struct, frozen=True):
 
 
 def build_network_call(network: NetworkRecord, method: str, **fields: object) -> PluginCall:
-    """Return a call about a network."""
+    """Build a `NetworkDriver` call for a network."""
     return PluginCall(network.driver, NETWORK_DRIVER, method, {"NetworkID": network.id, **fields})
 
 
 def build_endpoint_call(
     network: NetworkRecord, endpoint: EndpointRecord, method: str, **fields: object
 ) -> PluginCall:
-    """Return a call about an endpoint."""
+    """Build a `NetworkDriver` call for an endpoint."""
     return build_network_call(network, method, EndpointID=endpoint.settings.EndpointID, **fields)
 
 
@@ -116,7 +116,7 @@ def _to_ipam_data(pool: PoolRecord) -> dict[str, object]:
 
 
 class PluginResponse(Struct, frozen=True):
-    """Any response. IPAM plugins may report a failure as `Error`, in place of the usual `Err`."""
+    """Base class for responses. IPAM plugins may report a failure in `Error` instead of `Err`."""
 
     Error: str = ""
 
@@ -199,7 +199,7 @@ def parse_pool(text: str, version: int) -> str:
 
 
 def with_address(settings: EndpointSettings, address: str, length: int) -> EndpointSettings:
-    """Return an endpoint with an address of either IP version."""
+    """Return a copy of the settings with the given IPv4 or IPv6 address."""
     if ":" in address:
         return replace(settings, GlobalIPv6Address=address, GlobalIPv6PrefixLen=length)
     return replace(settings, IPAddress=address, IPPrefixLen=length)

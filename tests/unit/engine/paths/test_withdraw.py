@@ -136,6 +136,6 @@ async def test_giving_up_connections_does_not_recreate_a_removed_network(node) -
     await withdraw(node, NODE_2)
     node.env.state.forget("net1")
 
-    await TargetWithdrawal(node.env).give_up_connections([NODE_2])
+    await TargetWithdrawal(node.env).reset_stuck_connections([NODE_2])
 
     assert node.env.state.find("net1") is None
