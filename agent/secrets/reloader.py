@@ -112,7 +112,7 @@ class Reloader:
             await report(ReloadStatus(Number=number, Err=error.message))
 
     async def _notify(self) -> None:
-        """Signal the task if it has not been told of the last switch. A crash may repeat this."""
+        """Signal the task if the last file switch is unannounced. Delivery is at-least-once."""
         signal = get_change_signal(self._task.ServiceLabels)
         if not signal:
             return

@@ -49,7 +49,7 @@ async def follow_addresses(env: SwarmEnv) -> Never:
             continue
         try:
             addresses = await env.list_addresses()
-            # Wait for two equal polls: an interface changes its addresses in several steps.
+            # Wait until two polls agree: an interface changes its addresses in several steps.
             if addresses == previous:
                 await check_addresses(env, node, addresses)
             elif previous is not None:

@@ -138,7 +138,7 @@ class SwarmNode:
             await asyncio.wait({self._task})
 
     async def announce_leave(self) -> None:
-        """Tell the managers, after `stop`, that this node is gone for good, if they respond."""
+        """Notify the managers that this node has left (best effort). Call it after `stop`."""
         if self._session is not None:
             await self._session.announce_leave(
                 self.state.advertise if self.status.is_manager else ""

@@ -126,10 +126,10 @@ class UserAdmission:
             check_reference(rights.scopes, stack, "volume", volume.name, volume.stack)
             self._require_use("volume", stack, volume.name, volume.stack)
             for other in list_anonymous_volume_users(self.env, volume, record):
-                holdings = list_required_entitlements(
+                other_requirements = list_required_entitlements(
                     self.env, other, rights.get_scope(other.stack)
                 )
-                rights.require_entitlements(other.stack, holdings)
+                rights.require_entitlements(other.stack, other_requirements)
             return
         rights.require("create", "volume", stack)
         check_name(rights, "volume", mount.volume, stack)

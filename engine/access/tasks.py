@@ -125,10 +125,10 @@ class TaskAdmission:
         """Return a field of a container that a plain deployer of its scope may not set, or ""."""
         scope = self.scopes.by_stack.get(record.stack)
         own_scopes = {"", scope.Name if scope else ""}
-        for holding in list_required_entitlements(self.env, record, scope):
-            grant = holding.socket
+        for required in list_required_entitlements(self.env, record, scope):
+            grant = required.socket
             if not (grant and grant.Role in _ROLES_WITHIN_DEPLOYER and grant.Scope in own_scopes):
-                return holding.field
+                return required.field
         return ""
 
     def _is_local_tag(self, stack: str, ref: str, image_id: str) -> bool:
