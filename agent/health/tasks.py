@@ -57,7 +57,11 @@ def _list_lost_networks(running: RunningTask, record: ContainerRecord) -> list[s
     ]
     if any(is_predefined(network) for _, network in attached):
         return []  # a task on a predefined network joins no cluster networks
-    return [network.Spec.Name for own, network in attached if not _has_endpoint(record, own)]
+    return [
+        network.Spec.Name
+        for assigned_network, network in attached
+        if not _has_endpoint(record, assigned_network)
+    ]
 
 
 def _has_endpoint(record: ContainerRecord, attachment: AssignedNetwork) -> bool:

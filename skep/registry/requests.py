@@ -192,7 +192,7 @@ class RegistryRequests:
     async def _check_sender(
         self, endpoint: RegistryEndpoint, url: str, response: aiohttp.ClientResponse, body: bytes
     ) -> None:
-        """Reject a response that is not the registry's. Errors: RegistryBusy, RegistryUnreachable.
+        """Reject a response from any other server. Errors: RegistryBusy, RegistryUnreachable.
 
         Some registries do not use the specification's JSON error format. Such an error is
         attributed to the registry if a ping of `/v2/` reaches the registry.
