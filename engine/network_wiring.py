@@ -60,7 +60,7 @@ def create_networks_env(
     plugins: PluginCatalog,
     ruleset: HostRuleset,
 ) -> NetworksEnv:
-    """Return the environment of networks."""
+    """Create the dependencies of network operations."""
     current = settings.current
     families = current.firewall_families
     links = KernelLinks(current.exec_root / "netns", filters_loopback=4 in families)
@@ -90,7 +90,7 @@ def create_networks_env(
 
 
 def create_standby(networks: NetworksEnv) -> Standby:
-    """Return the standby for the resolvers of these networks, and for the gateway."""
+    """Create the standby, which covers DNS and the HTTP gateway while the daemon is down."""
     assert isinstance(networks.name_servers, DnsServers)
     directory = networks.settings.current.exec_root / _GATEWAY_DIRECTORY
     return Standby(networks, networks.name_servers, directory, SystemClock())
@@ -107,7 +107,7 @@ async def _create_remote_driver(
 def create_overlay_env(
     settings: LiveSettings, resources: AsyncExitStack, networks: NetworksEnv, ruleset: HostRuleset
 ) -> OverlayEnv:
-    """Return the environment of overlay networks, and register all network drivers."""
+    """Create the dependencies of overlay networks, and register all network drivers."""
     current = settings.current
     overlays = KernelOverlayNamespaces(current.exec_root / OVERLAY_DIRECTORY)
     resources.callback(overlays.close_socket)
@@ -139,7 +139,7 @@ def create_overlay_env(
 
 
 async def _probe_paths(env: OverlayEnv) -> None:
-    """Run the prober once the node has a peer."""
+    """Wait until the node has a peer, then probe the network paths to other nodes."""
     while not env.state.has_peers:
         env.state.changed.clear()
         await env.state.changed.wait()

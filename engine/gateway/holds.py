@@ -42,7 +42,7 @@ class ConnectionHolds:
         elements = {
             element: ""
             for service in update.services
-            # Only ingress network entries have published ports, and no client uses their VIPs.
+            # Skip ingress entries (only they have published ports): no client uses their VIPs.
             if service.http is not None and not service.ports
             if net_state is None or service.id not in net_state.services
             for element in build_hold_elements(service.addresses, service.http.port)

@@ -47,7 +47,7 @@ class Proxy(Protocol):
         ...
 
     async def report(self) -> GatewayReport:
-        """Return any problems, and the cumulative request counts of split or counted routes."""
+        """Return any problems, and cumulative request counts for rollouts and autoscaling."""
         ...
 
     async def detach(self) -> None:

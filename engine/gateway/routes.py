@@ -62,7 +62,7 @@ class ServedRoutes:
     async def replace(self, plans: Mapping[str, RoutePlan], *, replace_all: bool) -> None:
         """Replace all plans and tables. Errors: Internal.
 
-        Unless `replace_all` is set, the proxy keeps the routes that it has from an earlier daemon.
+        Unless `replace_all` is set, the proxy keeps the routes that a previous daemon configured.
         """
         removed: dict[str, None] = dict.fromkeys(self._plans.keys() - plans.keys())
         self._store_plans({**removed, **plans})

@@ -25,7 +25,7 @@ def merge_index(
 ) -> IndexRecord:
     """Return a stored index's record, merging `new_entries` with the existing entries of `names`.
 
-    An entry is kept only if the index lists its digest, so an index never gains a foreign image.
+    An entry is kept only if the index lists its digest, so unrelated images are never added.
     """
     old_entries = [entry for name in names for entry in list_entries(env, name)]
     stored = {entry.listed.digest: entry for entry in (*old_entries, *new_entries)}
@@ -48,7 +48,7 @@ def merge_index(
 
 
 def list_entries(env: ImagesEnv, name: str) -> list[IndexEntry]:
-    """Return the entries of a reference's index or, without one, of its stored manifest."""
+    """Return a reference's index entries, or an entry for its manifest if it has no index."""
     if index := env.store.indexes.get(name):
         return index.entries
     image = env.store.find(env.store.get_image_id(name) or "")

@@ -141,7 +141,7 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
 
 
 def _list_layout(staging: StagedArchive) -> list[Descriptor]:
-    """Return the entries of index.json; none if it is invalid, since manifest.json suffices."""
+    """Return the entries of index.json, or [] if it is invalid: manifest.json is used then."""
     if "index.json" in staging.names():
         with suppress(InvalidArgument):
             layout = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
@@ -211,7 +211,7 @@ def _plan_oci(
             if planned_index
             else _select_manifest(staging, descriptor, requested[0] if requested else host_platform)
         )
-        if not references:  # the store keeps an index only under a name
+        if not references:  # the store cannot keep an untagged index
             planned_index = None
         if selected is None:
             continue

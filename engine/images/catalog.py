@@ -1,4 +1,4 @@
-"""The in-memory tables of the images, references and indexes that a store shows."""
+"""The image store's in-memory tables of images, references and indexes."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ class ImageCatalog:
         return descriptor.digest if descriptor else ""
 
     def list_names(self, image_id: str) -> list[Reference]:
-        """Return an image's references, then a local digest for repositories with no stored digest.
+        """Return an image's references, then a local digest for each repository that lacks one.
 
         The order matters: scripts read `RepoDigests[0]` after a push.
         """

@@ -35,8 +35,8 @@ class ImagesEnv:
 
     `container_image_refs` returns the image of each container. It returns the same object until
     a container changes, so callers can cache by identity. `transfers` runs downloads, `uploads`
-    runs pushes. `platform` is the host's platform, in OCI spelling (amd64). `access` limits a
-    restricted user or a scope's task; `store` is then a view (see access/views.py).
+    runs pushes. `platform` is the host's platform, in OCI spelling (amd64). `access` holds the
+    restrictions of a user or task; if there are any, `store` is a filtered view (access/views.py).
     """
 
     settings: LiveSettings

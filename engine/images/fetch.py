@@ -37,8 +37,9 @@ async def fetch_layer(
         bar = ProgressBar(
             progress, layer_id, plan.blob.size, "Downloading", final_status="Verifying Checksum"
         )
-        # Share restricted downloads only within one namespace and repository. Otherwise a scope
-        # could get another repository's content, or an error caused by another scope's credentials.
+        # Under access control, deduplicate downloads only within one namespace and repository.
+        # Otherwise a scope could get another repository's content, or an error caused by another
+        # scope's credentials.
         source = "" if env.access is UNRESTRICTED else f"{env.namespace}/{reference.name}"
         download = _create_download(env, reference, plan.blob, auth, source)
         await env.transfers.run_or_join(digest + source, download, bar)

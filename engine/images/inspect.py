@@ -128,7 +128,7 @@ def list_history(
     items = [
         _to_history_item(step, 0 if step.empty_layer else next(sizes, 0)) for step in config.history
     ]
-    # Layers that the history does not mention get an entry too.
+    # Add an entry for each layer that is missing from the history.
     items += [_to_history_item(History(created=config.created), size) for size in sizes]
     items.reverse()
     if not items:

@@ -43,7 +43,7 @@ def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[
 
 
 def find_index(catalog: ImageCatalog, ref: str) -> IndexRecord | None:
-    """Return the index of a reference or of an index's digest; None for an image id."""
+    """Look up an index by reference or digest; return None if `ref` is an image id."""
     if ref.startswith("sha256:") or (len(ref) == 64 and _HEX.fullmatch(ref)):
         return _find_index_by_digest(catalog, f"sha256:{ref.removeprefix('sha256:')}")
     names = catalog.find_references(parse_normalized(ref))

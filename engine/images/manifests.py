@@ -75,7 +75,7 @@ def generate_manifest(
 
 
 def with_descriptor(env: ImagesEnv, image: ImageRecord) -> ImageRecord:
-    """Add the descriptor of the manifest that `save` writes, unless a blob is unreadable."""
+    """Return the image with its `descriptor` set, or unchanged if a blob is unreadable."""
     try:
         descriptor, _ = read_stored_manifest(env, image) or generate_manifest(
             env, image, _describe_decompressed_layers(env, image)

@@ -20,7 +20,7 @@ class OwnerTable:
         self._by_image: dict[str, set[str]] = {}
 
     def is_private(self, image_id: str) -> bool:
-        """Return whether only administrators and the image's owners can see it."""
+        """Return whether an image is visible only to its owners and to administrators."""
         return image_id in self._by_image
 
     def get(self, image_id: str) -> set[str]:
@@ -34,7 +34,7 @@ class OwnerTable:
     def plan_removal(
         self, image_id: str, namespaces: Collection[str] | None = None
     ) -> list[RecordChange]:
-        """Return the changes that remove some owners; by default, all records of the image."""
+        """Return the changes that remove these owners, or all ownership records if None."""
         removed = self._by_image.get(image_id, ()) if namespaces is None else namespaces
         return _to_changes(image_id, removed, None)
 

@@ -107,8 +107,8 @@ async def pull(
     """Pull images, and return their records.
 
     `tag` may be a digest; if neither argument has a tag, all tags are pulled. No progress is
-    reported until the first manifest is fetched. Previously pulled platforms stay under the name
-    if the registry's index still lists them, or regardless if `keep_other_platforms` is set.
+    reported until the first manifest is fetched. The tag keeps previously pulled platforms if the
+    registry's index still lists them. With `keep_other_platforms`, it always keeps them.
 
     Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
@@ -252,7 +252,7 @@ async def _fetch_image(
                     entries += await pull_attestations.pull_attestations(
                         env, names[0], index.attestations, request.auth, progress, holds
                     )
-            # Concurrent pulls of a repository's platforms must see each other's entries.
+            # Lock the repository, so that concurrent pulls of other platforms lose no entries.
             with env.store.named_lock(f"name {reference.name}") as lock:
                 async with lock:
                     merged = (
@@ -272,7 +272,10 @@ async def _store_entry(
     manifest_digest: str,
     holds: ExitStack,
 ) -> IndexEntry:
-    """Store an index; return the image's entry. `manifest_digest` is "" if layer blobs differ."""
+    """Store an index document, and return the pulled image's entry in it.
+
+    `manifest_digest` is "" if the stored layer blobs differ from the registry's manifest.
+    """
     await store_document(env, index.document, holds, index.descriptor.digest)
     if manifest_digest:
         blobs = [manifest_digest, image.config_digest or image.id, *image.layer_digests]

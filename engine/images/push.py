@@ -56,7 +56,7 @@ class NoSuchTag(NotFound):
 
 ManifestHook = Callable[[PushTarget, bytes, str], Awaitable[tuple[bytes, str]]]
 """Called with an image's manifest and its media type, after the blobs are pushed. It may push
-further blobs, and returns the document and the media type that the tag should point to instead."""
+further blobs, and returns the document and media type to push in place of the manifest."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,7 +67,7 @@ async def unpack_layers(
 
     `progress` is called with a layer's index and the number of bytes read.
 
-    Errors:  as `unpack_layer`; too many layers are InvalidArgument.
+    Errors:  as `unpack_layer`; InvalidArgument if there are too many layers.
     """
     if len(blobs) > MAX_LAYERS:
         raise InvalidArgument("max depth exceeded")
@@ -121,7 +121,7 @@ async def create_record(
     layer_digests: Sequence[str],
     holds: ExitStack,
 ) -> ImageRecord:
-    """Return the record for `put_image`; `holds` protects its new blobs. See `register_image`."""
+    """Build an image record for `put_image`; `holds` protects new blobs from garbage collection."""
     document = env.blobs.read(config_digest)
     config = parse_image_config(document)
     if config.rootfs.diff_ids != [layer.diff_id for layer in layers]:

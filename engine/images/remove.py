@@ -207,7 +207,7 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
 
 
 def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> list[Reference]:
-    """Return the stored form of a reference; for a local digest, the image's matching tags."""
+    """Return the stored form of a reference; a locally computed digest resolves to its tags."""
     reference = parse_normalized(ref)
     names = env.store.catalog.find_references(reference)
     own = [parse_normalized(name) for name in names if env.store.get_image_id(name) == image.id]
@@ -249,7 +249,10 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
 
 
 def _iter_unlisted_images(env: ImagesEnv) -> Iterator[ImageRecord]:
-    """Yield images that no other image's index lists, rechecking as the caller deletes indexes."""
+    """Yield the images that are not part of another image's index.
+
+    Skipped images are checked again, because the caller may delete their index in the meantime.
+    """
     pending = env.store.all()
     while True:
         listed = []
@@ -264,7 +267,7 @@ def _iter_unlisted_images(env: ImagesEnv) -> Iterator[ImageRecord]:
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:
-    """Return the images that containers use, plus the default image of each index listing one."""
+    """Return the images used by containers, plus the default images of their indexes."""
     used = {ref.image_id for ref in env.container_image_refs()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

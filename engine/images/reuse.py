@@ -18,7 +18,10 @@ from skep.api.references import Reference
 
 
 def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str = "") -> bool:
-    """Return whether a blob's download can be skipped, and its `diff_id` check too, if given."""
+    """Return whether the caller may use a stored blob instead of downloading it.
+
+    If `diff_id` is given, a restricted caller's reusable image must also list the blob with it.
+    """
     if env.access is not UNRESTRICTED and not any(
         digest == stored_digest and diff_id in {"", stored_diff_id}
         for image in env.store.list_reusable(source.name)

@@ -55,7 +55,7 @@ def choose_default_image(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
 
 
 def select_entries(index: IndexRecord, image_ids: Collection[str]) -> list[IndexEntry]:
-    """Return the entries for a new index of some images, with the attestations that still apply."""
+    """Return the index entries of the given images and their attestations, for a new index."""
     digests = {entry.descriptor.digest for entry in index.entries if entry.image in image_ids}
     return [
         replace(entry, original=None)
@@ -73,7 +73,7 @@ def with_index_blobs(image: ImageRecord, index: IndexRecord | None) -> ImageReco
 
 
 def resolve_index(env: ImagesEnv, ref: str) -> IndexRecord | None:
-    """Return a reference's index; for an id, look under the image's names. Errors: NoSuchImage."""
+    """Return a reference's index; for an image id, search its references. Errors: NoSuchImage."""
     image, index = env.store.resolve(ref), env.store.find_index(ref)
     if index is None and is_id_or_digest(image, ref):
         return env.store.catalog.find_image_index(image.id)

@@ -33,10 +33,10 @@ class ImageStore:
         self._catalog = ImageCatalog()
         self.owners = OwnerTable()
         self.has_policy: Callable[[], bool] = lambda: False
-        """Returns whether access control is on."""
+        """Returns whether access control is enabled."""
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedBlobInfo] = {}
-        self._proofs: dict[str, bytes] = {}
+        self._signatures: dict[str, bytes] = {}
         self._unsynced_layers: set[str] = set()
         self._held: Counter[str] = Counter()
         self._named_locks: dict[str, asyncio.Lock] = {}
@@ -54,7 +54,7 @@ class ImageStore:
 
     @property
     def indexes(self) -> IndexTable:
-        """The indexes of the references."""
+        """The multi-platform indexes, by reference."""
         return self.catalog.indexes
 
     async def load(self) -> None:
@@ -81,7 +81,7 @@ class ImageStore:
             if image_id in self.catalog.images:
                 self.catalog.set_reference(name, image_id)
         await self._load_indexes()
-        await self._load_proofs()
+        await self._load_signatures()
         await self._load_owners()
         self.view_cache.clear()
 
@@ -99,11 +99,13 @@ class ImageStore:
         if stale:
             await self.forget_indexes(stale)
 
-    async def _load_proofs(self) -> None:
+    async def _load_signatures(self) -> None:
         """Load the images' signatures; drop those whose image an older release has removed."""
-        proofs = await self._records.load("signature")
-        self._proofs = {key: proofs[key] for key in proofs.keys() & self.catalog.images.keys()}
-        if stale := proofs.keys() - self.catalog.images.keys():
+        signatures = await self._records.load("signature")
+        self._signatures = {
+            key: signatures[key] for key in signatures.keys() & self.catalog.images.keys()
+        }
+        if stale := signatures.keys() - self.catalog.images.keys():
             await self._records.apply([RecordChange("signature", key, None) for key in stale])
 
     async def _load_owners(self) -> None:
@@ -155,7 +157,10 @@ class ImageStore:
         return resolve_image_id(self.catalog, ref, self._may_abbreviate)
 
     def _may_abbreviate(self, image_id: str) -> bool:
-        """Return False for a scope's image, so that a name such as `db` cannot match its id."""
+        """Return whether an id prefix under 12 digits may match this image.
+
+        Images owned by a scope are excluded, so that a name such as `db` cannot match their ids.
+        """
         return not self.owners.get(image_id)
 
     def find_index(self, ref: str) -> IndexRecord | None:
@@ -191,11 +196,12 @@ class ImageStore:
         """Return the namespaces whose names and signatures apply when the caller uses an image.
 
         These are the shared namespace, the caller's namespaces and the namespace of `reference`.
-        Other scopes are added only for a private image with no registry digest in any of these.
+        Other scopes' namespaces are added only if the image is private and has no registry digest
+        in any of these namespaces.
         """
         own = frozenset({"", *self._list_own_namespaces(reference)})
-        has_origin = any("@" in name for name in self.list_names(image_id, own))
-        if has_origin or not self.owners.is_private(image_id):
+        has_registry_digest = any("@" in name for name in self.list_names(image_id, own))
+        if has_registry_digest or not self.owners.is_private(image_id):
             return own
         return own | self.list_namespaces(image_id)
 
@@ -243,12 +249,12 @@ class ImageStore:
 
     def find_proofs(self, image_id: str) -> bytes | None:
         """Return an image's accepted signatures, as serialized by engine/trust."""
-        return self._proofs.get(image_id)
+        return self._signatures.get(image_id)
 
     async def put_proofs(self, image_id: str, document: bytes) -> None:
         """Store an image's accepted signatures, unless the image has been removed."""
         if image_id in self.catalog.images:
-            self._proofs[image_id] = document
+            self._signatures[image_id] = document
             await self._records.apply([RecordChange("signature", image_id, document)])
 
     def layer_records(self) -> list[LayerRecord]:
@@ -361,7 +367,7 @@ class ImageStore:
         for name in index_names:
             self.indexes.put(name, None)
         self.catalog.images.pop(image_id, None)
-        self._proofs.pop(image_id, None)
+        self._signatures.pop(image_id, None)
         self.owners.apply(owner_changes)
         for chain_id in chain_ids:
             self._layers.pop(chain_id, None)

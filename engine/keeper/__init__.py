@@ -1,1 +1,1 @@
-"""The keeper restores the host's kernel network state when other programs change it."""
+"""The keeper: a watchdog that restores the host's network state when other programs change it."""

@@ -16,7 +16,7 @@ from engine.adapters.network.netlink_watch import OVERFLOW, NetlinkWatch, Notifi
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
 from engine.keeper.keeper import Keeper, Part
 
-# Links; then addresses, routes and settings (netconf), each for IPv4 and IPv6.
+# The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings.
 _ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25
 _XFRM_GROUPS = 3, 4  # states and policies
 _NEW_NETCONF = 80
@@ -95,7 +95,7 @@ def _list_damaged_links(notifications: Iterable[Notification]) -> Iterator[str]:
         elif kind == netlink.DELETE_ROUTE:
             indexes.add(dict(parse_attributes(payload[_ROUTE_BYTES:])).get(_RTA_OIF, bytes(4)))
     for index in indexes:
-        with suppress(OSError):  # the link is gone, which has its own notification
+        with suppress(OSError):  # a deleted link is reported by a separate notification
             yield socket.if_indextoname(struct.unpack("=I", index)[0])
 
 

@@ -1,4 +1,4 @@
-"""Run a repair whenever the kernel reports a change. There is no periodic polling."""
+"""Repair the host's network state whenever the kernel reports a change, without polling."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Repair = Callable[[], Awaitable[Repairs]]
 
 
 class Part(StrEnum):
-    """The kinds of kernel state. The values describe them in messages."""
+    """A kind of kernel state that is watched and repaired. The values are used in messages."""
 
     TABLES = "the nftables tables"
     ACCEPT_RULES = "the accept rules in the host's forward chains"
@@ -33,21 +33,22 @@ class Part(StrEnum):
     SANDBOXES = "the containers' networks"
 
 
-# Log event by part. Accept rules are also added to new chains, so their event avoids "restored".
+# The log event for a successful repair. The event for accept rules does not say "restored", because
+# these rules are also added to newly created chains.
 _EVENTS: Final = {
     Part.TABLES: "firewall.restored",
     Part.ACCEPT_RULES: "firewall.foreign_chains_opened",
 }
 # Debounce delay: one command causes a burst of notifications.
-_SETTLE_S: Final = 0.02
+_DEBOUNCE_S: Final = 0.02
 # A longer delay: firewalls add their rules one at a time, and each check reads the whole ruleset.
-_ACCEPT_RULES_SETTLE_S: Final = 0.3
+_ACCEPT_RULES_DEBOUNCE_S: Final = 0.3
 # Pause after a failure, since a partial repair may itself trigger notifications.
 _FAILURE_PAUSE_S: Final = 0.2
 
 
 class Keeper:
-    """Repairs each part in a task of its own, so that a slow or contested part delays no other."""
+    """Repairs each kind of state in a separate task, so that a slow repair blocks no others."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -78,7 +79,9 @@ class Keeper:
 
     def start(self, repairs: Mapping[Part, Repair]) -> None:
         """Start a repair task for each part."""
-        self._tasks = [asyncio.create_task(self._keep(*item)) for item in repairs.items()]
+        self._tasks = [
+            asyncio.create_task(self._run_repair_loop(*item)) for item in repairs.items()
+        ]
 
     async def close(self) -> None:
         """Stop repairing."""
@@ -91,7 +94,7 @@ class Keeper:
         problems = [problem for history in histories for problem in history.list_problems(now_s)]
         return [*problems, *self._unwatched.values()]
 
-    async def _keep(self, part: Part, repair: Repair) -> Never:
+    async def _run_repair_loop(self, part: Part, repair: Repair) -> Never:
         changed, history = self._changed[part], self._histories[part]
         last_failed: Mapping[str, str] = {}
         while True:
@@ -100,11 +103,11 @@ class Keeper:
             else:
                 await wait_first(changed.wait(), self._clock.sleep(delay_s))
             await self._clock.sleep(
-                _ACCEPT_RULES_SETTLE_S if part is Part.ACCEPT_RULES else _SETTLE_S
+                _ACCEPT_RULES_DEBOUNCE_S if part is Part.ACCEPT_RULES else _DEBOUNCE_S
             )
             changed.clear()
-            restored, failed = await _attempt(part, repair)
-            # Stop logging an object's repairs once it is contested, and log each failure only once.
+            restored, failed = await _try_repair(part, repair)
+            # Stop logging repairs that another program keeps undoing, and log each failure once.
             to_log = [name for name in restored if not history.is_contested(name)]
             history.record(restored, failed, self._clock.now_s())
             if to_log:
@@ -119,7 +122,7 @@ class Keeper:
             )
 
 
-async def _attempt(part: Part, repair: Repair) -> Repairs:
+async def _try_repair(part: Part, repair: Repair) -> Repairs:
     try:
         return await repair()
     except SkepError as error:

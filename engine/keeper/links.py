@@ -51,7 +51,7 @@ async def restore_links(env: NetworksEnv) -> Repairs:
 
 
 async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
-    """Repair the parents that the engine created for macvlan and ipvlan networks.
+    """Repair the parent interfaces that the engine created for macvlan and ipvlan networks.
 
     The containers' interfaces are deleted with their parent. `lost` persists between calls, and
     holds the (container id, network id) of each interface that is still missing.
@@ -95,7 +95,7 @@ async def restore_forwarding(env: NetworksEnv) -> Repairs:
 
 async def _restore_veth(env: NetworksEnv, container_id: str, link: str) -> bool:
     """Reattach a veth to its bridge, or recreate it; return False if no repair was needed."""
-    # The container may be starting, stopping or changing its networks, so check again.
+    # The container may be starting, stopping or changing its networks, so recheck under its lock.
     async with env.store.lock(container_id):
         sandbox = env.store.sandbox(container_id)
         if sandbox is None:

@@ -48,7 +48,7 @@ class HostKeeper(Keeper):
         try:
             await self._ruleset.watch(listener, inherited)
         except SkepError as error:
-            if has_rules:  # otherwise the host may well lack nftables
+            if has_rules:  # without firewall rules, nftables is not required
                 self.report_unwatched(Part.TABLES, error.message)
 
     def run(self) -> None:

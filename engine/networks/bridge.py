@@ -54,7 +54,7 @@ class BridgeDriver(NetworkDriver):
         self._flows = flows
 
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
-        """Return the complete options.
+        """Return the options of a new network, including defaults.
 
         Errors:  InvalidArgument, UnsupportedNetworkOption, BridgeNameInUse.
         """
@@ -94,7 +94,7 @@ class BridgeDriver(NetworkDriver):
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
     ) -> EndpointSettings:
-        """Return an endpoint with addresses of the network's subnets."""
+        """Allocate the endpoint's IP addresses from the network's subnets, and set its MAC."""
         return with_mac(claim_addresses(self._env.store, network, requested))
 
     def link_spec(
@@ -149,7 +149,7 @@ class BridgeDriver(NetworkDriver):
         known_links = {endpoint.link for record in sandboxes for endpoint in record.endpoints}
         for network in bridges:
             for name in await self._env.links.list_bridge_ports(network.bridge) - known_links:
-                # Users and other engines may have connected interfaces of their own.
+                # Delete only our veths: users and other engines may have attached interfaces too.
                 if is_host_link(name):
                     await self._env.links.delete_host_link(name)
                     log.info("network.link_removed", link=name)

@@ -66,7 +66,7 @@ async def connect(
         _check_not_connected(old_sandbox, network)
         endpoint = await _create_endpoint(env, old_sandbox, network, requested)
         undo.callback(release_endpoint, env, endpoint)
-        require_sandbox(env, container_id)  # it may have closed during a plugin call
+        require_sandbox(env, container_id)  # the sandbox may have closed during a plugin call
         new_sandbox = update_endpoints(env, old_sandbox, [*old_sandbox.endpoints, endpoint])
         new_mappings = [
             mapping for mapping in new_sandbox.port_mappings if not old_sandbox.port_mappings

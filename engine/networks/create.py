@@ -34,7 +34,7 @@ class ReservedNetworkName(Forbidden):
 
 
 class NetworkIdentity(Struct, frozen=True):
-    """The id and the owning stack of a new network; `is_instance` as in `NetworkRecord`."""
+    """A new network's id and owning stack. `is_instance` marks a node's copy of a swarm network."""
 
     id: str
     owner: str = ""
@@ -116,13 +116,13 @@ async def create_network(
 
 
 def _check_name(env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity) -> None:
-    # Swarm network instances, like overlays, may share a local network's name and be found by id.
+    # A node's copy of a swarm network is looked up by id, so it may share a local network's name.
     if not identity.is_instance and env.store.has_name(request.Name):
         raise NetworkExists(request.Name)
 
 
 async def _install(env: NetworksEnv, record: NetworkRecord) -> None:
-    """Store a network, and then set it up: after a crash, `restore` completes it."""
+    """Store a network before setting it up, so that `restore` can finish after a crash."""
     driver = env.drivers.for_network(record)
     async with AsyncExitStack() as undo:
         undo.push_async_callback(env.store.drop, record)
@@ -135,7 +135,7 @@ async def _install(env: NetworksEnv, record: NetworkRecord) -> None:
 
 
 async def _install_remote(env: NetworksEnv, record: NetworkRecord) -> None:
-    """Create a network in its plugin, and then store it: after a crash, `restore` deletes it."""
+    """Create a network in its plugin, then store it. `restore` undoes an interrupted creation."""
     async with AsyncExitStack() as undo:
         env.store.pending[record.id] = record
         try:

@@ -92,7 +92,7 @@ class NetworkDriver(Protocol):
     ) -> EndpointSettings:
         """Return an endpoint with addresses and MAC; `release_endpoint` releases them.
 
-        Errors:  AddressTaken, AddressOutside, SubnetFull, and other reasons.
+        Errors:  AddressTaken, AddressOutside, SubnetFull, and driver-specific errors.
         """
         ...
 
@@ -131,7 +131,7 @@ class NetworkDriver(Protocol):
     ) -> None:
         """Wait until other machines know that a container has left its networks.
 
-        `teardown` closes the sandbox of the container's last run.
+        `teardown` is the task, if any, that is closing the sandbox of the container's last run.
         """
         return
 

@@ -13,7 +13,7 @@ from skep.api.types.networks import EndpointSettings
 
 
 class Drivers:
-    """The network drivers by name. Calls that concern a whole sandbox go to every driver."""
+    """The network drivers by name. Sandbox-wide calls are dispatched to every driver."""
 
     def __init__(self) -> None:
         self._by_name: dict[str, NetworkDriver] = {}
@@ -30,7 +30,7 @@ class Drivers:
         return self.plugins
 
     def is_built_in(self, name: str) -> bool:
-        """Return whether a driver is registered, and so is not a plugin."""
+        """Return whether a driver is built in, as opposed to a plugin."""
         return name in self._by_name
 
     def add(self, name: str, driver: NetworkDriver) -> None:
@@ -81,7 +81,7 @@ class Drivers:
     async def wait_for_release(
         self, container_id: str, teardown: asyncio.Future[None] | None
     ) -> None:
-        """Wait until a network that a container has left can be removed, on any node."""
+        """Wait until all nodes know that a container has left its networks."""
         for driver in self.all():
             await driver.wait_for_release(container_id, teardown)
 

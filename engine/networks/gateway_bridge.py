@@ -36,7 +36,7 @@ _OPTIONS = {
 def needs_gwbridge(
     env: NetworksEnv, networks: Sequence[NetworkRecord], endpoints: Sequence[EndpointRecord]
 ) -> bool:
-    """Return whether a container with these endpoints needs another on `docker_gwbridge`."""
+    """Return whether a container with these endpoints must also join `docker_gwbridge`."""
     is_needed = False
     for network, endpoint in zip(networks, endpoints, strict=True):
         if network.internal:

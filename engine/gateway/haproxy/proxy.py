@@ -150,7 +150,7 @@ class HaProxy:
                     return await (await self._synchronize()).list_draining_tasks(self._desired)
 
     async def report(self) -> GatewayReport:
-        """Return any problems, and the cumulative request counts of split or counted routes."""
+        """Return any problems, and cumulative request counts for rollouts and autoscaling."""
         if self._watcher is None:
             return GatewayReport()
         try:

@@ -57,8 +57,8 @@ class HaProxyWorker:
     async def list_draining_tasks(self, desired: DesiredState) -> frozenset[str]:
         """Return the tasks that were removed from their routes but still have in-flight requests.
 
-        Old workers are included. If a task's only remaining requests are streams, the result also
-        contains its `streams_marker`.
+        Old workers are included. If only long-lived streams (WebSockets, event streams) remain for
+        a task, the result also contains `streams_marker(task_id)`.
         """
         removed_servers = (
             server for server in self.loaded.disabled if not desired.has_task(*server)
@@ -69,7 +69,7 @@ class HaProxyWorker:
         if self.old_worker_pids:
             self.old_worker_pids &= await self.api.list_worker_pids()
         for pid in self.old_worker_pids:
-            with contextlib.suppress(ConnectionError):  # it has just exited
+            with contextlib.suppress(ConnectionError):  # the old worker has just exited
                 response = await self.api.run_in_worker(pid, "show servers conn")
                 connections += parse_connections(response).items()
         counts: Counter[str] = Counter()

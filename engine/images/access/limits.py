@@ -1,4 +1,4 @@
-"""The namespaces that a user or a task can see, and the names and registries that it may use."""
+"""Image access control: the namespaces, names and registries that a user or task may use."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class ImageAccess:
 
     rights:       the user's rights and entitlements; None for a task, which has no user.
     scope_names:  the scopes in which the operation is allowed.
-    home:         the namespace for new images and names that belong to no particular scope.
+    home:         the default namespace, for new images and names that match no scope.
     """
 
     rights: Rights | None
@@ -40,8 +40,8 @@ class ImageAccess:
     @property
     def own_namespaces(self) -> frozenset[str]:
         """The home namespace and, unless access is cluster-wide, each scope's namespace."""
-        is_of_cluster = self.scope_names is UNRESTRICTED
-        return frozenset({self.home, *(() if is_of_cluster else self._scope_namespaces)})
+        is_cluster_wide = self.scope_names is UNRESTRICTED
+        return frozenset({self.home, *(() if is_cluster_wide else self._scope_namespaces)})
 
     def can_see(self, namespace: str) -> bool:
         """Return whether the images and names of a namespace are visible."""
@@ -59,7 +59,7 @@ class ImageAccess:
         )
 
     def choose_namespace(self, reference: Reference) -> str:
-        """Return the namespace for a new name: its repository's scope, or else `home`."""
+        """Return the namespace of the scope that owns the repository, or else `home`."""
         scope = self._find_scope(reference)
         return self.home if scope is None else get_namespace([scope.Name])
 
@@ -105,7 +105,7 @@ class ImageAccess:
         return [self.scopes.by_name[name] for name in sorted(names)]
 
     def _find_scope(self, reference: Reference) -> AccessScope | None:
-        """Return the operation's scope that reserves or lists a repository."""
+        """Return the allowed scope that owns a repository, by stack name or by its image list."""
         if reference.domain == DEFAULT_DOMAIN:
             stack = self.scopes.find_reserving_stack(reference.familiar_name)
             if stack and self.has_stack(stack):

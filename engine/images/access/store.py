@@ -26,9 +26,9 @@ class _Projection:
 class ScopedImageStore(ImageStore):
     """Overlays the namespaces of an `ImageAccess` on the shared images and names.
 
-    Writes change only those namespaces. Layers, blobs and holds are shared with the whole store.
-    `is_used` returns whether another user's container uses an image. Without `shows_shared`, the
-    view contains only the images and names that the user may remove.
+    Writes change only those namespaces. Layers, blobs and GC holds are shared with the base store.
+    `is_used` returns whether another user's container uses an image. If `shows_shared` is false,
+    the view contains only the images and names that the user may remove.
     """
 
     def __init__(
@@ -105,13 +105,17 @@ class ScopedImageStore(ImageStore):
         if (existing := self._store.find(image.id)) is not None:
             # Other users may share the image, so keep its existing manifest, blobs and tag time.
             self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
-            is_own = self.owners.get(image.id) == owners
-            tagged_ns = max(image.tagged_ns, existing.tagged_ns) if is_own else existing.tagged_ns
+            has_same_owners = self.owners.get(image.id) == owners
+            tagged_ns = (
+                max(image.tagged_ns, existing.tagged_ns) if has_same_owners else existing.tagged_ns
+            )
             image = replace(existing, tagged_ns=tagged_ns)
         await self._store.put(image, layers, names, index, owners)
         # Remove the same name from the home namespace, where it would shadow the new one.
-        if hiding := [add_namespace(home, name) for name in references if namespaces[name] != home]:
-            await self._store.untag(hiding)
+        if shadowing_names := [
+            add_namespace(home, name) for name in references if namespaces[name] != home
+        ]:
+            await self._store.untag(shadowing_names)
 
     async def share(self, image_id: str) -> None:
         """Do nothing: only administrators share images."""
@@ -164,14 +168,16 @@ class ScopedImageStore(ImageStore):
         cache = self._store.view_cache
         key = "scope", self._access.home, self._access.scope_names, self._shows_shared
         if key not in cache:
-            cache[key] = self._project()
+            cache[key] = self._build_projection()
         projection: _Projection = cache[key]
         return projection
 
-    def _project(self) -> _Projection:
+    def _build_projection(self) -> _Projection:
         source, catalog = self._store.catalog, ImageCatalog()
         catalog.images = {
-            image_id: image for image_id, image in source.images.items() if self._has(image_id)
+            image_id: image
+            for image_id, image in source.images.items()
+            if self._includes_image(image_id)
         }
         stored_names = self._select_names()
         for name, stored_name in stored_names.items():
@@ -185,16 +191,16 @@ class ScopedImageStore(ImageStore):
         return _Projection(catalog, stored_names)
 
     def _select_names(self) -> dict[str, str]:
-        """Map names to their stored forms. Home overrides a scope, which overrides shared names."""
+        """Map visible names to stored names; home takes precedence, then scopes, then shared."""
         candidates = []
         for stored_name, image_id in self._store.by_reference().items():
             namespace, name = split_namespace(stored_name)
-            is_shown = self._access.can_see(namespace) if namespace else self._shows_shared
-            if is_shown and self._is_visible(image_id):
+            is_name_visible = self._access.can_see(namespace) if namespace else self._shows_shared
+            if is_name_visible and self._is_visible(image_id):
                 candidates.append((namespace == self._access.home, namespace, name, stored_name))
         return {name: stored_name for _, _, name, stored_name in sorted(candidates)}
 
-    def _has(self, image_id: str) -> bool:
+    def _includes_image(self, image_id: str) -> bool:
         """Return whether the view includes an image even if it has no visible name."""
         is_listed = self._shows_shared or self._store.owners.is_private(image_id)
         return is_listed and self._is_visible(image_id)

@@ -33,7 +33,7 @@ def get_home(scope_names: frozenset[str] | Unrestricted) -> str:
 def restrict_images(
     env: ImagesEnv, rights: Rights, verb: Action, kind: Resource = "image"
 ) -> ImagesEnv:
-    """Return an environment limited to the scopes in which the user may `verb` a `kind`."""
+    """Return an environment limited to the scopes that allow the user `verb` on `kind`."""
     return restrict_to_scopes(
         env, rights, list_scopes(rights, verb, kind), shows_shared=verb != "delete"
     )
@@ -48,34 +48,36 @@ def restrict_to_scopes(
 ) -> ImagesEnv:
     """Return an environment that limits a user's operation to the given scopes."""
     # The home namespace must not depend on the verb, or users could not list images they pulled.
-    created_in = list_scopes(rights, "create", "image")
+    create_scopes = list_scopes(rights, "create", "image")
     has_home = scope_names is UNRESTRICTED or (
-        created_in is not UNRESTRICTED and created_in <= scope_names
+        create_scopes is not UNRESTRICTED and create_scopes <= scope_names
     )
-    home = get_home(created_in if has_home and created_in != frozenset() else scope_names)
+    home = get_home(create_scopes if has_home and create_scopes != frozenset() else scope_names)
     access = ImageAccess(rights=rights, scopes=rights.scopes, scope_names=scope_names, home=home)
     if scope_names is UNRESTRICTED and rights.is_entitled(Entitlement.ALL_IMAGES, ""):
         return replace(env, access=access)
-    return _apply(env, access, shows_shared=shows_shared)
+    return _with_access(env, access, shows_shared=shows_shared)
 
 
 def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesEnv:
-    """Return the images that a user may run in a stack: the user's own, and its scope's."""
+    """Return an environment limited to the user's own images and those of the stack's scope."""
     images = restrict_images(env, rights, "create")
     if images.store is env.store:
         return images
     assert images.access is not UNRESTRICTED
     scope = rights.get_scope(stack)
     scope_names = frozenset([scope.Name] if scope else [])
-    return _apply(env, replace(images.access, scope_names=scope_names))
+    return _with_access(env, replace(images.access, scope_names=scope_names))
 
 
 def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
-    """Return the view for a stack's tasks. An unscoped stack sees cluster-wide users' images."""
+    """Return the environment for a stack's tasks. Unscoped stacks use the cluster namespace."""
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
     home = get_home(scope_names or UNRESTRICTED)
-    return _apply(env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home))
+    return _with_access(
+        env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home)
+    )
 
 
 def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
@@ -90,7 +92,7 @@ def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
         ) from None
 
 
-def _apply(env: ImagesEnv, access: ImageAccess, *, shows_shared: bool = True) -> ImagesEnv:
+def _with_access(env: ImagesEnv, access: ImageAccess, *, shows_shared: bool = True) -> ImagesEnv:
     def list_image_refs() -> list[ContainerImageRef]:
         return [ref for ref in env.container_image_refs() if access.has_stack(ref.stack)]
 

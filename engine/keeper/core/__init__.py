@@ -1,1 +1,1 @@
-"""The keeper's decisions, without I/O."""
+"""Pure logic of the keeper (the network state watchdog), without I/O."""

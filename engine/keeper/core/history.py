@@ -44,7 +44,7 @@ class RepairHistory:
         self._failure_count = self._failure_count + 1 if failed else 0
 
     def is_contested(self, name: str) -> bool:
-        """Return whether, at the last check, another program kept changing this object."""
+        """Return whether another program keeps undoing an object's repairs (as last checked)."""
         return name in self._streaks and self._streaks[name].length >= CONTESTED_STREAK
 
     def pause_s(self, restored: Iterable[str]) -> float:
