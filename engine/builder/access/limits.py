@@ -58,13 +58,13 @@ class BuildAccess:
         return list_option_requirements(options, default_ulimits.values())
 
     def _choose_stack(self, requirements: Sequence[Requirement]) -> str:
-        denials = []
+        refusals = []
         for stack in self.stacks:
             try:
                 self.guard.check_node(stack, "builds")
                 self.guard.rights.require_entitlements(stack, requirements)
             except PermissionDenied as refusal:
-                denials.append(refusal)
+                refusals.append(refusal)
             else:
                 return stack
-        raise denials[0]
+        raise refusals[0]
