@@ -27,7 +27,7 @@ class RemoteContext:
         self._tree = tree
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a context by path, omitting missing ones."""
+        """Read small files from a context; return contents by path, omitting missing files."""
         if name == CONTEXT:
             return await self._provider.read(self._tree, paths)
         return await self._client.read(name, paths)
