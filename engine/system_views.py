@@ -25,7 +25,7 @@ _CLUSTER_EVENT_TYPES: Final = frozenset({"cluster", "trust", "signing-key"})
 
 
 def may_watch(rights: Rights, event_type: str, owner: str) -> bool:
-    """Return whether the user may see an event about an object of a stack."""
+    """Return whether the user may see an event about an object that belongs to `owner`."""
     if event_type == "node":
         return rights.allows_anywhere("watch", "node")
     if event_type in _CLUSTER_EVENT_TYPES:
@@ -35,7 +35,7 @@ def may_watch(rights: Rights, event_type: str, owner: str) -> bool:
 
 
 def present_event(rights: Rights, event: EventMessage, owner: str) -> EventMessage | None:
-    """Return an event as the user may see it, or None."""
+    """Return the event redacted for the user, or None if it is not visible to them."""
     if not may_watch(rights, event.Type, owner):
         return None
     kind = cast("Resource", "build" if event.Type == "builder" else event.Type)

@@ -177,7 +177,8 @@ async def start(settings: LiveSettings, cluster: ClusterProvider | None = None) 
         await adopt_gateway(engine.overlay)
         engine.keeper.run()
         await engine.build.cgroups.sweep()
-        await release_unused_layers(env.images)  # interrupted build steps held them until now
+        # Interrupted build steps were holding on to these layers until now.
+        await release_unused_layers(env.images)
         resources.push_async_callback(engine.build.running_steps.close)
         log.info(
             "engine.ready", containers=len(env.store.all()), images=len(env.images.store.all())

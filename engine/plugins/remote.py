@@ -1,4 +1,4 @@
-"""Call a plugin for a driver, with errors that name the plugin."""
+"""The client that drivers use to call a plugin. Its errors include the plugin's name."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class RemotePlugin:
 
     async def activate(self, timeout_s: float) -> None:
         """Find the plugin and check its capability. Errors: PluginNotFound, PluginUnavailable."""
-        with self._name_errors("Plugin.Activate"):
+        with self._translate_errors("Plugin.Activate"):
             try:
                 self.socket_path = await self._client.activate(timeout_s)
             except NoSuchPlugin as error:
@@ -58,12 +58,12 @@ class RemotePlugin:
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> T:
         """Call a method; see `Plugin.call`."""
-        with self._name_errors(method):
+        with self._translate_errors(method):
             return await self._client.call(method, request, decode, timeout_s)
 
     async def stream(self, method: str, request: object) -> AsyncGenerator[bytes]:
         """Yield the response of a method; see `Plugin.stream`."""
-        with self._name_errors(method):
+        with self._translate_errors(method):
             async with aclosing(self._client.stream(method, request)) as chunks:
                 async for chunk in chunks:
                     yield chunk
@@ -79,7 +79,7 @@ class RemotePlugin:
             raise PluginUnavailable(self.name, subject, str(error.strerror)) from error
 
     @contextmanager
-    def _name_errors(self, method: str) -> Iterator[None]:
+    def _translate_errors(self, method: str) -> Iterator[None]:
         try:
             yield
         except CallRefused as error:

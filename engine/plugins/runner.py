@@ -121,7 +121,8 @@ class ConmonPluginRunner:
         process = self._find_process(record)
         for runtime in self.settings.current.runtimes.values():  # the default may have changed
             await self.runtime.delete(runtime, record.id)
-        if process is not None:  # its exit file must not land in the next bundle
+        # Wait for the old monitor, or it could write its exit file into the next bundle.
+        if process is not None:
             await self._wait_for_exit(process, _STOP_TIMEOUT_S)
         await self.bundles.remove(record.id)
 
@@ -153,7 +154,8 @@ class ConmonPluginRunner:
 
     def _rotate_open_log(self, log: Path, bundle: Path) -> None:
         _rotate_if_full(log)
-        if not log.exists():  # also if an earlier daemon died after the rename
+        # This check also completes a rotation that an earlier daemon's crash interrupted.
+        if not log.exists():
             self.monitor.reopen_log(bundle)
 
 

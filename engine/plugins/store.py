@@ -60,7 +60,7 @@ class PluginStore:
         return matches[0]
 
     def get_client(self, record: PluginRecord, capability: str) -> Plugin:
-        """Return the object through which drivers call a plugin. Errors: PluginNotFound."""
+        """Return the client that drivers use to call a plugin. Errors: PluginNotFound."""
         if not record.is_enabled:
             raise PluginNotFound(record.name, "it is installed, but disabled")
         if capability.lower() not in record.capabilities:

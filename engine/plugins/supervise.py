@@ -28,14 +28,14 @@ async def restore(env: PluginsEnv) -> None:
 
 
 async def shut_down(env: PluginsEnv) -> None:
-    """End the supervision. Without `live-restore`, also stop the plugins, which stay enabled."""
+    """Stop the supervisors. Without `live-restore`, also stop the plugins, which stay enabled."""
     await cancel(*env.supervisors.values())
     if not env.settings.current.live_restore:
         await asyncio.gather(*(stop_best_effort(env, record) for record in env.store.all()))
 
 
 def start_supervisor(env: PluginsEnv, record: PluginRecord) -> None:
-    """Start the plugin whenever it has no process, until the task is cancelled."""
+    """Start a background task that restarts the plugin whenever it exits."""
     env.supervisors[record.id] = asyncio.create_task(
         _supervise(env, record), name=f"plugin:{record.id}"
     )

@@ -38,7 +38,7 @@ class NoCluster:
 
 
 class ClusterVolumes(Protocol):
-    """The cluster volumes as one request's user sees them; the agent implements it."""
+    """The cluster volumes visible to the requesting user; the agent implements it."""
 
     async def extend_list(self, local: VolumeListResponse, filters: Filters) -> VolumeListResponse:
         """Add the matching cluster volumes to a list, or a warning if they are unavailable."""

@@ -1,6 +1,6 @@
-"""Interfaces to a container's files: generated ones like /etc/hosts, its rootfs, pinned paths.
+"""Interfaces to a container's generated files (such as /etc/hosts), rootfs and pinned paths.
 
-It also reads the host files from which they are derived.
+`ContainerFiles` also reads the host files from which the generated files are derived.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class ContainerFiles(Protocol):
         """Mount a host socket into a running container, if not mounted yet. Errors: Internal."""
 
     async def mount_links(self, pid: int, links: Mapping[str, str]) -> None:
-        """Mount the host's symbolic links on files in a container. Errors: Internal."""
+        """Bind-mount host symlinks over files in a container. Errors: Internal."""
 
     async def make_directories(self, paths: Sequence[str]) -> None:
         """Create missing host directories with their parents. Errors: Internal."""

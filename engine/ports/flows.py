@@ -26,7 +26,7 @@ class FlowKind(Flag):
 
 
 class TrackedFlows(Protocol):
-    """Flows in the connection tracking of network namespaces."""
+    """The conntrack tables of network namespaces."""
 
     async def delete(
         self,
@@ -48,7 +48,7 @@ class TrackedFlows(Protocol):
     async def reset(
         self, namespace_paths: Sequence[str], targets: Collection[str], ports: Collection[int] = ()
     ) -> dict[str, SkepError]:
-        """Delete the translated flows to these addresses, and reset their clients' connections.
+        """Delete the DNAT flows to these addresses, and reset their clients' connections.
 
         `ports` limits this to flows with one of these original destination ports. Returns the
         errors by namespace.

@@ -38,7 +38,7 @@ class LogCursor(Protocol):
 
     @property
     def position(self) -> FilePosition | None:
-        """The position of the next read; None before the first."""
+        """The position of the next read; None before the first read."""
 
     async def read(self, render: Callable[[bytes], bytes], block_bytes: int = 0) -> bytes | None:
         """Read the next block and return `render(block)`; None if there is no new data yet.

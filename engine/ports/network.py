@@ -132,9 +132,9 @@ class Links(Protocol):
     async def set_route_mtu(
         self, key: str, link: str, mtus: Mapping[int, int], *, may_raise: bool
     ) -> None:
-        """Set the MTU of the routes over a namespace's link, by IP version; 0 is the link's own.
+        """Set the MTU of a link's routes, by IP version; 0 means the link's MTU.
 
-        Without `may_raise`, a route keeps a lower MTU. Errors: Internal.
+        Unless `may_raise` is set, a route's MTU is never increased. Errors: Internal.
         """
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
@@ -223,7 +223,7 @@ class Links(Protocol):
         """Reattach a veth's host end to its bridge; return False if the veth does not exist."""
 
     async def list_host_subnets(self, exclude: Collection[str] = ()) -> list[str]:
-        """Return the subnets of the host's interfaces and routes, except of links in `exclude`."""
+        """Return the subnets of the host's interfaces and routes, skipping links in `exclude`."""
 
     async def list_bridge_addresses(self, name: str) -> list[str]:
         """Return the addresses of an interface in CIDR form, or [] if it does not exist."""
@@ -294,7 +294,7 @@ class Firewall(Protocol):
         """
 
     async def restore_accept_rules(self) -> Repairs:
-        """Accept our bridges in the foreign forward chains that would drop them.
+        """Add accept rules for our bridges to other programs' forward chains that drop traffic.
 
         Errors:  Internal.
         """

@@ -42,7 +42,7 @@ class OverlayNamespaces(Protocol):
     async def open(self, spec: OverlayNamespaceSpec) -> None:
         """Create the namespace with bridge and tunnels, or update an existing one to the spec.
 
-        Errors:  Internal; VniInUse and VxlanPortInUse if another program has the id or port.
+        Errors:  Internal; VniInUse and VxlanPortInUse if another program uses the VNI or port.
         """
 
     async def close(self, key: str) -> None:

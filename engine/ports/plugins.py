@@ -30,7 +30,7 @@ class PluginUnavailable(Unavailable):
 
 
 class PluginRefused(Internal):
-    """A plugin has answered with an error, which is `reason`."""
+    """A plugin returned an error; `reason` is its message."""
 
     def __init__(self, name: str, method: str, reason: str) -> None:
         super().__init__(f"plugin {name}: {method}: {reason}")
@@ -38,7 +38,7 @@ class PluginRefused(Internal):
 
 
 class PluginMethodMissing(PluginRefused):
-    """A plugin has answered with a bare 404, as it may for an optional method."""
+    """A plugin returned a bare 404, which is allowed for optional methods."""
 
 
 class Plugin(Protocol):
@@ -46,7 +46,7 @@ class Plugin(Protocol):
 
     @property
     def name(self) -> str:
-        """The name to store. A managed plugin's name has a tag."""
+        """The canonical name, as stored in records. For a managed plugin it includes the tag."""
 
     @property
     def socket_path(self) -> str:
@@ -66,7 +66,7 @@ class Plugin(Protocol):
         """
 
     def stream(self, method: str, request: object) -> AsyncGenerator[bytes]:
-        """Yield the response of a method in chunks. Only its headers have a time-out.
+        """Yield a method's response in chunks. The timeout applies only to the response headers.
 
         Errors:  PluginRefused, PluginUnavailable.
         """
@@ -89,7 +89,7 @@ class Plugins(Protocol):
         """
 
     async def list(self, capability: str) -> builtins.list[Plugin]:
-        """Return the plugins with a capability, except legacy ones that have never answered."""
+        """Return the plugins with a capability, omitting legacy plugins that never responded."""
 
     def acquire(self, name: str, user: str) -> None:
         """Record that `user`, such as "volume data", needs a plugin, even an unavailable one.

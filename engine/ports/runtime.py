@@ -98,7 +98,7 @@ class Monitor(Protocol):
     """Starts monitors (conmon) and communicates with them."""
 
     def spawn(self, spec: MonitorSpec) -> AbstractAsyncContextManager[CreateContainer]:
-        """Start a container's monitor, which loads while the caller prepares the container.
+        """Start a container's monitor, which initializes while the caller prepares the container.
 
         The directories of the bundle and the log must exist. A monitor that still waits at the end
         of the block is killed.

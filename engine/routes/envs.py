@@ -1,6 +1,6 @@
 """Dependencies that give routes their `env`, with stores filtered for the requesting user.
 
-The wiring keeps the node's environments in `app.state`, where no route may read them.
+The unfiltered environments are stored in `app.state`; routes must never read them directly.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ from skep.api.http.principals import get_access_request, get_operation, get_righ
 from skep.api.http.routing import Depends
 
 _CONTAINER_VERBS: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
-"""The container permission that a non-container operation needs, if not its own verb."""
-_OPERATIONS_FROM_OUTSIDE: Final = frozenset(
+"""The container action to authorize, for operations whose own action does not apply."""
+_NON_ENTRY_OPERATIONS: Final = frozenset(
     f"Container{name}"
     for name in (
         *("Inspect", "Top", "Logs", "Changes", "Stats", "Wait", "Resize"),
         *("Stop", "Kill", "Pause", "Unpause", "Rename", "Delete"),
     )
 )
-"""Operations that do not enter a container. All others require the container's entitlements."""
+"""Operations with no access inside a container. All others require the container's entitlements."""
 
 
 def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
@@ -63,10 +63,7 @@ async def _get_containers(request: Request) -> ContainersEnv:
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     operation = get_operation(request.scope)
-    if (
-        operation.path.startswith("/containers/{")
-        and operation.name not in _OPERATIONS_FROM_OUTSIDE
-    ):
+    if operation.path.startswith("/containers/{") and operation.name not in _NON_ENTRY_OPERATIONS:
         ContainerGuard(env, rights).check_entry(request.path_params["ref"])
     return restrict_containers(env, rights, _CONTAINER_VERBS.get(operation.name, operation.action))
 

@@ -76,7 +76,8 @@ async def create_volume(
         labels=request.Labels,
         owner=guard.choose_owner(request) if guard is not UNRESTRICTED else "",
     )
-    volume = to_api(env, record)  # it may have existed before, and belong to another scope
+    # Pass the response through the guard: an existing volume may belong to another scope.
+    volume = to_api(env, record)
     return JsonResponse(
         guard.present(volume, "create") if guard is not UNRESTRICTED else volume, status=201
     )

@@ -43,7 +43,7 @@ _FIXED_LABEL_ERRORS = frozenset({errno.ENOTSUP, errno.EROFS})
 
 
 def detect_selinux() -> SELinux | None:
-    """Return the host's SELinux module, or None unless it has a policy and may be used."""
+    """Return the host's SELinux module, or None if it has no policy or is not accessible."""
     has_policy = ":" in _read("/proc/self/attr/current")
     if not has_policy or not os.access(_CONTEXT_FILE, os.W_OK):
         return None
@@ -99,7 +99,7 @@ class SELinux:
             with self._context_file.open("wb", buffering=0) as file:
                 file.write(label.encode())
         except OSError as error:
-            if error.errno == errno.EINVAL:  # any other error only prevents this check
+            if error.errno == errno.EINVAL:  # on other errors, skip the validation
                 raise InvalidArgument(
                     f"the SELinux policy rejects the label {label}: check the label options, "
                     "and that a policy for containers (container-selinux) is installed"

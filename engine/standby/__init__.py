@@ -1,1 +1,1 @@
-"""The standby, which resolves names and watches the gateway while the daemon is down."""
+"""The standby processes, which serve DNS and watch the gateway while the daemon is down."""

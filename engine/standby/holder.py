@@ -32,20 +32,20 @@ _NEVER = float("inf")
 
 
 class _Server:
-    """The server's process. It finishes its queries and exits once its standard input ends."""
+    """The server's process. It finishes its queries and exits on EOF on stdin."""
 
     def __init__(self) -> None:
         self.command: list[str] = []
         self.error = ""
         self._pipe = self._stderr = -1
-        self._restart_delay_s = self._restart_s = 0.0
+        self._restart_delay_s = self._restart_at_s = 0.0
 
     @property
     def is_running(self) -> bool:
         return self._pipe >= 0
 
     def may_start(self, now_s: float) -> bool:
-        return bool(self.command) and not self.is_running and now_s >= self._restart_s
+        return bool(self.command) and not self.is_running and now_s >= self._restart_at_s
 
     def start(self, snapshot: int, sockets: dict[str, tuple[int, ...]]) -> None:
         stdin, self._pipe = os.pipe()
@@ -71,13 +71,13 @@ class _Server:
             poll.register(self._pipe, 0)
             if poll.poll(0):
                 self.stop()
-                self._restart_s = now_s + self._restart_delay_s
+                self._restart_at_s = now_s + self._restart_delay_s
                 self._restart_delay_s = min(2 * self._restart_delay_s or 1, _MAX_RESTART_DELAY_S)
 
     def dismiss(self) -> None:
         """Stop the server because a daemon answers, and reset the back-off."""
         self.stop()
-        self._restart_delay_s = self._restart_s = 0.0
+        self._restart_delay_s = self._restart_at_s = 0.0
 
     def stop(self) -> None:
         if self.is_running:
@@ -95,33 +95,35 @@ class _Holder:
         self._snapshot: tuple[int, ...] = ()
         self._queries = select.epoll()
         self._server = _Server()
-        self._pong_s = 0.0
-        self._away_from_s = _NEVER  # the ping deadline; in the past if no daemon is connected
+        self._last_pong_s = 0.0
+        self._pong_deadline_s = _NEVER  # the ping deadline; in the past if no daemon is connected
         self._next_check_s = 0.0
 
     def run(self) -> None:
         self._accept()
         while True:
             now_s = time.monotonic()
-            if now_s >= self._away_from_s:
-                if not self._stand_in(now_s):
+            if now_s >= self._pong_deadline_s:
+                if not self._serve_without_daemon(now_s):
                     return
-            elif self._away_from_s == _NEVER:
+            elif self._pong_deadline_s == _NEVER:
                 self._watch(now_s)
             else:
-                self._wait(self._away_from_s)
+                self._wait(self._pong_deadline_s)
 
     def _watch(self, now_s: float) -> None:
-        """Ping the daemon when a query arrives. Without a gateway, an idle node sleeps."""
-        if now_s < self._pong_s + _PING_INTERVAL_S:
-            self._wait(self._pong_s + _PING_INTERVAL_S)
+        """Ping the daemon when a query arrives, and also periodically if there is a gateway."""
+        if now_s < self._last_pong_s + _PING_INTERVAL_S:
+            self._wait(self._last_pong_s + _PING_INTERVAL_S)
             return
-        ping_s = self._pong_s + _GATEWAY_PING_INTERVAL_S if self._has_gateway() else _NEVER
-        if (now_s >= ping_s or self._wait(ping_s, for_query=True)) and self._away_from_s == _NEVER:
-            self._away_from_s = time.monotonic() + _PONG_TIMEOUT_S
+        ping_s = self._last_pong_s + _GATEWAY_PING_INTERVAL_S if self._has_gateway() else _NEVER
+        if (
+            now_s >= ping_s or self._wait(ping_s, for_query=True)
+        ) and self._pong_deadline_s == _NEVER:
+            self._pong_deadline_s = time.monotonic() + _PONG_TIMEOUT_S
             self._send([messages.PING])
 
-    def _stand_in(self, now_s: float) -> bool:
+    def _serve_without_daemon(self, now_s: float) -> bool:
         """Run the server once it has work; return False if the holder is no longer needed."""
         if now_s >= self._next_check_s:
             self._next_check_s = now_s + _CHECK_INTERVAL_S
@@ -133,7 +135,7 @@ class _Holder:
                 return False
             self._server.check(now_s)
         may_start = bool(self._snapshot) and self._server.may_start(now_s)
-        is_gateway_due = self._has_gateway() and now_s >= self._away_from_s + _GATEWAY_DELAY_S
+        is_gateway_due = self._has_gateway() and now_s >= self._pong_deadline_s + _GATEWAY_DELAY_S
         if may_start and (is_gateway_due or self._queries.poll(0)):
             self._server.start(self._snapshot[0], self._sockets)
         else:
@@ -155,7 +157,7 @@ class _Holder:
         return self._queries.fileno() in ready
 
     def _accept(self) -> None:
-        """Send all held state to a new daemon. The server keeps running until it is ready."""
+        """Send all held state to a new daemon. The server runs until that daemon is ready."""
         if self._daemon is not None:
             self._disconnect()
         self._daemon, _ = self._listener.accept()
@@ -191,7 +193,7 @@ class _Holder:
             case [messages.COMMAND, *command]:
                 self._server.command = command
             case [messages.PONG, *_]:
-                self._pong_s, self._away_from_s = time.monotonic(), _NEVER
+                self._last_pong_s, self._pong_deadline_s = time.monotonic(), _NEVER
                 self._server.dismiss()
         messages.close_descriptors(descriptors)
 
@@ -207,7 +209,7 @@ class _Holder:
     def _disconnect(self) -> None:
         assert self._daemon is not None
         self._daemon.close()
-        self._daemon, self._away_from_s, self._next_check_s = None, 0.0, 0.0
+        self._daemon, self._pong_deadline_s, self._next_check_s = None, 0.0, 0.0
 
     def _drop(self, path: str) -> None:
         if self._inodes.pop(path, None) is not None:

@@ -62,8 +62,8 @@ def start_holder(path: Path, cgroup: str) -> socket.socket:
     """Start a holder, and return the connection to it. Blocks. Errors: OSError."""
     dismiss_holder(path)
     with ExitStack() as undo, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
-        os.fchmod(listener.fileno(), 0o600)  # the file gets this mode
-        with _shorten(path) as address:
+        os.fchmod(listener.fileno(), 0o600)  # bind() creates the socket file with this mode
+        with _short_socket_path(path) as address:
             listener.bind(address)
         undo.callback(dismiss_holder, path)
         listener.listen()
@@ -138,7 +138,7 @@ def _receive_inheritance(
 
 
 def _connect(path: Path) -> socket.socket:
-    with ExitStack() as undo, _shorten(path) as address:
+    with ExitStack() as undo, _short_socket_path(path) as address:
         connection = undo.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
         connection.settimeout(_TIMEOUT_S)
         connection.connect(address)
@@ -147,7 +147,7 @@ def _connect(path: Path) -> socket.socket:
 
 
 @contextmanager
-def _shorten(path: Path) -> Iterator[str]:
+def _short_socket_path(path: Path) -> Iterator[str]:
     """Yield a short address for a socket file whose path may exceed the 107-byte limit."""
     directory = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
     try:

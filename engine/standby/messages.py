@@ -6,11 +6,11 @@ sides may be of different releases, so each ignores verbs that it does not know.
     hold PATH INODE   both ways: a network namespace, with its resolver's UDP and TCP sockets.
                       The gateway's namespace has none.
     drop PATH         to the holder
-    snapshot          both ways: a file in memory (see `snapshot.py`)
+    snapshot          both ways: a memfd with the DNS state (see `snapshot.py`)
     command WORD...   to the holder: the command line of the server
     error TEXT        to a new daemon: why the server failed
-    end               to a new daemon: the holder has sent all that it holds
-    ping, pong        the holder asks whether the daemon's event loop runs
+    end               to a new daemon: the holder has sent all of its state
+    ping, pong        the holder checks that the daemon's event loop is responsive
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The standby server, which serves DNS and watches the gateway while the daemon is down.
 
 It answers DNS queries from the daemon's last snapshot, forwards the others, and aborts the
-gateway's connections to silent nodes.
+gateway's connections to unresponsive nodes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _DRAIN_TIMEOUT_S = 5.0
 
 
 def run(snapshot_descriptor: int, namespaces: Sequence[str]) -> None:
-    """Serve until standard input ends."""
+    """Serve until EOF on stdin."""
     configure_logging("error", "text")
     asyncio.run(_serve(snapshot_descriptor, namespaces))
 

@@ -32,7 +32,7 @@ SOCKET: Final = "standby.sock"
 _RETRY_BACKOFF: Final = Backoff(initial_s=0.2, max_s=30.0)
 # Each snapshot contains all names, so batch changes to use at most a tenth of the daemon's time.
 _MIN_PAUSE_S: Final = 0.05
-_PAUSE_PER_SNAPSHOT_TIME: Final = 10
+_PAUSE_FACTOR: Final = 10
 _MAX_PAUSE_S: Final = 1.0
 _DRAIN_TIMEOUT_S: Final = 1.0
 
@@ -51,7 +51,7 @@ class Standby:
         self._connection: socket.socket | None = None
         # The holder's namespaces by path, each with its resolver's sockets, if they are known.
         self._held: dict[str, tuple[socket.socket, ...] | None] = {}
-        self._is_introduced = False
+        self._is_handshake_done = False
         self._snapshot_s = 0.0  # the CPU time of the last snapshot
         self._has_change = asyncio.Event()
         self._task: asyncio.Task[Never] | None = None
@@ -59,7 +59,7 @@ class Standby:
     async def adopt(self) -> None:
         """Take over the sockets and the swarm's names from the holder, if there is one.
 
-        No waiting query is lost, and the names resolve before the overlay state is back.
+        No queued query is lost, and names resolve even before the overlay state is restored.
         """
         adopted = await finish_in_thread(link.adopt_holder, self._path)
         if adopted is None:
@@ -70,7 +70,7 @@ class Standby:
         self._env.store.dns.restore_overlay_entries(inheritance.snapshot.entries)
 
     def start(self) -> None:
-        """Take over from the server, and follow all changes from now on."""
+        """Take over from the standby server, and start syncing changes to the holder."""
         self._servers.close_inherited()
         self._env.store.dns.on_change = self._servers.on_change = self._has_change.set
         self._has_change.set()
@@ -104,7 +104,7 @@ class Standby:
                 self._has_change.set()
             else:
                 failures = 0
-                pause_s = _PAUSE_PER_SNAPSHOT_TIME * self._snapshot_s
+                pause_s = _PAUSE_FACTOR * self._snapshot_s
                 await self._clock.sleep(min(max(pause_s, _MIN_PAUSE_S), _MAX_PAUSE_S))
 
     def _is_on_swarm_network(self, sandbox: SandboxRecord) -> bool:
@@ -123,13 +123,13 @@ class Standby:
         assert connection is not None
         await self._send_snapshot(connection)
         await self._send_namespaces(connection)
-        if not self._is_introduced:
+        if not self._is_handshake_done:
             libraries = find_package_path("msgspec", "structlog")
             command = worker_command("standby-server", libraries)
             await link.send_message(connection, [messages.COMMAND, *command])
             await link.send_message(connection, [messages.PONG])
-            asyncio.get_running_loop().add_reader(connection, self._answer, connection)
-            self._is_introduced = True
+            asyncio.get_running_loop().add_reader(connection, self._on_holder_message, connection)
+            self._is_handshake_done = True
 
     async def _start_holder(self) -> None:
         cgroup = self._env.settings.current.monitor_cgroup
@@ -180,7 +180,7 @@ class Standby:
             sockets[GATEWAY_SANDBOX] = ()
         return {self._env.links.namespace_path(key): pair for key, pair in sockets.items()}
 
-    def _answer(self, connection: socket.socket) -> None:
+    def _on_holder_message(self, connection: socket.socket) -> None:
         try:
             words, descriptors = messages.receive(connection)
             messages.close_descriptors(descriptors)
@@ -190,7 +190,7 @@ class Standby:
             # Resynchronize: sending either fails too, or reaches a holder that is awaiting a pong.
             log.info("standby.lost", reason=str(error))
             asyncio.get_running_loop().remove_reader(connection)
-            self._is_introduced = False
+            self._is_handshake_done = False
             self._has_change.set()
 
     def _dismiss(self) -> None:
@@ -202,4 +202,4 @@ class Standby:
         if self._connection is not None:
             asyncio.get_running_loop().remove_reader(self._connection)
             self._connection.close()
-        self._connection, self._held, self._is_introduced = None, {}, False
+        self._connection, self._held, self._is_handshake_done = None, {}, False

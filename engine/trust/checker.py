@@ -38,7 +38,7 @@ _Key = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
 class ImageChecker:
     """Verifies images. Concurrent checks of one image share their requests.
 
-    It holds no image store: each call passes the images of its user or task.
+    It holds no image store: each caller passes the view of the requesting user or task.
     """
 
     def __init__(self, settings: LiveSettings, clock: Clock, registry: Registry) -> None:
@@ -127,7 +127,7 @@ class ImageChecker:
         requested = None
         if not is_id_or_digest(image, ref):
             requested = parse_normalized(ref).with_default_tag()
-            if requested.digest == image.id:  # `NAME@ID` names no manifest
+            if requested.digest == image.id:  # in `NAME@ID`, the id is not a manifest digest
                 requested = replace(requested, digest="").with_default_tag()
         namespaces = images.store.select_namespaces(image.id, str(requested or ""))
         local = images.store.list_names(image.id, namespaces)

@@ -30,7 +30,7 @@ _SWARM_KEY: Final = "swarm"
 
 
 class TrustEnforcer:
-    """Holds the swarm's policy. An image must satisfy it, and also the policy of daemon.json."""
+    """Enforces the swarm's trust policy and the daemon.json policy; an image must satisfy both."""
 
     def __init__(
         self, settings: LiveSettings, clock: Clock, registry: Registry, records: Records
@@ -58,7 +58,7 @@ class TrustEnforcer:
         Call this after a policy has changed.
         """
         is_keyless = False
-        with suppress(Internal):  # each check reports an unreadable policy
+        with suppress(Internal):  # an unreadable policy is reported by `check`
             is_keyless = any(policy.has_keyless_signer for policy in self._list_policies())
         if is_keyless and self._standby is None:
             keep_ready = self._checker.verifier.keep_ready()
@@ -120,7 +120,7 @@ class TrustEnforcer:
     ) -> list[str]:
         """Store the proofs of pulled images, and return the verdicts as lines for the client.
 
-        Only a pull has the client's credentials: a request to create a container has none.
+        This is done at pull time because container create requests carry no registry credentials.
         """
         lines = []
         for policy, image in product(self._list_policies(), pulled):

@@ -28,7 +28,7 @@ _TIMEOUT_S: Final = 30.0
 
 
 class ProofFinder:
-    """Verifies the stored proofs of an image for new signers, or fetches a proof."""
+    """Re-verifies an image's stored proofs against new signers, or fetches a new proof."""
 
     def __init__(self, images: ImagesEnv, verifier: Verifier) -> None:
         self._images = images
@@ -39,7 +39,7 @@ class ProofFinder:
     ) -> StoredProof:
         """Return a proof that the rule accepts. `auth` is for the requested name's registry.
 
-        Errors:  SkepError, with the reason for the most likely source.
+        Errors:  SkepError, with the failure of the first (most likely) source.
         """
         rejections: list[SkepError] = []
         try:

@@ -1,4 +1,4 @@
-"""The interface of volume drivers, the driver `local`, and the choice between it and plugins."""
+"""The volume driver interface, the built-in `local` driver, and driver lookup."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class VolumeDirectoryNotEmpty(Conflict):
 
 
 class VolumeDriver(Protocol):
-    """Provides the storage of volumes, and writes their records in the order that it needs.
+    """Provides the storage of volumes, and decides when their records are written.
 
     Except for `inspect`, the caller holds the volume's lock.
     """

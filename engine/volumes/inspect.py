@@ -62,7 +62,7 @@ async def inspect(env: VolumesEnv, name: str) -> Volume:
 
 
 async def discover(env: VolumesEnv, name: str) -> bool:
-    """Record the volume with this name, if only a plugin knows it; return whether it exists."""
+    """Look up an unknown volume in the plugins and record it; return whether the volume exists."""
     if env.store.find_any(name) is None:
         async with env.store.lock(name):
             await find_in_any_driver(env, name)

@@ -47,7 +47,7 @@ async def mount(env: VolumesEnv, name: str, container_id: str, destination: str 
 async def unmount(env: VolumesEnv, name: str, container_id: str) -> None:
     """Undo `mount`; the last container's exit unmounts the device. Idempotent."""
     if container_id not in env.store.active_mounts(name):
-        return  # without waiting for the lock, which a call to a hanging plugin may hold
+        return  # don't wait for the lock, which a call to a hung plugin may hold
     async with env.store.lock(name):
         record = env.store.find(name)
         try:

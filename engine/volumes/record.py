@@ -17,7 +17,7 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
     finished at the next startup.
 
     Only for the volumes of plugins:
-    mounts:        the path of each container's mount; "" until the plugin has answered.
+    mounts:        the path of each container's mount; "" until the Mount call returns.
     is_tentative:  the record only mirrors the plugin's list, and is deleted with its volume. The
                    volume was discovered and never mounted, or is being created or removed.
     """

@@ -1,4 +1,4 @@
-"""Remove volumes: one by its name, or all unused ones (`docker volume prune`)."""
+"""Remove a volume, or prune all unused volumes (`docker volume prune`)."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def remove(
     """
     record = env.store.find(name)
     if force and record and not record.is_local and ANONYMOUS_LABEL in (record.labels or {}):
-        # Neither a container's removal nor the daemon's start may wait for a plugin.
+        # Remove it in the background: container removal and startup must not wait for a plugin.
         _check_removal(env, record, check)
         await driver.remove_in_background(env, name)
     else:

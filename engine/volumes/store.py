@@ -153,7 +153,7 @@ class VolumeStore:
 
 
 def _get_kind(record: VolumeRecord) -> RecordKind:
-    # An older daemon would create an empty directory for every record of the kind "volume".
+    # Plugin volumes use a separate kind, or an older daemon would create directories for them.
     return "volume" if record.is_local else "plugin volume"
 
 

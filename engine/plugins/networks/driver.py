@@ -1,4 +1,4 @@
-"""The driver of networks that have a network plugin, an IPAM plugin, or both."""
+"""The driver for networks that use a network plugin, an IPAM plugin, or both."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ _CLOSE_TIMEOUT_S = 5.0
 
 
 class DriverScopeUnsupported(InvalidArgument):
-    """A network plugin expects the managers to allocate its networks."""
+    """A network plugin has a non-local scope, which is not supported."""
 
     def __init__(self, name: str, scope: str) -> None:
         super().__init__(
@@ -131,7 +131,7 @@ class RemoteDriver(PluginDriver):
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
     ) -> EndpointSettings:
-        """Add the addresses that no IPAM plugin has assigned. The MAC is left to the plugin."""
+        """Allocate any addresses not assigned by an IPAM plugin. The MAC is left to the plugin."""
         settings = with_mac(requested) if requested.MacAddress else requested
         return claim_addresses(self._env.store, network, settings)
 

@@ -43,7 +43,7 @@ _GATEWAY: Final = "com.docker.network.gateway"
 
 
 class IpamClient:
-    """Allocates from the IPAM driver `name` for one owner in the undo log.
+    """Allocates from the IPAM driver `name` and records each release call under `owner`.
 
     Requests are shielded from cancellation, because only the response identifies the pool or
     address to release. All methods raise InvalidArgument and the errors of `send`.
@@ -68,7 +68,9 @@ class IpamClient:
                 PoolRecord("", NULL_DRIVER, SubnetRecord(subnet=ALL_ADDRESSES[v])) for v in versions
             ]
         await self._read_capabilities()
-        spaces = await send(self._plugins, self._build("GetDefaultAddressSpaces"), AddressSpaces)
+        spaces = await send(
+            self._plugins, self._build_call("GetDefaultAddressSpaces"), AddressSpaces
+        )
         pools = []
         for version in versions:
             requested = [c for c in configs if get_ip_version(str(c.Subnet)) == version]
@@ -111,14 +113,14 @@ class IpamClient:
 
     async def _read_capabilities(self) -> None:
         with suppress(PluginRefused):  # the method is optional
-            call = self._build("GetCapabilities")
+            call = self._build_call("GetCapabilities")
             self._capabilities = await send(self._plugins, call, DriverCapabilities)
 
     async def _request_pool(
         self, space: str, version: int, config: IPAMConfig, options: Mapping[str, str]
     ) -> PoolRecord:
         ip_range = config.IPRange or ""
-        call = self._build(
+        call = self._build_call(
             "RequestPool",
             AddressSpace=space,
             Pool=config.Subnet or "",
@@ -128,8 +130,8 @@ class IpamClient:
         )
         await self._undo_log.flush(call)
         response = await send(self._plugins, call, PoolResponse)
-        await self._log(
-            self._build("ReleasePool", PoolID=response.PoolID), call, Pool=response.Pool
+        await self._record_undo(
+            self._build_call("ReleasePool", PoolID=response.PoolID), call, Pool=response.Pool
         )
         with check_response(call):
             cidr, offered = parse_pool(response.Pool, version), response.Data.get(_GATEWAY, "")
@@ -147,25 +149,25 @@ class IpamClient:
     async def _request_address(
         self, pool: PoolRecord, wanted: str, options: Mapping[str, str]
     ) -> tuple[str, int]:
-        call = self._build("RequestAddress", PoolID=pool.id, Address=wanted, Options=options)
+        call = self._build_call("RequestAddress", PoolID=pool.id, Address=wanted, Options=options)
         await self._undo_log.flush(call)
         response = await send(self._plugins, call, AddressResponse)
         with check_response(call):
             address = str(parse_ip(response.Address.partition("/")[0]))
-            undo = self._build("ReleaseAddress", PoolID=pool.id, Address=address)
+            undo = self._build_call("ReleaseAddress", PoolID=pool.id, Address=address)
             # Only gateways may be shared. Reject other duplicates before logging the undo call,
             # which would release the address while its current owner still uses it.
             if _GATEWAY not in options.values() and self._undo_log.is_held(undo):
                 raise ValueError(f"the address {address} is in use")
-            await self._log(undo, call, Address=address)
+            await self._record_undo(undo, call, Address=address)
             return parse_address(response.Address, pool.subnet.subnet, wanted)
 
-    async def _log(self, undo: PluginCall, call: PluginCall, **result: str) -> None:
+    async def _record_undo(self, undo: PluginCall, call: PluginCall, **result: str) -> None:
         needs_replay = self._capabilities.RequiresRequestReplay
         replay = replace(call, request=call.request | result) if needs_replay else None
         await self._undo_log.add(UndoRecord(self._owner, undo, replay))
 
-    def _build(self, method: str, **fields: object) -> PluginCall:
+    def _build_call(self, method: str, **fields: object) -> PluginCall:
         return PluginCall(self._name, IPAM_DRIVER, method, fields)
 
 

@@ -2,8 +2,8 @@
 
 Each entry has an owner, a network or an endpoint. It is *due* once that owner is gone: removed,
 rolled back, or lost in a crash. A background task for each plugin sends the due calls, newest
-first, and retries while the plugin is down. A plugin gets no new work until it has received them,
-since a late release could free an address that another container has been given meanwhile.
+first, and retries while the plugin is down. New requests to a plugin wait until its due calls are
+delivered, since a late release could free an address that was reassigned in the meantime.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class UndoRecord(Struct, frozen=True):
 
 
 class UndoLog:
-    """The entries by sequence number, and the tasks that send them."""
+    """Holds the undo entries, keyed by sequence number, and the background tasks that send them."""
 
     def __init__(self, plugins: Plugins, records: Records, clock: Clock) -> None:
         self._plugins = plugins
@@ -84,7 +84,7 @@ class UndoLog:
         return any(entry.undo == undo and n not in self._due for n, entry in self._entries.items())
 
     async def add(self, entry: UndoRecord) -> int:
-        """Store an entry, and return its number. Errors: Internal; `release` still sends it."""
+        """Store an entry and return its number. Errors: Internal; the entry stays in memory."""
         number = next(self._numbers)
         self._entries[number] = entry
         change = RecordChange(_KIND, str(number), msgspec.json.encode(entry))
@@ -106,7 +106,7 @@ class UndoLog:
             raise
 
     def release(self, owner: str) -> set[str]:
-        """Make an owner's entries due; return the names of their plugins."""
+        """Mark an owner's entries as due; return the names of their plugins."""
         numbers = self._list_numbers(owner)
         self._due.update(numbers)
         names = {self._entries[number].undo.plugin for number in numbers}

@@ -31,7 +31,7 @@ from skep.api.http.bodies import build_json_decoder
 T = TypeVar("T")
 
 _READ_TIMEOUT_S: Final = 30.0
-_WRITE_TIMEOUT_S: Final = 120.0  # a cloud may need that long to attach a disk
+_WRITE_TIMEOUT_S: Final = 120.0  # attaching a cloud disk can take this long
 
 _decode_empty = build_json_decoder(EmptyVolumeMessage)
 _decode_path: Callable[[bytes], PluginVolume] = build_json_decoder(PluginVolume)
@@ -130,6 +130,6 @@ class VolumePlugin:
 
 
 async def connect(env: VolumesEnv, driver: str) -> VolumePlugin:
-    """Return the client of a driver. Errors: PluginNotFound; others if it does not answer."""
+    """Return the client for a volume driver. Errors: PluginNotFound, PluginUnavailable."""
     assert env.plugins is not None
     return VolumePlugin(await env.plugins.get(driver, PLUGIN_CAPABILITY))

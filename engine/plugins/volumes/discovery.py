@@ -1,4 +1,4 @@
-"""Maintain the records of plugins' volumes, including the volumes that only a plugin knows."""
+"""Maintain the records of plugin volumes, and discover volumes created outside this daemon."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def discover(env: VolumesEnv, plugins: Sequence[Plugin], name: str) -> Vol
 
 
 async def confirm(env: VolumesEnv, record: VolumeRecord) -> VolumeRecord | None:
-    """Return a record if its plugin has the volume; None if the name is free again.
+    """Return the record if its plugin still has the volume; None if the stale record was dropped.
 
     The caller holds the volume's lock. Errors: VolumeLost; the plugin's errors.
     """
@@ -63,7 +63,7 @@ async def list_mountpoints(
 ) -> tuple[dict[str, str], list[str]]:
     """Return the plugins' volumes with their paths, and warnings.
 
-    For a plugin that is down, these are the volumes that this node has created or used.
+    If a plugin is down, only the volumes that this node has created or used are returned for it.
     """
     paths: dict[str, str] = {}
     failures: dict[str, str] = {}
@@ -133,7 +133,7 @@ class VolumePluginAway(Unavailable):
 
 
 class VolumeLost(NotFound):
-    """A plugin answers, but does not have a recorded volume."""
+    """The plugin is reachable, but no longer has a recorded volume."""
 
     def __init__(self, record: VolumeRecord) -> None:
         super().__init__(
@@ -151,7 +151,7 @@ async def connect_to_owner(env: VolumesEnv, record: VolumeRecord) -> VolumePlugi
 
 
 async def update(env: VolumesEnv, name: str, **changes: Any) -> VolumeRecord:
-    """Change fields of the current record, which may be newer than the caller's."""
+    """Update fields of the stored record, which may be newer than the caller's copy."""
     current = env.store.find_any(name)
     assert current is not None
     record = replace(current, **changes)
@@ -169,7 +169,7 @@ def hold_plugin(env: VolumesEnv, record: VolumeRecord) -> None:
 
 
 async def forget(env: VolumesEnv, record: VolumeRecord) -> None:
-    """Drop a record, without a call to the plugin."""
+    """Drop a record without calling the plugin."""
     await env.store.drop(record.name)
     hold_plugin(env, replace(record, is_tentative=True))
 

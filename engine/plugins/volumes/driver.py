@@ -1,4 +1,4 @@
-"""The driver of plugins' volumes."""
+"""The volume driver for plugin volumes."""
 
 from __future__ import annotations
 
@@ -30,17 +30,17 @@ from skep.api.types.volumes import Volume
 
 log = structlog.get_logger(__name__)
 
-_LISTING_TIMEOUT_S = 120.0  # an object store may list a whole bucket for its first entry
+_LISTING_TIMEOUT_S = 120.0  # an object store may list the whole bucket before responding
 
 
 @dataclass(frozen=True, slots=True)
 class PluginVolumeDriver:
-    """Implements `VolumeDriver` with the plugin that each record names."""
+    """Implements `VolumeDriver` by delegating to each volume's plugin."""
 
     env: VolumesEnv
 
     async def create(self, record: VolumeRecord) -> VolumeRecord:
-        """Create a volume, or adopt the one that the plugin has under this name."""
+        """Create a volume, or adopt the plugin's existing volume of the same name."""
         env, name = self.env, record.name
         check_name(name)
         previous = env.store.find_any(name)
@@ -99,7 +99,8 @@ class PluginVolumeDriver:
     async def _remove_from_plugin(self, record: VolumeRecord) -> None:
         plugin = await connect_to_owner(self.env, record)
         await mounts.unmount_stale(self.env, plugin, record)
-        # After a crash the removal is not repeated: another node may have reused the name.
+        # Mark the record as tentative rather than `removing`, so that the removal is not retried
+        # after a crash: another node may have reused the name by then.
         await update(self.env, record.name, is_tentative=True)
         try:
             await plugin.remove(record.name)
@@ -112,7 +113,7 @@ class PluginVolumeDriver:
         return await mounts.mount(self.env, record, container_id)
 
     async def unmount(self, record: VolumeRecord, container_id: str) -> None:
-        """Unmount a volume now, or as soon as its plugin answers."""
+        """Unmount a volume now, or as soon as its plugin is reachable."""
         await mounts.unmount(self.env, record, container_id)
 
     async def copy_up(
@@ -131,7 +132,7 @@ class PluginVolumeDriver:
 
 
 async def remove_in_background(env: VolumesEnv, name: str) -> None:
-    """Hide an unused anonymous volume now, and remove it as soon as its plugin answers."""
+    """Hide an unused anonymous volume now, and remove it as soon as its plugin is reachable."""
     await update(env, name, removing=True)
     mounts.start_repair(env, name)
 

@@ -54,7 +54,7 @@ async def mount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> Pat
 
 
 async def unmount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> None:
-    """Unmount a volume now, or as soon as its plugin answers."""
+    """Unmount a volume now, or as soon as its plugin is reachable."""
     try:
         await _unmount(env, await connect_to_owner(env, record), record.name, container_id)
     except SkepError as error:
@@ -68,7 +68,7 @@ async def unmount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> N
 async def unmount_stale(
     env: VolumesEnv, plugin: VolumePlugin, record: VolumeRecord, *, may_retry: bool = False
 ) -> None:
-    """Unmount stale entries. With `may_retry`, raise if refused for a Mount that never returned."""
+    """Unmount stale entries. With `may_retry`, a rejected Unmount of an unfinished Mount raises."""
     for container_id in list_stale_mounts(env, record):
         must_succeed = may_retry and not record.mounts[container_id]
         await _unmount(env, plugin, record.name, container_id, must_succeed=must_succeed)
@@ -130,7 +130,7 @@ async def _unmount(
     except PluginRefused as error:
         if must_succeed:
             raise
-        # A plugin that has restarted no longer knows the mount.
+        # Drop the entry anyway: a restarted plugin no longer knows about the mount.
         log.warning("volume.unmount_refused", volume=name, reason=error.message)
     await _set_mount(env, name, container_id, None)
 

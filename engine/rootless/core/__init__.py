@@ -1,1 +1,1 @@
-"""Decisions of rootless mode, without I/O."""
+"""Pure logic for rootless mode, without I/O."""

@@ -1,1 +1,1 @@
-"""Decisions about AppArmor profiles and SELinux labels, without I/O."""
+"""Pure logic for AppArmor profiles and SELinux labels, without I/O."""

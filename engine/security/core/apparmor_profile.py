@@ -18,7 +18,7 @@ DOCKER_PROFILE = "docker-default"
 UNCONFINED = "unconfined"
 _KERNEL_PATH = re.compile(r"/(proc|sys(?!/fs/cgroup))(/|$)")
 
-# It has no includes, so that it needs only the parser and means the same on every distribution.
+# The profile has no includes, so it needs only the parser and works the same on every distribution.
 PROFILE_TEXT = """\
 profile skep-default flags=(attach_disconnected, mediate_deleted) {
   # Namespaces, capabilities and seccomp limit these.
@@ -80,7 +80,7 @@ def choose_profile(requested: str, loaded: Collection[str] | None, *, is_privile
 def has_conflicting_grant(host_config: HostConfig, mounts: Iterable[MountRecord]) -> bool:
     """Return whether a container was explicitly given access that the default profile denies.
 
-    Such containers worked before there was a default profile, and therefore get none. A restricted
+    Such containers run unconfined, since they worked before the profile was added. A restricted
     user needs an entitlement, or a host path in the scope, for each of these grants.
     """
     options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)

@@ -83,7 +83,7 @@ def choose_labels(
     free_level: str,
     joined: Sequence[ContainerLabels] = (),
 ) -> ContainerLabels:
-    """Return a new container's labels. `joined` has its PID and IPC namespace owners' labels.
+    """Return a new container's labels. `joined` holds the labels of its PID/IPC namespace owners.
 
     Errors:  InvalidArgument.
     """

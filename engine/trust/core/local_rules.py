@@ -52,7 +52,7 @@ class ImageNames(Struct, frozen=True):
 
 
 def select_rule(policy: TrustPolicy, names: ImageNames, mirrors: Sequence[str]) -> RuleMatch:
-    """Return the rule for an image. An id gets the most lenient rule of the image's names."""
+    """Return the rule for an image. If requested by id, the most lenient rule of its names wins."""
     fallback = _find_most_lenient([find_rule(policy, name, mirrors) for name in names.origins])
     fallback = fallback or get_rule(policy, CATCH_ALL)
 

@@ -17,7 +17,7 @@ class StoredProof(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A signature of `digest`, a manifest or index that is known to resolve to the image.
 
     proof:  the `Proof` as JSON. It is decoded only if the policy has changed.
-    signer, fingerprint, expires_ns:  the signer that it was last verified for, and until when.
+    signer, fingerprint, expires_ns:  the signer and expiry time from the last verification.
     namespace:  the namespace of the scope whose request found it; "" if it applies to all.
     """
 
@@ -30,7 +30,7 @@ class StoredProof(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def decode_proofs(document: bytes | None) -> list[StoredProof]:
-    """Return an image's proofs. Unreadable ones count as missing, and are fetched again."""
+    """Return an image's proofs. Unreadable proofs count as missing, and are fetched again."""
     try:
         return msgspec.json.decode(document or b"[]", type=list[StoredProof])
     except msgspec.MsgspecError:

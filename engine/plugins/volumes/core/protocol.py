@@ -1,4 +1,4 @@
-"""The messages of the VolumeDriver protocol, and the names that may be sent in them.
+"""The messages of the VolumeDriver protocol, and volume name validation.
 
 Source: Docker's documentation, "Docker volume plugins", section "Volume plugin protocol".
 """
