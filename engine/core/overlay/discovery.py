@@ -104,8 +104,8 @@ def filter_targets(
     """Return the service without its targets at the `unreachable` node addresses.
 
     The service is returned unchanged if all targets are reachable. It also fails open if no target
-    with a nonzero weight would remain, because the probes may be wrong. The stable and canary sides
-    of a rollout each keep their share of the traffic while they have a target.
+    with a nonzero weight would remain, because the probes may be wrong. During a rollout, the
+    stable and canary sides each keep their traffic share as long as they have a reachable target.
     """
     if not unreachable:
         return service

@@ -202,7 +202,10 @@ class HaProxy:
             if self._worker is None:
                 await self._synchronize()
             desired, scope = self._desired, ChangeScope()
-            splits, counted = set(desired.split_services), set(desired.counted_services)
+            rollout_services, autoscaled_services = (
+                set(desired.split_services),
+                set(desired.counted_services),
+            )
             # Apply removals first, so that new routes reuse their slots and the pool need not grow.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
                 slot = await self._prepare_slot(key, route)
@@ -211,7 +214,10 @@ class HaProxy:
                     await asyncio.sleep(0)  # yield, since there may be thousands of routes
             if scope.backends:
                 await self._load(scope)
-            if splits - desired.split_services.keys() or counted - desired.counted_services.keys():
+            if (
+                rollout_services - desired.split_services.keys()
+                or autoscaled_services - desired.counted_services.keys()
+            ):
                 await self._clear_counts()
 
     async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> RouteSlot | None:
@@ -275,8 +281,13 @@ class HaProxy:
 
     async def _clear_counts(self) -> None:
         requests, responses = await self._api.run(SHOW_TABLES)
-        splits, counted = self._desired.split_services, self._desired.counted_services
-        await self._api.run(build_clear_commands(requests, responses, splits, counted))
+        rollout_services, autoscaled_services = (
+            self._desired.split_services,
+            self._desired.counted_services,
+        )
+        await self._api.run(
+            build_clear_commands(requests, responses, rollout_services, autoscaled_services)
+        )
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""
