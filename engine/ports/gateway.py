@@ -45,7 +45,7 @@ class NodeGateway(Protocol):
         ...
 
     async def list_draining_tasks(self) -> frozenset[str]:
-        """Return the tasks that have left their routes, but still have requests in progress."""
+        """Return the tasks removed from their routes that still have in-flight requests."""
         ...
 
     async def report(self) -> GatewayReport | None:

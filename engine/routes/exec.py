@@ -53,9 +53,9 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
     request, _ = without_newer_fields(request, get_api_version(http), _FIELDS_ADDED_IN)
     if (guard := get_guard(http)) is not UNRESTRICTED:
         guard.check_exec_start(exec_id)
-    known = get_annotations(http.scope)
-    if known is not None:
-        known.details |= describe_exec(get_instance(env, exec_id).request)
+    audit_annotations = get_annotations(http.scope)
+    if audit_annotations is not None:
+        audit_annotations.details |= describe_exec(get_instance(env, exec_id).request)
         annotate(http.scope, detach=request.Detach)
     session = await exec_start(env, exec_id, request)
     if session is None:
@@ -68,15 +68,15 @@ async def start_exec(http: Request, exec_id: str, request: StartBody, env: Conta
         finally:
             _annotate_exit(http.scope, env, exec_id)
 
-    return UpgradeResponse(session.serve if known is None else serve, media_type)
+    return UpgradeResponse(session.serve if audit_annotations is None else serve, media_type)
 
 
 def _annotate_exit(scope: Scope, env: ContainersEnv, exec_id: str) -> None:
     """Add the exit code to the audit record, or note that the command outlives its client."""
     with suppress(NoSuchExec):
         state = get_instance(env, exec_id).state
-        if state.exit_code is None and (known := get_annotations(scope)) is not None:
-            known.exchange.is_cut = True
+        if state.exit_code is None and (audit_annotations := get_annotations(scope)) is not None:
+            audit_annotations.exchange.is_cut = True
         elif state.exit_code is not None:
             error = "" if state.pid else "the command could not be started"
             annotate(scope, error=error, exit_code=state.exit_code)

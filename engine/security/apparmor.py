@@ -85,7 +85,7 @@ class AppArmor:
     async def _load_default(self, loaded: frozenset[str] | None) -> bool:
         """Return whether the default profile is loaded.
 
-        The first call replaces the profile, which may be an older release's. Later calls load it
+        The first call replaces the profile, which may be outdated. Later calls only load it
         if it is missing: `aa-remove-unknown` unloads profiles that have no file.
         """
         is_loaded = DEFAULT_PROFILE in (loaded or ())
