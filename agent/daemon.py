@@ -121,7 +121,7 @@ async def _serve(
     for signal_number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         loop.add_signal_handler(signal_number, signals.put_nowait, signal_number)
     live_settings = LiveSettings(config.settings, config.origin.compatibility_level)
-    await _share_registry_settings(config.settings)
+    await _write_registry_settings(config.settings)
     metrics_listeners = swarm_wiring.open_metrics_listeners(config)
     swarm = swarm_wiring.prepare(config)
     engine = await start(live_settings, swarm.view)
@@ -142,9 +142,9 @@ async def _serve(
             inner, lambda: live_settings.current.authorization_plugins, app.access, swarm.access
         )
     )
-    engine.plugins.subscribe(partial(_check_description, swarm))
+    engine.plugins.subscribe(partial(_sync_node_description, swarm))
     await resume(swarm_env)
-    address_follower = asyncio.create_task(follow_addresses(swarm_env), name="swarm.addresses")
+    address_watcher = asyncio.create_task(follow_addresses(swarm_env), name="swarm.addresses")
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
@@ -166,7 +166,7 @@ async def _serve(
     while await signals.get() == signal.SIGHUP:
         await _reload(live_settings, read_config, engine.system, server.tls)
         engine.containers.trust.preload()
-        _check_description(swarm)
+        _sync_node_description(swarm)
     notify("STOPPING=1")
     if await should_stop_containers(config.settings.exec_root):
         live_settings.current = replace(live_settings.current, live_restore=False)
@@ -174,13 +174,13 @@ async def _serve(
     await metrics_server.stop(_STREAM_GRACE_S)
     await server.stop(_STREAM_GRACE_S)
     await audit.close()
-    await cancel(address_follower)
+    await cancel(address_watcher)
     await swarm.stop(keep_tasks_running=live_settings.current.live_restore)
     await _stop_engine(engine, live_settings)
     log.info("daemon.stopped")
 
 
-def _check_description(swarm: swarm_wiring.SwarmWiring) -> None:
+def _sync_node_description(swarm: swarm_wiring.SwarmWiring) -> None:
     """Send the node's description to the managers if it has changed."""
     if swarm.membership.node is not None:
         swarm.membership.node.check_description()
@@ -248,13 +248,13 @@ async def _reload(
         _set_up_logs(new_config)
         if tls is not None:
             tls.request_reload(new_config.access.tls)
-        await _share_registry_settings(live_settings.current)
+        await _write_registry_settings(live_settings.current)
         log.info("daemon.reloaded")
         await publish_reload(env)
     notify("READY=1")
 
 
-async def _share_registry_settings(settings: Settings) -> None:
+async def _write_registry_settings(settings: Settings) -> None:
     """Write the registry settings for the manager, which verifies service images."""
     path = settings.exec_root / config_file.FILE_NAME
     try:

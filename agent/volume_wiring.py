@@ -20,18 +20,18 @@ log = structlog.get_logger(__name__)
 
 
 def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
-    """Return the cluster volumes of a swarm node."""
-    has_records = _locate_records(engine).exists()
+    """Create the component that mounts cluster volumes on a swarm node."""
+    has_records = _get_records_dir(engine).exists()
     volumes = NodeVolumes(
         _create_plugins(engine),
         partial(node_volumes.list_volume_users, engine.containers.store),
         clock,
-        lambda: has_records or bool(_list_plugins(engine)),
+        lambda: has_records or bool(_list_csi_plugins(engine)),
     )
 
     def check_start(record: ContainerRecord) -> None:
-        if holders := volumes.list_holders():
-            node_volumes.check_start(engine.containers.store, holders, record)
+        if authorized_tasks := volumes.get_authorized_tasks():
+            node_volumes.check_start(engine.containers.store, authorized_tasks, record)
 
     engine.containers.start_checks["cluster volumes"] = check_start
     return volumes
@@ -39,7 +39,7 @@ def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
 
 async def unmount_volumes(engine: Engine) -> None:
     """Unmount all cluster volumes of a node that leaves its swarm; failures are only logged."""
-    if not _list_plugins(engine):
+    if not _list_csi_plugins(engine):
         return
     node_plugins = _create_plugins(engine)
 
@@ -53,14 +53,14 @@ async def unmount_volumes(engine: Engine) -> None:
 
 
 def _create_plugins(engine: Engine) -> plugins.CsiNodePlugins:
-    list_names = partial(_list_plugins, engine)
-    return plugins.CsiNodePlugins(engine.plugins, list_names, _locate_records(engine))
+    list_names = partial(_list_csi_plugins, engine)
+    return plugins.CsiNodePlugins(engine.plugins, list_names, _get_records_dir(engine))
 
 
-def _list_plugins(engine: Engine) -> list[str]:
+def _list_csi_plugins(engine: Engine) -> list[str]:
     records = env.store.all() if (env := engine.plugins.loaded_env) else ()
     return [r.name for r in records if r.is_enabled and NODE_CAPABILITY in r.capabilities]
 
 
-def _locate_records(engine: Engine) -> Path:
+def _get_records_dir(engine: Engine) -> Path:
     return engine.containers.settings.current.data_root / "cluster-volumes"

@@ -17,7 +17,7 @@ from engine.system.totals import sum_volumes
 from engine.usages import count_objects, measure_build_cache, measure_containers, measure_images
 from engine.volumes.inspect import usage as measure_volumes
 from skep.api.access.operation import Resource
-from skep.api.access.redactor import render_owned
+from skep.api.access.redactor import redact_owned
 from skep.api.access.rights import Rights
 from skep.api.types.events import EventMessage
 
@@ -39,7 +39,7 @@ def present_event(rights: Rights, event: EventMessage, owner: str) -> EventMessa
     if not may_watch(rights, event.Type, owner):
         return None
     kind = cast("Resource", "build" if event.Type == "builder" else event.Type)
-    return render_owned(event, rights, kind, [owner])
+    return redact_owned(event, rights, kind, [owner])
 
 
 def restrict_system(system: SystemEnv, build: BuildEnv, rights: Rights) -> SystemEnv:

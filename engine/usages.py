@@ -42,7 +42,7 @@ def create_usage_providers(
 
 
 async def measure_containers(env: ContainersEnv, version: Version) -> DiskUsage:
-    """Return the containers with the sizes of their writable layers."""
+    """Return the disk usage of the containers' writable layers."""
     health = version >= _HEALTH_IN_LIST_SINCE
     rows = await list_containers(env, include_stopped=True, size=True, health=health)
     return sum_containers(rows)
@@ -62,13 +62,13 @@ def count_objects(env: ContainersEnv) -> ObjectCounts:
 
 
 async def measure_images(env: ImagesEnv, version: Version) -> DiskUsage:
-    """Return the disk usage of the images that an environment shows."""
+    """Return the disk usage of the images visible in `env`."""
     rows = list_images(env, {}, shared_size=True, version=version)
     return sum_images(rows, *sum_layer_sizes(env))
 
 
 async def measure_build_cache(env: BuildEnv) -> DiskUsage:
-    """Return the disk usage of the build caches that an environment covers."""
+    """Return the disk usage of the build caches visible in `env`."""
     return sum_build_cache([_to_build_cache(entry) for entry in await build_usage(env)])
 
 
@@ -91,12 +91,12 @@ def sum_layer_sizes(env: ImagesEnv) -> tuple[int, int]:
     """Return the total bytes of all layers, and the bytes of the layers that containers use."""
     used_image_ids = {ref.image_id for ref in env.container_image_refs()}
     used_chain_ids = {
-        chain
+        chain_id
         for image in env.store.all()
         if image.id in used_image_ids
-        for chain in image.chain_ids
+        for chain_id in image.chain_ids
     }
     sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
     return sum(sizes.values()), sum(
-        size for chain, size in sizes.items() if chain in used_chain_ids
+        size for chain_id, size in sizes.items() if chain_id in used_chain_ids
     )

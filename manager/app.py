@@ -12,7 +12,7 @@ from fastapi.middleware import Middleware
 from manager.access import routes as access_routes
 from manager.access.logins import routes as logins
 from manager.access.oidc import routes as providers
-from manager.access.store import limit_env
+from manager.access.store import build_request_env
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
 from manager.gateway import routes as gateway
@@ -90,7 +90,7 @@ def create_manager_app(
     app = create_app(ROUTERS, access, forwarders, busiest=services.router)
     app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's docs recommend
     app.state.cluster_env = env
-    app.state.limit_env = limit_env
+    app.state.build_request_env = build_request_env
     app.state.retry_rollout = retry_rollout
     app.state.login_failures = FailureLimiter()
     return app

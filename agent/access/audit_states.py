@@ -13,7 +13,7 @@ from engine.wiring import Engine
 from skep.api.access.fields.mounts import is_bind_volume, list_volume_requirements
 from skep.api.access.fields.networks import list_driver_requirements
 from skep.api.access.request import ObjectState, OwnedObject
-from skep.api.audit.core.change import name_entitlements, name_references
+from skep.api.audit.core.change import format_references, list_entitlement_names
 from skep.api.types.access import AccessScope, Entitlement
 
 
@@ -50,13 +50,13 @@ def _describe_container(
         for binding in bindings or ()
     )
     references = {
-        *name_references("host-path", (mount.source for mount in mounts if mount.kind == "bind")),
-        *name_references("host-path", map(_find_host_path, volumes)),
-        *name_references("volume", (volume.name for volume in volumes)),
-        *name_references("network", (network.name for network in networks)),
-        *name_references("container", (other.name for other in joined)),
-        *name_references("device", (device.PathOnHost for device in host.Devices or ())),
-        *name_references("port", ports),
+        *format_references("host-path", (mount.source for mount in mounts if mount.kind == "bind")),
+        *format_references("host-path", map(_find_host_path, volumes)),
+        *format_references("volume", (volume.name for volume in volumes)),
+        *format_references("network", (network.name for network in networks)),
+        *format_references("container", (other.name for other in joined)),
+        *format_references("device", (device.PathOnHost for device in host.Devices or ())),
+        *format_references("port", ports),
     }
     return ObjectState(
         kind="container",
@@ -65,7 +65,7 @@ def _describe_container(
         stack=record.stack,
         fields={"Name": record.name, "Config": record.config, "HostConfig": host},
         references=frozenset(references),
-        entitlements=name_entitlements(
+        entitlements=list_entitlement_names(
             [
                 *list_required_entitlements(env, record, scope),
                 *list_binding_requirements(host, scope),
@@ -81,8 +81,8 @@ def _describe_volume(volume: VolumeRecord, scope: AccessScope | None) -> ObjectS
         id=volume.name,
         name=volume.name,
         stack=volume.stack,
-        references=frozenset(name_references("host-path", [_find_host_path(volume)])),
-        entitlements=name_entitlements(requirements),
+        references=frozenset(format_references("host-path", [_find_host_path(volume)])),
+        entitlements=list_entitlement_names(requirements),
     )
 
 
@@ -94,8 +94,10 @@ def _find_host_path(volume: VolumeRecord) -> str:
 
 def _describe_network(network: NetworkRecord) -> ObjectState:
     subnets = [subnet.subnet for subnet in network.subnets if subnet.is_chosen_by_user]
-    references = name_references("subnet", subnets) | name_references("interface", [network.parent])
-    entitlements = name_entitlements(list_driver_requirements(network.driver, network.options))
+    references = format_references("subnet", subnets) | format_references(
+        "interface", [network.parent]
+    )
+    entitlements = list_entitlement_names(list_driver_requirements(network.driver, network.options))
     return ObjectState(
         kind="network",
         id=network.id,

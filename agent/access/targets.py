@@ -1,4 +1,4 @@
-"""Find the owner of the object that a request to a daemon names."""
+"""Find the owner of the object that a daemon API request targets."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _SHAREABLE_KINDS = ("image", "network", "volume")
 
 
 def find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
-    """Return the object that a request's path names. Errors: NotFound, AmbiguousPrefix."""
+    """Return the object named in a request's path. Errors: NotFound, AmbiguousPrefix."""
     if request.operation.action == "reveal" and request.operation.resource in _SHAREABLE_KINDS:
-        return _find_for_redactor(engine, request)
+        return _find_owner_for_redaction(engine, request)
     return _find_target(engine, request)
 
 
@@ -23,8 +23,8 @@ def _find_target(engine: Engine, request: AccessRequest) -> OwnedObject:
     env, ref = engine.containers, request.target
     match request.operation.path.split("/")[1]:
         case "containers" if ref:
-            recent = env.live.recent_exits.find(ref)
-            record = recent.record if recent else env.store.resolve(ref)
+            recent_exit = env.live.recent_exits.find(ref)
+            record = recent_exit.record if recent_exit else env.store.resolve(ref)
             return OwnedObject(record.stack, record.id, name=record.name)
         case "exec":
             record = env.store.get(get_instance(env, ref).container_id)
@@ -40,19 +40,19 @@ def _find_target(engine: Engine, request: AccessRequest) -> OwnedObject:
             return OwnedObject("")
 
 
-def _find_for_redactor(engine: Engine, request: AccessRequest) -> OwnedObject:
+def _find_owner_for_redaction(engine: Engine, request: AccessRequest) -> OwnedObject:
     """Return the owner of an image, a volume or a network in a response. Errors: NotFound."""
     env, ref, kind = engine.containers, request.target, request.operation.resource
     if kind == "image":
-        return _find_revealing_stack(engine, request)
+        return _find_image_owner(engine, request)
     record = env.volumes.store.find(ref) if kind == "volume" else env.networks.store.find(ref)
     if record is None:
         raise NotFound(f"this node does not know the owner of {ref}")
     return OwnedObject(record.stack)
 
 
-def _find_revealing_stack(engine: Engine, request: AccessRequest) -> OwnedObject:
-    """Return a stack in which the user may reveal an image. Several scopes can share one image."""
+def _find_image_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
+    """Return a stack where the user has `reveal` permission on an image, which scopes may share."""
     images, rights = engine.containers.images, request.rights
     assert rights is not UNRESTRICTED
     # The same name can refer to a different image in each scope, so compare by ID.

@@ -54,7 +54,7 @@ class EngineOverlay:
         self._lock = env.state.update_lock
 
     def network_ids(self) -> set[str]:
-        """Return the ids of the swarm networks that the engine knows."""
+        """Return the ids of the swarm networks known to the engine."""
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
     def is_adopted(self) -> bool:
@@ -101,13 +101,13 @@ class EngineOverlay:
                 self._env.networks, record
             )
         if record is not None and record.is_ingress:
-            await self._leave_ingress(network_id)
+            await self._close_ingress(network_id)
         is_removed = await remove_overlay(self._env, network_id)
         if is_removed:
             self._env.store.dns.drop_restored(network_id)
         return is_removed
 
-    async def _leave_ingress(self, network_id: str) -> None:
+    async def _close_ingress(self, network_id: str) -> None:
         """Stop publishing ports, unless a newer ingress network has taken over."""
         async with self._lock:
             sandbox = self._env.store.sandbox(INGRESS_SANDBOX)
@@ -118,7 +118,7 @@ class EngineOverlay:
                 await close_ingress(self._env)
 
     async def delete_unanswered_flows(self) -> None:
-        """Delete TCP flows to recently retired targets that do not respond, or have weight 0."""
+        """Delete TCP flows to unresponsive, recently retired targets and to zero-weight targets."""
         await delete_unanswered_flows(self._env)
         await reset_zero_weight_connections(self._env)
 
@@ -164,7 +164,7 @@ class EngineOverlay:
         return [] if gateway is None else gateway.list_certificates(service_id)
 
     async def list_draining_tasks(self) -> frozenset[str]:
-        """Return the ids of removed targets that still serve requests from the HTTP gateway."""
+        """Return the ids of removed tasks that still serve requests from the HTTP gateway."""
         gateway = self._env.state.gateway
         return frozenset() if gateway is None else await gateway.list_draining_tasks()
 

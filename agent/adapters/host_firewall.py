@@ -16,13 +16,13 @@ from skep.api.addresses import get_ip_version
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.node_health import NodeProblem
 
-_MAX_NAMED_PORTS: Final = 5
+_MAX_LISTED_PORTS: Final = 5
 
 
 async def check_host_firewall(state: OverlayState) -> list[NodeProblem]:
-    """Return a warning for each chain that drops ports of the routing mesh or of the gateway."""
+    """Return a warning for each chain that drops traffic to routing mesh or gateway ports."""
     flows = _list_flows(state)
-    return await asyncio.to_thread(find_closed_ports, flows) if flows else []
+    return await asyncio.to_thread(find_blocked_ports, flows) if flows else []
 
 
 def _list_flows(state: OverlayState) -> set[PortFlow]:
@@ -50,7 +50,7 @@ def _list_flows(state: OverlayState) -> set[PortFlow]:
     return flows
 
 
-def find_closed_ports(flows: set[PortFlow]) -> list[NodeProblem]:
+def find_blocked_ports(flows: set[PortFlow]) -> list[NodeProblem]:
     """Return a problem for each chain in this thread's network namespace that drops a flow."""
     problems = []
     with closing(NftContext()) as context:
@@ -59,17 +59,17 @@ def find_closed_ports(flows: set[PortFlow]) -> list[NodeProblem]:
             # Send the command as JSON, since a name may contain any character.
             reference = {key: chain[key] for key in ("family", "table", "name")}
             command = json.dumps({"nftables": [{"list": {"chain": reference}}]})
-            with suppress(FirewallFailed):  # the chain may be gone
+            with suppress(FirewallFailed):  # the chain may have been deleted meanwhile
                 listing = json.loads(context.run(command, as_json=True))
                 if dropped := find_dropped_flows(chain, listing, flows):
-                    problems.append(_describe(name, dropped, flows - dropped))
+                    problems.append(_build_problem(name, dropped, flows - dropped))
     return problems
 
 
-def _describe(chain: str, dropped: set[PortFlow], passed: set[PortFlow]) -> NodeProblem:
+def _build_problem(chain: str, dropped: set[PortFlow], allowed: set[PortFlow]) -> NodeProblem:
     ports = sorted({(flow.protocol, flow.published) for flow in dropped})
-    names = ", ".join(_describe_port(port, dropped, passed) for port in ports[:_MAX_NAMED_PORTS])
-    names += " and more" if len(ports) > _MAX_NAMED_PORTS else ""
+    names = ", ".join(_describe_port(port, dropped, allowed) for port in ports[:_MAX_LISTED_PORTS])
+    names += " and more" if len(ports) > _MAX_LISTED_PORTS else ""
     message = (
         f"its own firewall drops the published port {names}: remove the rule that "
         f"`nft list chain {chain}` shows there"
@@ -77,10 +77,10 @@ def _describe(chain: str, dropped: set[PortFlow], passed: set[PortFlow]) -> Node
     return NodeProblem(reason="port-dropped", message=message, is_error=False)
 
 
-def _describe_port(port: Port, dropped: set[PortFlow], passed: set[PortFlow]) -> str:
+def _describe_port(port: Port, dropped: set[PortFlow], allowed: set[PortFlow]) -> str:
     protocol, number = port
     name = f"{number}/{protocol}"
     target = min(flow.translated for flow in dropped if flow[:2] == port)
-    if any(flow[:2] == port for flow in passed):
+    if any(flow[:2] == port for flow in allowed):
         return f"{name} (only the connections that go on to port {target})"
     return name if target in (0, number) else f"{name} (which goes on to port {target})"

@@ -1,6 +1,6 @@
-"""Serve the limited sockets of tasks, in a directory that only root can enter.
+"""Serve each task's limited (restricted API) socket, in a directory that only root can enter.
 
-A socket's mode lets any user connect, so it works for every user of the container that mounts it.
+Each socket is world-writable, so that any user in the container that mounts it can connect.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class LimitedSockets:
 
     async def open(self, task_id: str, principal: Principal) -> str:
         """Serve a task's socket."""
-        path = self._locate(task_id)
+        path = self._get_socket_path(task_id)
         if task_id not in self._servers:
             with ExitStack() as on_failure:
                 try:
@@ -54,7 +54,7 @@ class LimitedSockets:
         """Close a task's socket."""
         if (server := self._servers.pop(task_id, None)) is not None:
             await asyncio.shield(server.abort())
-        await asyncio.to_thread(_delete, self._locate(task_id))
+        await asyncio.to_thread(_delete, self._get_socket_path(task_id))
 
     async def close_all(self) -> None:
         """Close all sockets."""
@@ -62,7 +62,7 @@ class LimitedSockets:
         for task_id in {*self._servers, *(path.stem for path in paths)}:
             await self.close(task_id)
 
-    def _locate(self, task_id: str) -> Path:
+    def _get_socket_path(self, task_id: str) -> Path:
         return self._directory / f"{task_id}{LIMITED_SOCKET_SUFFIX}"
 
 

@@ -55,9 +55,9 @@ class TmpfsTaskFiles:
         """Switch a task's files to new content."""
         await run_in_thread(lambda: self._open_directory(task_id).switch(files))
 
-    async def find_unnotified(self, task_id: str) -> int | None:
+    async def find_pending_generation(self, task_id: str) -> int | None:
         """Return the current generation if the task has not been notified of it."""
-        return await run_in_thread(self._open_directory(task_id).find_unnotified)
+        return await run_in_thread(self._open_directory(task_id).find_pending_generation)
 
     async def mark_notified(self, task_id: str, generation: int) -> None:
         """Record that a task was notified of a generation."""

@@ -25,8 +25,8 @@ from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.services import Service, ServiceSpec
 
-_MAX_NAMES = 10
-_SCHEMA_OF_0_2 = 2
+_MAX_LISTED_SERVICES = 10
+_V0_2_SCHEMA = 2
 
 
 class LevelInfo(Struct, frozen=True, kw_only=True):
@@ -48,7 +48,7 @@ def _has_rollouts(spec: ServiceSpec) -> bool:
     return ROLLOUT_STRATEGY.is_set(spec.Labels)
 
 
-def _has_file_of_mode_zero(spec: ServiceSpec) -> bool:
+def _has_mode_zero_file(spec: ServiceSpec) -> bool:
     container = spec.TaskTemplate.ContainerSpec
     if container is None:
         return False
@@ -69,7 +69,7 @@ def _has_mistyped_label(spec: ServiceSpec) -> bool:
 
 
 def _has_new_label(spec: ServiceSpec) -> bool:
-    return find_missing_feature(WriteRequest("", spec), _SCHEMA_OF_0_2) is not None
+    return find_missing_feature(WriteRequest("", spec), _V0_2_SCHEMA) is not None
 
 
 def _may_start_first(spec: ServiceSpec) -> bool:
@@ -83,12 +83,12 @@ def _mounts_docker_socket(spec: ServiceSpec) -> bool:
     )
 
 
-_IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
+_PREDICATE_BY_CHANGE: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
     changes.ROLLOUT_STATES: _has_rollouts,
     changes.ROLLOUT_STATUS: _has_rollouts,
     changes.ROLLOUT_ENDPOINTS: _has_rollouts,
     changes.ROLLOUT_CONNECTIONS: _has_rollouts,
-    changes.FILE_MODE_ZERO: _has_file_of_mode_zero,
+    changes.FILE_MODE_ZERO: _has_mode_zero_file,
     changes.MISTYPED_LABELS: _has_mistyped_label,
     changes.NEW_LABELS: _has_new_label,
     changes.DRAIN_ORDER: _may_start_first,
@@ -104,7 +104,7 @@ _IS_AFFECTED: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
 
 
 def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
-    """List each behaviour change newer than the level, and the services it currently affects.
+    """List the behaviour changes newer than the compatibility level, and the affected services.
 
     A script may create other services at any time, so a change is listed even if it affects none
     now.
@@ -114,25 +114,27 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
         for change in CHANGES
         if change.is_newer_than(info.level)
         and (info.is_in_swarm or not change.needs_swarm)
-        # The only release without levels that has any of these changes is 0.3.0.
+        # 0.3.0 is the only release that has such changes but lacks compatibility levels.
         and (info.has_levels or change.level is CompatibilityLevel.V0_3)
     ]
-    kept = [change for change in newer if change.is_kept and info.has_levels]
-    if kept:
+    deferred = [change for change in newer if change.is_kept and info.has_levels]
+    if deferred:
         yield UpgradeFinding(
             f"The compatibility level is {info.level}. These changes wait for "
             f"`skep compatibility set {NEWEST_LEVEL}`:"
         )
-        yield from (_describe(change, info.services or ()) for change in kept)
-    if len(kept) < len(newer):
+        yield from (_describe_change(change, info.services or ()) for change in deferred)
+    if len(deferred) < len(newer):
         yield UpgradeFinding(f"These changes since {info.level} apply with the upgrade:")
         yield from (
-            _describe(change, info.services or ()) for change in newer if change not in kept
+            _describe_change(change, info.services or ())
+            for change in newer
+            if change not in deferred
         )
     if info.adds_corrections:
         yield UpgradeFinding("These corrections since 0.3.0 apply with the upgrade:")
         yield from (
-            _describe(change, info.services or ())
+            _describe_change(change, info.services or ())
             for change in CORRECTIONS
             if info.is_in_swarm or not change.needs_swarm
         )
@@ -140,11 +142,15 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
         yield UpgradeFinding("Run this on a manager with a quorum to see the affected services.")
 
 
-def _describe(change: BehaviorChange, services: Sequence[Service]) -> UpgradeFinding:
-    is_affected = _IS_AFFECTED.get(change)
+def _describe_change(change: BehaviorChange, services: Sequence[Service]) -> UpgradeFinding:
+    is_affected = _PREDICATE_BY_CHANGE.get(change)
     names = sorted(
         service.Spec.Name for service in services if is_affected and is_affected(service.Spec)
     )
-    others = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
-    suffix = f" Affected: {', '.join(names[:_MAX_NAMES])}{others}." if names else ""
+    others = (
+        f" and {len(names) - _MAX_LISTED_SERVICES} more"
+        if len(names) > _MAX_LISTED_SERVICES
+        else ""
+    )
+    suffix = f" Affected: {', '.join(names[:_MAX_LISTED_SERVICES])}{others}." if names else ""
     return UpgradeFinding(f"- {change.describe()}{suffix}")

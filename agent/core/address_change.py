@@ -24,14 +24,14 @@ from agent.core.addresses import (
 from agent.core.node_state import AddressSources, KnownManager, SavedNodeState
 from skep.api.types.node_health import NodeProblem
 
-_HELP = '"When an address changes" in docs/cluster-setup.md'
+_DOCS_HINT = '"When an address changes" in docs/cluster-setup.md'
 
 
 class Machine(Struct, frozen=True, kw_only=True):
     """The machine's network state, used to choose a replacement for a lost address.
 
     addresses, link_names:  these include the interfaces that are down.
-    source:                 the local address that reaches another manager; "" if there is none.
+    source:                 the source address of the route to another manager, or "".
     """
 
     host: HostInterfaces
@@ -69,14 +69,14 @@ def list_lost_addresses(state: SavedNodeState, addresses: Collection[str]) -> li
     """Return the node's addresses that the machine no longer has."""
     sources, advertise = state.sources, _get_host(state.advertise)
     local_addresses = state.local, sources.local_data_path
-    own = [
+    node_addresses = [
         advertise if sources.advertise or advertise == state.local else "",
         state.data_path if sources.data_path or state.data_path in local_addresses else "",
         _get_host(state.listen),
     ]
     return [
         address
-        for address in dict.fromkeys(own)
+        for address in dict.fromkeys(node_addresses)
         if address and address not in addresses and is_usable(ip_address(address))
     ]
 
@@ -94,7 +94,7 @@ def replace_lost_addresses(state: SavedNodeState, machine: Machine) -> SavedNode
     if (
         host in lost
         and sources.is_automatic
-        and (fallback := _choose_on_other_interface(state, machine))
+        and (fallback := _choose_fallback_address(state, machine))
     ):
         host = fallback
         sources = replace(sources, advertise=_find_interface(machine.host, host))
@@ -139,7 +139,7 @@ def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -
         reason="address-lost",
         message=f"the machine no longer has the node's address {address}, and {reason}: give it "
         f"the address back, or stop the daemon, replace the address in {node_file}, and start it "
-        f"({_HELP})",
+        f"({_DOCS_HINT})",
     )
 
 
@@ -166,7 +166,7 @@ def _find_replacement(machine: Machine, name: str, lost: str) -> str:
     return candidates[0] if len(candidates) == 1 else ""
 
 
-def _choose_on_other_interface(state: SavedNodeState, machine: Machine) -> str:
+def _choose_fallback_address(state: SavedNodeState, machine: Machine) -> str:
     """Return an address on another interface, or "".
 
     The original interface may just start late, or briefly lack its DHCP lease. So switch only if

@@ -9,7 +9,7 @@ from skep.api.labels import host_access
 from skep.api.types.nodes import EngineDescription, NodeDescription, Platform, PluginDescription
 from skep.api.types.resources import NANO_CPUS_PER_CPU, ResourceObject
 from skep.api.types.system import SystemInfo
-from skep.api.wire_version import version_plugins
+from skep.api.wire_version import build_version_plugins
 
 
 def build_node_description(
@@ -42,7 +42,7 @@ def build_node_description(
             Labels={name: value for name, _, value in labels},
             Plugins=sorted(
                 (
-                    *version_plugins(),
+                    *build_version_plugins(),
                     *([PluginDescription(*DOCKER_PATHS_PLUGIN)] if docker_paths else []),
                     *(
                         PluginDescription(kind, name)

@@ -98,7 +98,7 @@ def _list_requests(cdi_names: list[str], gpus: str) -> Iterator[DeviceRequest]:
 def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
     """Return the principal for all requests on a task's socket. Errors: InvalidSpec."""
     if not (socket.scope or task.Owner):
-        raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
+        raise SOCKET_SCOPE.error(limited_socket.NO_STACK_MESSAGE)
     return Principal(
         PrincipalKind.SERVICE,
         task.ServiceName,

@@ -9,21 +9,28 @@ from skep.api.addresses import overlaps
 from skep.api.subnet_choice import contains, is_default_route, summarize_subnets
 from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
 
-_LOCAL_BLOCKS = ("127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "::1/128", "fe80::/10", "ff00::/8")
+_RESERVED_RANGES = (
+    "127.0.0.0/8",
+    "169.254.0.0/16",
+    "224.0.0.0/4",
+    "::1/128",
+    "fe80::/10",
+    "ff00::/8",
+)
 
 
 def build_host_networks(
     addresses: Iterable[str], routes: Iterable[str], bridge_subnets: Sequence[str]
 ) -> HostNetworks:
-    """Return the networks of these addresses and routes, which are in CIDR form.
+    """Build the host's networks from its addresses and routes, given in CIDR notation.
 
     The subnets of the engine's bridges are listed separately, without the routes into them.
     """
-    excluded = [*_LOCAL_BLOCKS, *bridge_subnets]
-    subnets = _select(addresses, excluded)
+    excluded = [*_RESERVED_RANGES, *bridge_subnets]
+    subnets = _filter_networks(addresses, excluded)
     return HostNetworks(
         subnets=subnets,
-        routes=_select(set(routes).difference(subnets), excluded),
+        routes=_filter_networks(set(routes).difference(subnets), excluded),
         bridges=summarize_subnets(bridge_subnets, MAX_HOST_NETWORKS),
     )
 
@@ -33,7 +40,7 @@ def has_moved(old: HostNetworks | None, new: HostNetworks | None) -> bool:
     return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
 
 
-def _select(cidrs: Iterable[str], excluded: Sequence[str]) -> tuple[str, ...]:
+def _filter_networks(cidrs: Iterable[str], excluded: Sequence[str]) -> tuple[str, ...]:
     """Return the networks outside `excluded`. Nested networks are kept, up to the limit."""
     selected = {
         subnet

@@ -108,7 +108,7 @@ class LinkState(Enum):
 class LinkFailure(Enum):
     """How a direct attempt failed."""
 
-    SILENT = auto()  # no packet came back
+    SILENT = auto()  # no packets were received from the leader
     UNCLEAR = auto()  # the link or the leader may be at fault
     ANSWERED = auto()  # the link works
 
@@ -131,14 +131,14 @@ class LeaderLink(Struct, frozen=True):
 
     def record_failure(self, failure: LinkFailure) -> LeaderLink:
         """Return the state after a direct attempt has failed."""
-        return LeaderLink(_STATE_AFTER[failure], self.address)
+        return LeaderLink(_STATE_BY_FAILURE[failure], self.address)
 
     def record_session(self) -> LeaderLink:
-        """Return the state once any manager has accepted a session."""
+        """Return the state after a session has been established with any manager."""
         return self if self.is_relayed else LeaderLink(LinkState.DIRECT, self.address)
 
 
-_STATE_AFTER = {
+_STATE_BY_FAILURE = {
     LinkFailure.SILENT: LinkState.RELAYED,
     LinkFailure.UNCLEAR: LinkState.SUSPECT,
     LinkFailure.ANSWERED: LinkState.DIRECT,
@@ -152,9 +152,9 @@ _STATE_AFTER = {
 # and extends the leader's timeout.
 
 _PING_INTERVAL_S = 1.5
-# With this factor, the leader receives about as many pings as it would send if it did the pinging.
-_WINDOWS_PER_PING = 2
-_FIRST_DELAY_S, _FAST_MAX_DELAY_S, _SLOW_MAX_DELAY_S = 0.1, 1.0, 8.0
+# With this factor, the nodes together send about as many pings as the leader would send to them.
+_PING_INTERVAL_FACTOR = 2
+_INITIAL_DELAY_S, _FAST_MAX_DELAY_S, _SLOW_MAX_DELAY_S = 0.1, 1.0, 8.0
 _FAST_RETRY_PERIOD_S = 120.0
 _FAST_RETRY_HEARTBEATS = 4
 
@@ -169,7 +169,7 @@ class Failure(Enum):
 
 def get_ping_interval_s(reconnect_window_s: float) -> float:
     """Return how long a session may be idle before the agent checks its connection."""
-    return max(_PING_INTERVAL_S, _WINDOWS_PER_PING * reconnect_window_s)
+    return max(_PING_INTERVAL_S, _PING_INTERVAL_FACTOR * reconnect_window_s)
 
 
 def choose_backoff(
@@ -180,8 +180,8 @@ def choose_backoff(
     outage_s:  the time since the last session; infinite if there has been no session yet, because
                the cluster's size is then unknown.
     """
-    is_recent = outage_s < max(_FAST_RETRY_PERIOD_S, _FAST_RETRY_HEARTBEATS * heartbeat_s)
-    if failure is Failure.UNREACHABLE or (failure is Failure.NOT_REGISTERED and is_recent):
+    is_short_outage = outage_s < max(_FAST_RETRY_PERIOD_S, _FAST_RETRY_HEARTBEATS * heartbeat_s)
+    if failure is Failure.UNREACHABLE or (failure is Failure.NOT_REGISTERED and is_short_outage):
         max_s = min(max(_FAST_MAX_DELAY_S, reconnect_window_s), _SLOW_MAX_DELAY_S)
-        return Backoff(_FIRST_DELAY_S, max_s)
-    return Backoff(_FIRST_DELAY_S, _SLOW_MAX_DELAY_S)
+        return Backoff(_INITIAL_DELAY_S, max_s)
+    return Backoff(_INITIAL_DELAY_S, _SLOW_MAX_DELAY_S)

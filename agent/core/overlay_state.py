@@ -52,7 +52,7 @@ class AppliedUpdates:
         self._networks: dict[str, _Network] = {}
 
     def add(self, update: OverlayUpdate) -> None:
-        """Add an update. The cost depends only on its size."""
+        """Merge an update, in time proportional to the size of that update."""
         if update.is_complete:
             self._networks.clear()
         for change in update.networks:
@@ -101,10 +101,14 @@ def add_certificates(
 
     def fill(service: OverlayService) -> OverlayService:
         assert service.http is not None
-        known = {certificate.names: certificate for certificate in list_certificates(service.id)}
-        wanted = [certificate.names for certificate in service.http.certificates]
-        if known.keys() >= set(wanted):
-            http = replace(service.http, certificates=tuple(known[names] for names in wanted))
+        available = {
+            certificate.names: certificate for certificate in list_certificates(service.id)
+        }
+        required_names = [certificate.names for certificate in service.http.certificates]
+        if available.keys() >= set(required_names):
+            http = replace(
+                service.http, certificates=tuple(available[names] for names in required_names)
+            )
         else:
             http = replace(service.http, certificates=(), hosts=())
         return replace(service, http=http)

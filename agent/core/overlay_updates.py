@@ -94,29 +94,29 @@ class _Delta(Struct, Generic[T], frozen=True):
 
 
 class UpdateFailures:
-    """Tracks which parts of overlay updates failed, before and since the last complete update.
+    """Tracks the overlay resources that failed to apply, before and since the last full resync.
 
-    After a failure, the node requests a complete update. The failure is reported only if it recurs.
+    After a failure, the node requests a full resync. The failure is reported only if it recurs.
     """
 
     def __init__(self) -> None:
         self._reasons: dict[str, str] = {}
-        self._earlier_subjects: frozenset[str] = frozenset()
+        self._previously_failed: frozenset[str] = frozenset()
 
     def record(self, reasons: Mapping[str, str], *, is_complete: bool) -> None:
-        """Record an update's failures; `reasons` maps a part like "the network a" to its error."""
+        """Record an update's errors, keyed by resource description, such as "the network web"."""
         if is_complete:
-            self._earlier_subjects, self._reasons = frozenset(self._reasons), {}
+            self._previously_failed, self._reasons = frozenset(self._reasons), {}
         self._reasons.update(reasons)
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return a problem for each part that has failed again."""
+        """Return a problem for each resource that failed again after a resync."""
         return [
             NodeProblem(
                 reason="network-state-lost",
-                message=f"Skep cannot set up {subject}: {reason}. It keeps trying; until then, "
+                message=f"Skep cannot set up {resource}: {reason}. It keeps trying; until then, "
                 "drain the node",
             )
-            for subject, reason in self._reasons.items()
-            if subject in self._earlier_subjects
+            for resource, reason in self._reasons.items()
+            if resource in self._previously_failed
         ]

@@ -21,8 +21,8 @@ from skep.api.errors import InvalidArgument, NotFound
 from skep.api.labels.secret_variables import (
     find_env_files,
     parse_variables,
-    to_config_path,
-    to_secret_path,
+    resolve_config_path,
+    resolve_secret_path,
 )
 from skep.api.templates.errors import CallError, TemplateError, excerpt
 from skep.api.templates.execute import render
@@ -97,7 +97,7 @@ def build_task_files(
             raise MissingDependency("secret", secret_ref.SecretName or secret_ref.SecretID)
         if secret_ref.File is not None:
             task_secrets[secret_ref.File.Name] = secret.Data
-            path = to_secret_path(secret_ref.File.Name or secret.Name)
+            path = resolve_secret_path(secret_ref.File.Name or secret.Name)
             unexpanded_files.append((secret_ref.File, path, secret))
     for config_ref in spec.Configs:
         config = configs.get(config_ref.ConfigID)
@@ -105,11 +105,11 @@ def build_task_files(
             raise MissingDependency("config", config_ref.ConfigName or config_ref.ConfigID)
         if config_ref.File is not None:
             task_configs[config_ref.File.Name] = config.Data
-            path = to_config_path(config_ref.File.Name or config.Name)
+            path = resolve_config_path(config_ref.File.Name or config.Name)
             unexpanded_files.append((config_ref.File, path, config))
     context = build_template_context(task, node).to_record()
     inputs = _TemplateInputs(context, task_secrets, task_configs, _parse_env(spec.Env))
-    zero_mode = FileTarget().Mode if FILE_MODE_ZERO.is_withheld_at(level) else 0
+    zero_mode = FileTarget().Mode if FILE_MODE_ZERO.is_disabled_at(level) else 0
     return [
         TaskFile(
             target=path,

@@ -1,6 +1,6 @@
 """Convert a task to a container: its name, and the request that creates it.
 
-Source of names, labels and fields: Docker's service containers, as `docker inspect` shows them.
+Names, labels and fields match Docker's service containers, as `docker inspect` shows them.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from agent.core.privileges import build_security_options
 from skep.api.container_templates import TemplateContext, expand_container
 from skep.api.errors import InvalidArgument, NoSuchNetwork, Unsupported
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.labels.table.networks import EARLY_NAMES
+from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.templates.limits import Budget
 from skep.api.types.assignments import AssignedTask, Confinement
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
@@ -33,7 +33,7 @@ from skep.process.times import SECOND_NS
 LABEL_PREFIX = "com.docker.swarm."
 # Marks swarm networks that represent a node's predefined network: host, none or bridge.
 PREDEFINED_LABEL = "com.docker.swarm.predefined"
-_HOST = re.compile(r"[\w.-]+", re.ASCII)
+_HOSTNAME_PATTERN = re.compile(r"[\w.-]+", re.ASCII)
 _RESOURCE_ENV_PREFIX = "DOCKER_RESOURCE_"
 
 
@@ -47,7 +47,7 @@ class TemplateNodeInfo(Struct, frozen=True):
 
 
 class TaskContainer(Struct, frozen=True):
-    """The name, request and owning stack of a container.
+    """A container's name, its create request, and the stack that owns it.
 
     prefers_init: the spec does not set `Init`, so add an init process if one is available.
     """
@@ -95,14 +95,14 @@ def build_task_container(
         HostConfig=host_config,
         NetworkingConfig=_build_networking_config(task, networks),
     )
-    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # unset by older managers
+    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers omit it
     container = TaskContainer(task_name(task), request, owner, task.Confinement, tuple(task.Ports))
     console_size = task.ServiceLabels.get(ONE_OFF_LABEL)
     return container if console_size is None else _as_one_off(container, host_config, console_size)
 
 
 def _as_one_off(container: TaskContainer, host_config: HostConfig, size: str) -> TaskContainer:
-    """Configure a one-off container: stdin closes with the client's, and Ctrl-C is delivered."""
+    """Configure a one-off container: close stdin when the client does, and let Ctrl-C work."""
     if match := re.fullmatch("([0-9]{1,5}),([0-9]{1,5})", size):
         host_config = replace(host_config, ConsoleSize=[int(match[1]), int(match[2])])
     request = replace(container.request, StdinOnce=True, HostConfig=host_config)
@@ -184,7 +184,7 @@ def _build_host_config(task: AssignedTask, spec: ContainerSpec) -> HostConfig:
         Dns=dns.Nameservers or None if dns else None,
         DnsSearch=dns.Search or None if dns else None,
         DnsOptions=dns.Options or None if dns else None,
-        ExtraHosts=_to_extra_hosts([*spec.Hosts, *_list_own_hosts(task, spec)]) or None,
+        ExtraHosts=_to_extra_hosts([*spec.Hosts, *_list_alias_hosts(task, spec)]) or None,
         SecurityOpt=build_security_options(spec.Privileges) or None,
         LogConfig=(
             LogConfig(task.LogDriver.Name, task.LogDriver.Options or None)
@@ -201,12 +201,12 @@ def _check_mount(mount: Mount, task: AssignedTask) -> Mount:
     return mount
 
 
-def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
+def _list_alias_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
     """Return /etc/hosts lines that map the service's aliases to this task (`skep.dns.early`).
 
     A program can then bind to its service name, and its health check never reaches another task.
     """
-    if not EARLY_NAMES.read(task.ServiceLabels):
+    if not DNS_EARLY.read(task.ServiceLabels):
         return []
     addresses = {network.NetworkID: network.Addresses for network in task.Networks}
     taken = {name for line in spec.Hosts for name in line.split()[1:]}
@@ -214,7 +214,9 @@ def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
     for network in task.Spec.Networks:
         for address in addresses.get(network.Target, [])[:1]:
             names = [
-                name for name in network.Aliases if name not in taken and _HOST.fullmatch(name)
+                name
+                for name in network.Aliases
+                if name not in taken and _HOSTNAME_PATTERN.fullmatch(name)
             ]
             taken.update(names)
             lines.append(" ".join([address.partition("/")[0], *names]))
@@ -222,7 +224,7 @@ def _list_own_hosts(task: AssignedTask, spec: ContainerSpec) -> list[str]:
 
 
 def _to_extra_hosts(lines: list[str]) -> list[str]:
-    """Convert lines in the form of hosts(5) to `name:address`, for each of their names."""
+    """Convert hosts(5) lines to `name:address` entries, one per hostname."""
     rows = (line.split() for line in lines)
     return [f"{name}:{address}" for address, *names in filter(None, rows) for name in names]
 
@@ -285,7 +287,7 @@ def is_predefined(network: ClusterNetwork) -> bool:
 def _choose_network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) -> str:
     """Return the network mode: a predefined network's name, else the first network's.
 
-    The ingress network is the mode only for tasks without another network.
+    The ingress network is chosen only if the task has no other network.
     Errors:  NoSuchNetwork: the network was removed, and the task must not use another one instead.
     """
     if missing_ids := [

@@ -11,14 +11,14 @@ from agent.core.addresses import split_host_port
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.health.monitor import HealthMonitor
 from skep.api.errors import SkepError, Unavailable
-from skep.api.path_remedies import PATH_REASONS, describe_remedy
+from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy
 from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 
 _TIMEOUT_S: Final = 3.0
-_STEP_S: Final = 0.5
-_MAX_NAMED_PEERS: Final = 3
+_SLEEP_STEP_S: Final = 0.5
+_MAX_LISTED_PEERS: Final = 3
 
 
 class NoAnswer(Unavailable):
@@ -32,7 +32,7 @@ class NoAnswer(Unavailable):
 class DiagnosisEnv:
     """The node's state and its probes.
 
-    address:            the node's own address for tunnels.
+    address:            the address of this node's overlay tunnel endpoint.
     manager_addresses:  host:port of the other managers.
     check_port:         returns when host:port accepts a connection. Errors: SkepError.
     session_error:      why the node has no session; "" if it has one.
@@ -55,23 +55,27 @@ async def diagnose(env: DiagnosisEnv, *, probes_paths: bool) -> list[NodeProblem
     if env.session_error:
         message = f"it has no session with the leader, and gets no changes: {env.session_error}"
         problems.append(NodeProblem(reason="no-session", message=message))
-    return [*problems, *describe_paths(report, env.address, env.health.hostnames), *report.problems]
+    return [
+        *problems,
+        *describe_broken_paths(report, env.address, env.health.hostnames),
+        *report.problems,
+    ]
 
 
-def describe_paths(
+def describe_broken_paths(
     report: HealthReport, own_address: str, hostnames: Mapping[str, str]
 ) -> list[NodeProblem]:
-    """Group the broken paths by remedy, and return one problem per group."""
+    """Group the broken network paths to peers by remedy, and return one problem per group."""
     groups: dict[tuple[str, str], list[BrokenPath]] = {}
     for path in report.broken_paths:
-        groups.setdefault((PATH_REASONS[path.fault], describe_remedy(path)), []).append(path)
+        groups.setdefault((REASON_BY_FAULT[path.fault], describe_remedy(path)), []).append(path)
     problems = []
     for (reason, remedy), paths in groups.items():
         peers = ", ".join(
             f"{hostnames.get(path.node_id, f'node {path.node_id}')} ({path.address})"
-            for path in paths[:_MAX_NAMED_PEERS]
+            for path in paths[:_MAX_LISTED_PEERS]
         )
-        if (other_count := len(paths) - _MAX_NAMED_PEERS) > 0:
+        if (other_count := len(paths) - _MAX_LISTED_PEERS) > 0:
             peers += f" and {'at least ' if report.has_more_paths else ''}{other_count} more"
         message = f"this node ({own_address}) cannot reach {peers}: {remedy}"
         problems.append(NodeProblem(reason=reason, message=message))
@@ -101,6 +105,6 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
 
 async def expire(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
     """Raise NoAnswer after a timeout. Sleep in steps, so a local stall uses up only one step."""
-    for _ in range(round(timeout_s / _STEP_S)):
-        await clock.sleep(_STEP_S)
+    for _ in range(round(timeout_s / _SLEEP_STEP_S)):
+        await clock.sleep(_SLEEP_STEP_S)
     raise NoAnswer

@@ -31,7 +31,7 @@ _CHECK_INTERVAL_S: Final = 3.0
 _MEASURE_INTERVAL_S: Final = 600.0
 _MAX_FILES_PER_DIRECTORY: Final = 50_000
 _BLOCK_BYTES: Final = 512
-_CONSUMERS: Final = {
+_CONSUMER_BY_DIRECTORY: Final = {
     "containers": Consumer.LOGS,
     "roots": Consumer.CONTAINERS,
     "layers": Consumer.IMAGES,
@@ -108,7 +108,9 @@ class DiskWatch:
                 disk.measured_s is None or now_s > disk.measured_s + _MEASURE_INTERVAL_S
             ):
                 disk.measured_s = now_s
-                disk.largest = await asyncio.to_thread(_find_consumer, self._data_root, disk)
+                disk.largest = await asyncio.to_thread(
+                    _find_largest_consumer, self._data_root, disk
+                )
 
 
 def _read_disks(directories: Mapping[DiskUse, Path]) -> dict[int, _Disk]:
@@ -127,12 +129,12 @@ def _read_disks(directories: Mapping[DiskUse, Path]) -> dict[int, _Disk]:
     return disks
 
 
-def _find_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
-    amounts = dict.fromkeys(_CONSUMERS.values(), 0)
+def _find_largest_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
+    usage_by_consumer = dict.fromkeys(_CONSUMER_BY_DIRECTORY.values(), 0)
     is_complete = True
-    for name, consumer in _CONSUMERS.items():
+    for name, consumer in _CONSUMER_BY_DIRECTORY.items():
         size_bytes, file_count = _measure_tree(data_root / name, disk.device)
-        amounts[consumer] += file_count if disk.lacks_inodes else size_bytes
+        usage_by_consumer[consumer] += file_count if disk.lacks_inodes else size_bytes
         is_complete &= file_count < _MAX_FILES_PER_DIRECTORY
     space = disk.space
     used_bytes, used_inodes = (
@@ -140,7 +142,7 @@ def _find_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
         space.total_inodes - space.free_inodes,
     )
     return find_largest(
-        amounts, used_inodes if disk.lacks_inodes else used_bytes, is_complete=is_complete
+        usage_by_consumer, used_inodes if disk.lacks_inodes else used_bytes, is_complete=is_complete
     )
 
 

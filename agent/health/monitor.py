@@ -1,4 +1,4 @@
-"""Collect the node's faults from their sources, and report them to the leader."""
+"""Collect the node's health problems, and report them to the leader."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from agent.ports.dispatcher import DispatcherClient
 from skep.api.errors import SkepError
-from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, limit_report
+from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, sanitize_report
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 
@@ -26,7 +26,7 @@ _CHECK_TIMEOUT_S: Final = 10.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 
 _MAX_OFFSET_S: Final = 10.0
-_MIN_OFFSET_CHANGE: Final = 0.1
+_MIN_OFFSET_CHANGE_RATIO: Final = 0.1
 _TIME_UNITS: Final = (("days", 86400), ("hours", 3600), ("minutes", 60), ("seconds", 1))
 
 
@@ -45,17 +45,17 @@ class ClockOffset:
         offset_s = (min(max(leader_ns, earliest_ns), latest_ns) - leader_ns) / 1e9
         if not leader_ns:
             self._offset_s = 0.0
-        elif abs(offset_s - self._offset_s) > _MIN_OFFSET_CHANGE * abs(self._offset_s):
+        elif abs(offset_s - self._offset_s) > _MIN_OFFSET_CHANGE_RATIO * abs(self._offset_s):
             self._offset_s = offset_s  # ignore small changes, as each would trigger a report
 
     def list_problems(self) -> list[NodeProblem]:
         """Return a warning if the clocks are far apart."""
-        distance_s = abs(self._offset_s)
-        if distance_s < _MAX_OFFSET_S:
+        abs_offset_s = abs(self._offset_s)
+        if abs_offset_s < _MAX_OFFSET_S:
             return []
-        unit, unit_s = next(unit for unit in _TIME_UNITS if distance_s >= 1.9 * unit[1])
+        unit, unit_s = next(unit for unit in _TIME_UNITS if abs_offset_s >= 1.9 * unit[1])
         message = (
-            f"its clock is about {round(distance_s / unit_s)} {unit} "
+            f"its clock is about {round(abs_offset_s / unit_s)} {unit} "
             f"{'ahead of' if self._offset_s > 0 else 'behind'} the leader's, so certificates and "
             "tokens may be refused: synchronize both clocks, as with `timedatectl set-ntp true`"
         )
@@ -63,11 +63,11 @@ class ClockOffset:
 
 
 class HealthMonitor:
-    """Polls the sources of faults. A source returns cached state, and does no I/O.
+    """Polls the registered problem sources, which return cached state and do no I/O.
 
     spread_s:   the maximum random delay (jitter) of each report, so that the nodes of a large
                 cluster do not all report the same dead peer at once.
-    hostnames:  the names of the unreachable peers by their ids, as last reported by a leader.
+    hostnames:  the hostnames of unreachable peers by node id, as last reported by a leader.
     """
 
     def __init__(self, clock: Clock, random: RandomSource) -> None:
@@ -100,7 +100,7 @@ class HealthMonitor:
         list_broken: Callable[[], Iterable[BrokenPath]],
         probe_now: Callable[[], Awaitable[Iterable[BrokenPath]]] | None = None,
     ) -> None:
-        """Set the source of broken paths. `probe_now` refreshes it at once, for `skep doctor`."""
+        """Set the source of broken network paths. `skep doctor` refreshes it with `probe_now`."""
         self._path_sources["the tunnels"] = list_broken
         if probe_now is not None:
             self._probes["the tunnels"] = probe_now
@@ -110,7 +110,7 @@ class HealthMonitor:
         failures: list[NodeProblem] = []
         paths = _collect(self._path_sources, failures)
         problems = _collect(self._problem_sources, failures)
-        return limit_report(
+        return sanitize_report(
             HealthReport(
                 broken_paths=tuple(paths),
                 problems=(*problems, *failures),
@@ -146,7 +146,7 @@ class HealthMonitor:
                 self._check_results[name] = [describe_failed_check(name, error)]
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
-        """Report each change during a session. Failures are ignored: older leaders reject reports.
+        """Send a report whenever it changes. Errors are not fatal: older leaders reject reports.
 
         The leader discards a report when its session ends, so a healthy node sends nothing.
         """
@@ -169,13 +169,13 @@ class HealthMonitor:
 
 
 def _collect(sources: dict[str, Callable[[], Iterable[T]]], failures: list[NodeProblem]) -> list[T]:
-    found: list[T] = []
+    results: list[T] = []
     for name, source in sources.items():
         try:
-            found += source()
+            results += source()
         except Exception as error:
             failures.append(describe_failed_check(name, error))
-    return found
+    return results
 
 
 def describe_failed_check(name: str, error: Exception) -> NodeProblem:

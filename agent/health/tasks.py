@@ -18,13 +18,13 @@ from engine.containers.record import ContainerRecord
 from engine.core.containers.container_state import Status
 from skep.api.types.assignments import AssignedNetwork
 from skep.api.types.node_health import NodeProblem
-from skep.api.types.tasks import WAITS_FOR_REGISTRY
+from skep.api.types.tasks import PULL_STALLED_PREFIX
 from skep.process.clock import Clock
 from skep.registry.session import RegistryActivity
 
-_BRIEF_COMMIT_S: Final = 5.0
+_COMMIT_GRACE_S: Final = 5.0
 
-_STOPPED: Final = b"T"
+_STATE_STOPPED: Final = b"T"
 
 # Checks are counted instead of seconds, so that a stall of this node is not blamed on the registry.
 _CHECK_INTERVAL_S: Final = 1.0
@@ -40,7 +40,7 @@ async def check_disconnected_tasks(
     problems = []
     for running in list_tasks():
         record = records.get(running.container_id)
-        if record is not None and (names := _list_lost_networks(running, record)):
+        if record is not None and (names := _list_disconnected_networks(running, record)):
             message = (
                 f"task {record.name} was disconnected from its network {', '.join(names)}: replace "
                 f"it with `docker service update --force {running.task.ServiceName}` on a manager"
@@ -49,7 +49,7 @@ async def check_disconnected_tasks(
     return problems
 
 
-def _list_lost_networks(running: RunningTask, record: ContainerRecord) -> list[str]:
+def _list_disconnected_networks(running: RunningTask, record: ContainerRecord) -> list[str]:
     attached = [
         (attachment, network)
         for attachment in running.task.Networks
@@ -83,7 +83,7 @@ async def check_paused_tasks(env: ContainersEnv) -> list[NodeProblem]:
         commit_started_s = env.live.get_or_create(record.id).commit_started_s
         if commit_started_s is None:
             message = f"task {record.name} is paused: run `docker unpause {record.name}` there"
-        elif env.clock.now_s() - commit_started_s >= _BRIEF_COMMIT_S:
+        elif env.clock.now_s() - commit_started_s >= _COMMIT_GRACE_S:
             message = (
                 f"`docker commit` has paused task {record.name}: wait until the commit ends, "
                 "and use `--pause=false` next time"
@@ -95,7 +95,7 @@ async def check_paused_tasks(env: ContainersEnv) -> list[NodeProblem]:
 
 
 async def check_stopped_processes(list_pids: Callable[[], Mapping[str, int]]) -> list[NodeProblem]:
-    """Return a problem for each stopped task. `list_pids` returns init pids by task id."""
+    """Return a problem for each task stopped by a signal. `list_pids` maps task ids to pids."""
     pids = list_pids()
     return await asyncio.to_thread(_find_stopped, pids) if pids else []
 
@@ -108,12 +108,12 @@ def _find_stopped(pids: Mapping[str, int]) -> list[NodeProblem]:
             monitor_state, _ = _read_stat(monitor_pid)
         except OSError:
             continue  # it has just exited
-        if monitor_state == _STOPPED:
+        if monitor_state == _STATE_STOPPED:
             message = (
                 f"a signal has stopped the monitor (conmon) of task {task_id}, so the task blocks "
                 f"when it writes output, and cannot end: run `kill -CONT {monitor_pid}` there"
             )
-        elif state == _STOPPED:
+        elif state == _STATE_STOPPED:
             message = f"a signal has stopped task {task_id}: run `kill -CONT {pid}` there"
         else:
             continue
@@ -132,35 +132,35 @@ class PullWatch:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._silent_hosts: dict[object, str] = {}
+        self._stalled_hosts: dict[object, str] = {}
 
     async def watch(self, activity: RegistryActivity, set_notice: Callable[[str], None]) -> Never:
-        """Set a task's notice while the registry is unresponsive; clear it when cancelled."""
+        """Show a notice in the task's status while the registry is unresponsive; clear on exit."""
         key, answer_count, silent_checks = object(), activity.answer_count, 0
         try:
             while True:
                 await self._clock.sleep(_CHECK_INTERVAL_S)
                 if activity.answer_count != answer_count:
                     answer_count, silent_checks = activity.answer_count, 0
-                    if self._silent_hosts.pop(key, None):
+                    if self._stalled_hosts.pop(key, None):
                         set_notice("")
                 elif activity.awaited_hosts:
                     silent_checks += 1
                     host = activity.awaited_hosts[0]
-                    if silent_checks >= _MAX_SILENT_CHECKS and self._silent_hosts.get(key) != host:
-                        self._silent_hosts[key] = host
-                        set_notice(f"{WAITS_FOR_REGISTRY} {host} does not answer")
+                    if silent_checks >= _MAX_SILENT_CHECKS and self._stalled_hosts.get(key) != host:
+                        self._stalled_hosts[key] = host
+                        set_notice(f"{PULL_STALLED_PREFIX} {host} does not answer")
         finally:
-            if self._silent_hosts.pop(key, None):
+            if self._stalled_hosts.pop(key, None):
                 set_notice("")
 
     def list_problems(self) -> list[NodeProblem]:
-        """Return a problem for each silent registry."""
+        """Return a problem for each unresponsive registry."""
         return [
             NodeProblem(
                 reason="registry-silent",
                 message=f"new tasks wait for their image, because the registry {host} does not "
                 "answer: check the registry, and the node's DNS, firewall and proxy",
             )
-            for host in sorted(set(self._silent_hosts.values()))
+            for host in sorted(set(self._stalled_hosts.values()))
         ]

@@ -13,7 +13,7 @@ from skep.api.types.node_health import NodeProblem
 
 
 class BridgeSubnets:
-    """Passes the swarm's address ranges to the engine, and finds bridges that shadow nodes."""
+    """Passes the swarm's address ranges to the engine, and finds bridges that overlap node IPs."""
 
     def __init__(self, env: NetworksEnv) -> None:
         self._store = env.store
@@ -27,13 +27,13 @@ class BridgeSubnets:
 
     def list_problems(self) -> list[NodeProblem]:
         """Return a problem for each bridge whose subnet contains another node's address."""
-        return [*diagnose_bridges(self._store.all(), self._node_blocks, self._own_address)]
+        return [*find_bridge_conflicts(self._store.all(), self._node_blocks, self._own_address)]
 
 
-def diagnose_bridges(
+def find_bridge_conflicts(
     networks: Sequence[NetworkRecord], node_blocks: Sequence[str], own_address: str
 ) -> Iterator[NodeProblem]:
-    """Yield a problem for each bridge whose subnet contains a block of node addresses."""
+    """Yield a problem for each bridge whose subnet contains a CIDR block of node addresses."""
     for network in networks:
         for record in network.subnets if network.driver == "bridge" else ():
             if not overlaps(record.subnet, node_blocks):

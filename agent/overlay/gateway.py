@@ -1,4 +1,4 @@
-"""Report the state of this node's HTTP gateway to the managers, and detect if it hangs.
+"""Report the state of this node's HTTP gateway to the managers, and detect when it hangs.
 
 Reports carry request counts and problems. Acknowledgements of overlay updates list the draining
 tasks: tasks that were removed from the gateway but still have requests in flight.
@@ -28,7 +28,7 @@ _REPORT_INTERVAL_S = 0.5
 _REPAIR_INTERVAL_S = 2.0
 
 _HANG_TIMEOUT_S: Final = 5.0
-_GATEWAY_HANGS: Final = NodeProblem(
+_HUNG_GATEWAY_PROBLEM: Final = NodeProblem(
     reason="gateway-silent",
     message="its HTTP gateway (HAProxy) hangs: `kill -9` its processes, and it starts again",
 )
@@ -139,10 +139,10 @@ async def _send_report(
     return True
 
 
-async def check_gateway(ask: Callable[[], Awaitable[object]], clock: Clock) -> list[NodeProblem]:
-    """Return a problem if the gateway call `ask` times out."""
+async def check_gateway(query: Callable[[], Awaitable[object]], clock: Clock) -> list[NodeProblem]:
+    """Query the gateway, and return a problem if the query times out."""
     try:
-        await wait_first(ask(), expire(clock, _HANG_TIMEOUT_S))
+        await wait_first(query(), expire(clock, _HANG_TIMEOUT_S))
     except NoAnswer:
-        return [_GATEWAY_HANGS]
+        return [_HUNG_GATEWAY_PROBLEM]
     return []

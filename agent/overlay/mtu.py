@@ -42,7 +42,7 @@ _HOLD_S: Final = 600.0
 class MtuFollower:
     """Lowers the MTU of overlay networks at once, and raises it after a hold time.
 
-    get_addresses:  returns the addresses that may carry the tunnels, the most likely first.
+    get_addresses:  returns the candidate tunnel endpoint addresses, most likely first.
     measured_bytes: the MTU that this node measured and reports to the leader; 0 if at least 1500.
     """
 
@@ -58,8 +58,8 @@ class MtuFollower:
         self._list_interfaces = list_interfaces
         self._get_addresses = get_addresses
         self._interfaces: Sequence[Interface] = ()
-        self._cluster_bytes = 0
-        self._seen_s: dict[int, float] = {}  # when each limit was last in force
+        self._cluster_mtu = 0
+        self._seen_s: dict[int, float] = {}  # when each MTU was last observed
         self._started_s = clock.now_s()
         self._applied: tuple[int, bool] | None = None
         self._has_failed = False
@@ -68,16 +68,16 @@ class MtuFollower:
 
     def set_cluster_mtu(self, link_mtu: int) -> None:
         """Set the smallest link MTU that any node has reported; 0 if there is none."""
-        if link_mtu != self._cluster_bytes:
-            self._cluster_bytes = link_mtu
+        if link_mtu != self._cluster_mtu:
+            self._cluster_mtu = link_mtu
             self._changed.notify()
 
     async def run(self) -> Never:
         """Track the link MTU until cancelled."""
         while True:
-            seen = self._cluster_bytes, list_broken_paths(self._env)
+            seen = self._cluster_mtu, list_broken_paths(self._env)
             await self.update()
-            if seen == (self._cluster_bytes, list_broken_paths(self._env)):
+            if seen == (self._cluster_mtu, list_broken_paths(self._env)):
                 await wait_first(
                     self._clock.sleep(_POLL_INTERVAL_S),
                     self._changed.wait(),
@@ -92,14 +92,16 @@ class MtuFollower:
             log.warning("overlay.interfaces_not_read", error=error.message)
         self.measured_bytes = self._measure()
         now_s = self._clock.now_s()
-        self._seen_s |= dict.fromkeys({self.measured_bytes, self._cluster_bytes} - {0}, now_s)
+        self._seen_s |= dict.fromkeys({self.measured_bytes, self._cluster_mtu} - {0}, now_s)
         self._seen_s = {mtu: at_s for mtu, at_s in self._seen_s.items() if now_s - at_s < _HOLD_S}
-        link_mtu, may_raise = min(self._seen_s, default=0), now_s - self._started_s >= _HOLD_S
-        if (link_mtu, may_raise) != self._applied:
+        link_mtu, may_increase = min(self._seen_s, default=0), now_s - self._started_s >= _HOLD_S
+        if (link_mtu, may_increase) != self._applied:
             if link_mtu != self._env.state.link_mtu:
                 log.info("overlay.link_mtu_changed", link_mtu=link_mtu or _ETHERNET_MTU)
-            self._has_failed = not await set_link_mtu(self._env, link_mtu, may_raise=may_raise)
-            self._applied = None if self._has_failed else (link_mtu, may_raise)
+            self._has_failed = not await set_link_mtu(
+                self._env, link_mtu, may_increase=may_increase
+            )
+            self._applied = None if self._has_failed else (link_mtu, may_increase)
 
     def list_broken_paths(self) -> list[BrokenPath]:
         """Return the broken paths, omitting large-packet loss that the lowered MTU has fixed."""
@@ -108,7 +110,7 @@ class MtuFollower:
             if path.fault is not PathFault.LOSES_LARGE_PACKETS or self._has_failed:
                 paths.append(path)
             elif oversized := tuple(
-                id_ for id_ in path.network_ids if not self._can_fit(id_, path)
+                id_ for id_ in path.network_ids if not self._fits_path_mtu(id_, path)
             ):
                 paths.append(replace(path, network_ids=oversized))
         return paths
@@ -127,11 +129,11 @@ class MtuFollower:
             for interface in self._interfaces
             if address in map(str, interface.addresses)
         )
-        probed = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
-        smallest = min([next(interface_mtus, _ETHERNET_MTU), *probed])
+        probed_mtus = (path.mtu_bytes for path in list_broken_paths(self._env) if path.mtu_bytes)
+        smallest = min([next(interface_mtus, _ETHERNET_MTU), *probed_mtus])
         return max(smallest, MIN_LINK_MTU) if smallest < _ETHERNET_MTU else 0
 
-    def _can_fit(self, network_id: str, path: BrokenPath) -> bool:
+    def _fits_path_mtu(self, network_id: str, path: BrokenPath) -> bool:
         network = self._env.store.find(network_id)
         if network is None:
             return True

@@ -96,14 +96,14 @@ class OverlaySync:
         self._announced_ids: set[str] = set()
         self._pin_counts: Counter[str] = Counter()
         self._release_needed = asyncio.Event()
-        self._release_awaited = asyncio.Event()
-        self._unreleased: Counter[str] = Counter()  # the requested releases, by container id
+        self._release_now = asyncio.Event()
+        self._release_counts: Counter[str] = Counter()  # address releases, by container id
         self._changed = Notifier()
         self._session: tuple[DispatcherClient, str] | None = None
         self._is_stream_opening = False
         self._is_rebuilding = False  # the networks' kernel state was lost, as in a reboot
         self._attaches_in_flight = 0
-        self._awaiting_instance: set[tuple[str, str]] = set()
+        self._local_attaches: set[tuple[str, str]] = set()
         self._no_attach_pending = asyncio.Event()
         self._no_attach_pending.set()
         self._attach_lock = asyncio.Lock()
@@ -143,7 +143,7 @@ class OverlaySync:
         a new leader is elected.
         """
         failures = 0
-        settle_s = min(_SETTLE_HEARTBEATS * self.heartbeat_s, _MAX_SETTLE_S)
+        settle_budget_s = min(_SETTLE_HEARTBEATS * self.heartbeat_s, _MAX_SETTLE_S)
         while failures < (_DRAIN_ATTEMPTS if serves_http else 1):
             if failures:
                 await self._clock.sleep(_DRAIN_RETRY_S)
@@ -152,7 +152,9 @@ class OverlaySync:
                 failures += 1
             elif response.is_draining:
                 failures, serves_http = 0, True
-            elif response.is_settled or (settle_s := settle_s - _SETTLE_TIMEOUT_S) <= 0:
+            elif (
+                response.is_settled or (settle_budget_s := settle_budget_s - _SETTLE_TIMEOUT_S) <= 0
+            ):
                 return
 
     async def _query_settled(self, task_id: str) -> PropagationStatus | None:
@@ -204,18 +206,19 @@ class OverlaySync:
             if not self._attaches_in_flight:
                 self._no_attach_pending.set()
         if is_node_local(attachment.network.Spec):
-            # Do not count this step as in flight, so that a slow plugin blocks no other container.
+            # Create the local network after the attach call is no longer counted as in flight, so
+            # that a slow plugin blocks no other container.
             key = container_id, attachment.network.ID
-            self._awaiting_instance.add(key)
+            self._local_attaches.add(key)
             try:
-                await self._put_until_unused(attachment.network)
+                await self._ensure_network(attachment.network)
             finally:
-                self._awaiting_instance.discard(key)
+                self._local_attaches.discard(key)
         return attachment
 
     def on_detached(self, container_id: str) -> None:
         """Record that a container left a network: its addresses are released soon."""
-        self._unreleased[container_id] += 1
+        self._release_counts[container_id] += 1
         self._release_needed.set()
 
     async def wait_for_release(self, container_id: str | None) -> None:
@@ -225,11 +228,13 @@ class OverlaySync:
         """
 
         def is_done() -> bool:
-            pending = self._unreleased if container_id is None else self._unreleased[container_id]
+            pending = (
+                self._release_counts if container_id is None else self._release_counts[container_id]
+            )
             return self._session is None or not pending
 
         if not is_done():
-            self._release_awaited.set()
+            self._release_now.set()
             await wait_first(self._changed.wait_for(is_done), self._clock.sleep(_RELEASE_TIMEOUT_S))
 
     async def drop_removed_network(self, network_id: str) -> None:
@@ -261,17 +266,17 @@ class OverlaySync:
         self._pin_counts += network_ids
         try:
             for network in networks:
-                await self._put_until_unused(network)
+                await self._ensure_network(network)
             yield
         finally:
             self._pin_counts -= network_ids
 
-    async def _put_until_unused(self, network: ClusterNetwork) -> None:
+    async def _ensure_network(self, network: ClusterNetwork) -> None:
         if (
             network.ID not in self._announced_ids
             and network.ID not in self._data_plane.network_ids()
         ):
-            self._pending_removal.add(network.ID)  # cancelled if the update arrives
+            self._pending_removal.add(network.ID)  # undone if the managers announce the network
         await self._data_plane.put(network, self._address())
 
     async def restore(self) -> None:
@@ -299,7 +304,7 @@ class OverlaySync:
 
     async def run(self) -> None:
         """Delete stale conntrack entries and repair the gateway, with or without a session."""
-        await wait_first(self._age_flows(), self._gateway.repair())
+        await wait_first(self._expire_flows(), self._gateway.repair())
 
     def session_loops(
         self, dispatcher: DispatcherClient, session_id: str
@@ -421,11 +426,11 @@ class OverlaySync:
         self._release_needed.set()
         while True:
             await self._release_needed.wait()
-            self._release_awaited.clear()
+            self._release_now.clear()
             if self._session is not None:
                 async with self._attach_lock:
                     await self._release_unused_addresses(dispatcher, session_id)
-            await wait_first(self._clock.sleep(_RELEASE_INTERVAL_S), self._release_awaited.wait())
+            await wait_first(self._clock.sleep(_RELEASE_INTERVAL_S), self._release_now.wait())
 
     async def _release_unused_addresses(
         self, dispatcher: DispatcherClient, session_id: str
@@ -433,18 +438,18 @@ class OverlaySync:
         # Wait for pending attach calls: their addresses are not listed yet, and would be released.
         await self._no_attach_pending.wait()
         self._release_needed.clear()
-        pending_releases = self._unreleased.copy()
+        pending_releases = self._release_counts.copy()
         try:
             await dispatcher.keep_attachments(
-                session_id, self._data_plane.attachments() | self._awaiting_instance
+                session_id, self._data_plane.attachments() | self._local_attaches
             )
         except BaseException:
             self._release_needed.set()
             raise
-        self._unreleased -= pending_releases
+        self._release_counts -= pending_releases
         self._changed.notify()
 
-    async def _age_flows(self) -> None:
+    async def _expire_flows(self) -> None:
         polls = [self._data_plane.delete_unanswered_flows] * _POLLS_PER_FLOW_AGING
         for delete_flows in cycle([*polls, self._data_plane.age_flows]):
             await self._clock.sleep(_FLOW_POLL_S)

@@ -92,7 +92,7 @@ class PublishLogsMessage:
     """A chunk of a task's log, or an error message in `problem`.
 
     `data` holds whole log frames, and `position` is the position in the log after them.
-    Later messages have no line older than `watermark_ns`.
+    No later message contains a line older than `watermark_ns`.
     """
 
     data: bytes = b""
@@ -226,7 +226,7 @@ class DispatcherClient(Protocol):
         ...
 
     def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
-        """Yield the access policy, users and credentials: all of them first, then changes."""
+        """Yield the access policy, users and credentials: the full state first, then changes."""
         ...
 
     async def confirm_access(self, session_id: str, sequence: int) -> None:
@@ -250,7 +250,7 @@ class DispatcherClient(Protocol):
         ...
 
     async def report_inventory(self, report: InventoryReport) -> InventoryReply:
-        """Report this node's named volumes. Errors: a manager before 0.4.0 refuses the call."""
+        """Report this node's named volumes. Errors: SkepError from a manager before 0.4.0."""
         ...
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
@@ -304,12 +304,12 @@ class RelayRoute(Struct, frozen=True, kw_only=True):
 
 
 class Relays(Protocol):
-    """Opens routes through followers."""
+    """Opens routes to the leader through follower managers."""
 
     def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AbstractAsyncContextManager[RelayRoute]:
-        """Open a route for the duration of the block. Established connections stay open after.
+        """Open a route for the duration of the block. Established connections outlive it.
 
         Errors:  SkepError if the manager does not relay; Unsupported if it predates 0.4.0.
         """

@@ -71,18 +71,18 @@ class TaskFiles(Protocol):
     def locate(
         self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
     ) -> dict[str, str]:
-        """Return the host path of each file that `write` stores, by its target."""
+        """Map the target of each file to the host path at which `write` stores it."""
         ...
 
     async def switch(self, task_id: str, files: Sequence[TaskFile]) -> None:
-        """Atomically replace the content of a task's switchable files. Errors: Internal.
+        """Atomically replace the files that were written with `is_switchable`. Errors: Internal.
 
         This starts a new *generation* of the files, unless their content is unchanged.
         """
         ...
 
-    async def find_unnotified(self, task_id: str) -> int | None:
-        """Return the current generation unless the task was notified of it. Errors: Internal."""
+    async def find_pending_generation(self, task_id: str) -> int | None:
+        """Return the current generation; None if the task was notified of it. Errors: Internal."""
         ...
 
     async def mark_notified(self, task_id: str, generation: int) -> None:
@@ -103,7 +103,7 @@ class TaskFiles(Protocol):
 
 
 class CredentialFiles(Protocol):
-    """Files in memory that survive a restart of the daemon. Errors of all calls: Internal.
+    """In-memory files that survive a daemon restart. All calls raise Internal on failure.
 
     A path is `ENTRY` or `ENTRY/NAME`. Only root can read an entry, unless a container mounts it.
     """

@@ -17,7 +17,7 @@ SOURCE_VARIABLE = "_SKEP_ROOTLESS_CONFIG"
 
 
 class ConfigSource(Struct, frozen=True, kw_only=True):
-    """The inputs of the configuration.
+    """The directories, config file and flags from which the configuration is built.
 
     The supervisor resolves them and passes them on in `SOURCE_VARIABLE`, because the user appears
     as root inside the namespaces.
@@ -36,12 +36,12 @@ class ConfigSource(Struct, frozen=True, kw_only=True):
 
     @property
     def default_data_root(self) -> Path:
-        """The default data root, nested in the private `data_dir` as it is group-traversable."""
+        """The default data root. It is group-traversable, so it lies in the private `data_dir`."""
         return Path(self.data_dir, "data")
 
 
 def locate_config(file: Path | None, flags: dict[str, Any]) -> ConfigSource:
-    """Return the current user's directories, with the command line's file and flags."""
+    """Build the config source from the user's XDG directories and the command-line options."""
     return ConfigSource(
         config_dir=str(get_xdg_dir("XDG_CONFIG_HOME", ".config") / "skep"),
         data_dir=str(get_xdg_dir("XDG_DATA_HOME", ".local/share") / "skep"),
@@ -55,10 +55,10 @@ def read_rootless_config(source: ConfigSource) -> DaemonConfig:
     """Read the file, and apply flags and defaults. Errors: InvalidConfiguration, NeedsRoot."""
     path = Path(source.file or Path(source.config_dir, "daemon.json"))
     values = read_file(path, must_exist=bool(source.file))
-    return build_with_flags(values, source.flags, path, partial(_build, source, path))
+    return build_with_flags(values, source.flags, path, partial(_build_with_defaults, source, path))
 
 
-def _build(source: ConfigSource, path: Path, values: dict[str, Any]) -> DaemonConfig:
+def _build_with_defaults(source: ConfigSource, path: Path, values: dict[str, Any]) -> DaemonConfig:
     build_config(values, path)  # validates the types
     values = apply_rootless_defaults(
         values, data_root=source.default_data_root, socket=Path(source.runtime_dir, SOCKET_NAME)

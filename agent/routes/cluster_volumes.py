@@ -21,7 +21,7 @@ from skep.api.errors import Unavailable
 from skep.api.filters import Filters, passes_label_filters
 from skep.api.http.principals import (
     build_principal_headers,
-    delegate_record,
+    delegate_audit,
     get_principal,
     get_rights,
 )
@@ -65,7 +65,7 @@ class ManagerVolumes:
         target = f"/volumes/{quote(ref, safe='')}?".encode() + scope["query_string"]
         request = ManagerRequest(self.request.method.encode(), target, headers, body)
         response = await fetch(self.manager, request)
-        delegate_record(scope)
+        delegate_audit(scope)
         media_type = "application/json" if response.body else None
         return Response(response.body, response.status, media_type=media_type)
 

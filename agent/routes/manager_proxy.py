@@ -25,9 +25,9 @@ from skep.api.access.table import OPERATIONS, find_operation
 from skep.api.http.bodies import (
     BufferedResponse,
     StreamResponse,
+    cancel_on_disconnect,
     get_header,
     read_body,
-    while_connected,
 )
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import build_principal_headers, get_principal
@@ -107,7 +107,7 @@ async def relay_to_manager(
         manager_request = replace(manager_request, wants_upgrade=True)
     async with AsyncExitStack() as stack:
         # If the client disconnects before the response starts, stop waiting.
-        response = await while_connected(
+        response = await cancel_on_disconnect(
             request, stack.enter_async_context(env.manager.send(manager_request))
         )
         if response.hijacked is not None:
@@ -120,7 +120,7 @@ async def relay_to_manager(
                 if body is None
                 else body
             )
-            await while_connected(request, env.wait_for_role_change(node_id.decode()))
+            await cancel_on_disconnect(request, env.wait_for_role_change(node_id.decode()))
         if warnings and response.status < 300:
             body = body or b"".join([chunk async for chunk in response.iter_chunks()])
             body = with_warnings(body, warnings)

@@ -34,7 +34,7 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse, body
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import (
-    delegate_record,
+    delegate_audit,
     get_annotations,
     get_operation,
     get_principal,
@@ -137,7 +137,7 @@ def _delegate_audit(env: NodeNetworksEnv, request: Request) -> NodeNetworksEnv:
     return dataclasses.replace(
         env,
         principal=get_principal(request.scope),
-        on_forwarded=partial(delegate_record, request.scope),
+        on_forwarded=partial(delegate_audit, request.scope),
     )
 
 

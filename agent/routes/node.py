@@ -1,4 +1,4 @@
-"""Skep's routes about this node: its health, its audit log and its compatibility level."""
+"""Skep-specific routes for this node's health, audit log and compatibility level."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ _AUDIT_PARAMETERS = {
 
 @router.get("/skep/health", openapi_extra=describe(NodeDiagnosis))
 async def get_node_health(request: Request, query: Query) -> JsonResponse:
-    """List the problems that this node sees. With `probe`, it tests its tunnels first."""
+    """List the problems detected on this node. With `probe`, test its tunnels first."""
     env: SwarmEnv = request.app.state.swarm_env
     if (node := env.membership.node) is None:
         return JsonResponse(NodeDiagnosis([]))
     problems, manager_problems = await asyncio.gather(
-        node.diagnose(probes_paths=query.boolean("probe")), _check_own_manager(env)
+        node.diagnose(probes_paths=query.boolean("probe")), _check_local_manager(env)
     )
     findings = [
         Finding(
@@ -59,7 +59,7 @@ async def get_node_health(request: Request, query: Query) -> JsonResponse:
     return JsonResponse(NodeDiagnosis(findings))
 
 
-async def _check_own_manager(env: SwarmEnv) -> list[NodeProblem]:
+async def _check_local_manager(env: SwarmEnv) -> list[NodeProblem]:
     if (status := env.membership.status).manager is not ManagerPhase.SERVING:
         return describe_stopped_manager(status)
     try:
@@ -91,7 +91,7 @@ async def get_node_compatibility(request: Request) -> JsonResponse:
 async def post_node_compatibility(
     request: Request, wanted: Annotated[Compatibility, body(Compatibility)]
 ) -> JsonResponse:
-    """Set the compatibility level of a node outside a swarm: 409 in a swarm."""
+    """Set a standalone node's compatibility level; respond with 409 if it is in a swarm."""
     node: NodeNetworksEnv = request.app.state.node_networks
     await node.wait_for_status()
     if node.status().in_swarm:

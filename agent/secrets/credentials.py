@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
-class _Holder:
+class _TaskEntry:
     """The credentials of one task, and the loops that keep them current."""
 
     notices: TaskNotices
@@ -56,7 +56,7 @@ class TaskCredentials:
         self.issuer = TokenIssuer(clock)
         self._env = CredentialsEnv(files, clock, random, self.issuer.issue, self._spawn)
         self._on_notice = on_notice
-        self._holders: dict[str, _Holder] = {}
+        self._task_entries: dict[str, _TaskEntry] = {}
         self._group: asyncio.TaskGroup | None = None
         self._pool: VaultPool | None = None
 
@@ -69,7 +69,7 @@ class TaskCredentials:
                 leases = self._open_leases(task_id, await self._env.files.read(entry))
                 if task_id not in active_task_ids:
                     leases.release()
-                    del self._holders[task_id]
+                    del self._task_entries[task_id]
             elif task_id not in active_task_ids:
                 await self._env.files.remove(entry)
 
@@ -80,13 +80,13 @@ class TaskCredentials:
 
     def annotate(self, task_id: str, status: TaskStatus) -> TaskStatus:
         """Return a task's status with any credential problems added."""
-        holder = self._holders.get(task_id)
-        return status if holder is None else holder.notices.annotate(status)
+        task_entry = self._task_entries.get(task_id)
+        return status if task_entry is None else task_entry.notices.annotate(status)
 
     def set_pull_notice(self, task_id: str, text: str) -> None:
         """Set the notice that explains why a task's image pull hangs; "" clears it."""
-        if text or task_id in self._holders:
-            self._ensure_holder(task_id).notices.set_problem("pull", text, "task.pull_hangs")
+        if text or task_id in self._task_entries:
+            self._ensure_task_entry(task_id).notices.set_problem("pull", text, "task.pull_hangs")
 
     async def resolve(
         self, task: AssignedTask, node: TemplateNodeInfo, assigned: Mapping[str, AssignedSecret]
@@ -123,7 +123,7 @@ class TaskCredentials:
         state: TaskState,
         switch_files: Callable[[], Awaitable[None]] | None,
     ) -> None:
-        """Start the loops that a task needs in this state, or release a task that has ended."""
+        """Start the renewal loops for a task's state, or release its credentials if it ended."""
         if state > TaskState.RUNNING:
             self.release(task.ID)
             return
@@ -135,52 +135,52 @@ class TaskCredentials:
 
     def release(self, task_id: str) -> None:
         """Revoke a task's leases and delete its token, in the background."""
-        holder = self._holders.pop(task_id, None)
-        if holder is None:
+        task_entry = self._task_entries.pop(task_id, None)
+        if task_entry is None:
             return
-        for loop in holder.loops.values():
+        for loop in task_entry.loops.values():
             loop.cancel()
-        if holder.leases is not None:
-            holder.leases.release()
-        if holder.token_file is not None:
+        if task_entry.leases is not None:
+            task_entry.leases.release()
+        if task_entry.token_file is not None:
             self._spawn(self._env.files.remove(task_id + IDENTITY_SUFFIX))
 
-    def _ensure_holder(self, task_id: str) -> _Holder:
-        if task_id not in self._holders:
+    def _ensure_task_entry(self, task_id: str) -> _TaskEntry:
+        if task_id not in self._task_entries:
             env = self._env
             notices = TaskNotices(task_id, env.clock, env.random, lambda: self._on_notice(task_id))
-            self._holders[task_id] = _Holder(notices)
-        return self._holders[task_id]
+            self._task_entries[task_id] = _TaskEntry(notices)
+        return self._task_entries[task_id]
 
     def _find_leases(self, task_id: str) -> TaskLeases | None:
-        holder = self._holders.get(task_id)
-        return None if holder is None else holder.leases
+        task_entry = self._task_entries.get(task_id)
+        return None if task_entry is None else task_entry.leases
 
     def _open_leases(self, task_id: str, stored: bytes | None) -> TaskLeases:
         self._pool = self._pool or VaultPool()
-        holder = self._ensure_holder(task_id)
-        holder.leases = TaskLeases(self._env, self._pool, task_id, holder.notices, stored)
-        self._spawn(holder.leases.run())
-        return holder.leases
+        task_entry = self._ensure_task_entry(task_id)
+        task_entry.leases = TaskLeases(self._env, self._pool, task_id, task_entry.notices, stored)
+        self._spawn(task_entry.leases.run())
+        return task_entry.leases
 
     def _open_token_file(self, task: AssignedTask) -> TokenFile | None:
         if not IDENTITY_AUDIENCE.is_set(task.ServiceLabels):
             return None
-        holder = self._ensure_holder(task.ID)
-        if holder.token_file is None and (settings := parse_token_settings(task.ServiceLabels)):
-            holder.token_file = TokenFile(self._env, task.ID, settings, holder.notices)
-        return holder.token_file
+        task_entry = self._ensure_task_entry(task.ID)
+        if task_entry.token_file is None and (settings := parse_token_settings(task.ServiceLabels)):
+            task_entry.token_file = TokenFile(self._env, task.ID, settings, task_entry.notices)
+        return task_entry.token_file
 
     def _start_loop(
         self, task_id: str, name: str, run: Callable[[], Coroutine[Any, Any, None]]
     ) -> None:
-        loops = self._holders[task_id].loops
+        loops = self._task_entries[task_id].loops
         if name not in loops:
             loops[name] = self._spawn(run())
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[SkepError | None]:
         assert self._group is not None
-        task = self._group.create_task(_return_error(work), name="task.credentials")
+        task = self._group.create_task(_capture_error(work), name="task.credentials")
         task.add_done_callback(lambda _: work.close())  # in case it is cancelled before it starts
         return task
 
@@ -188,13 +188,13 @@ class TaskCredentials:
 async def remove_credentials(files: CredentialFiles) -> None:
     """Revoke and delete all credentials, for a node that has left its swarm. Errors: Internal."""
     entries = await files.list_entries()
-    if with_leases := [entry for entry in entries if entry.endswith(LEASES_SUFFIX)]:
-        await revoke_all(files, with_leases)
+    if lease_entries := [entry for entry in entries if entry.endswith(LEASES_SUFFIX)]:
+        await revoke_all(files, lease_entries)
     for entry in entries:
         await files.remove(entry)
 
 
-async def _return_error(work: Awaitable[None]) -> SkepError | None:
+async def _capture_error(work: Awaitable[None]) -> SkepError | None:
     try:
         await work
     except SkepError as error:

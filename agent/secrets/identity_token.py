@@ -17,7 +17,7 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import race, wait_first
 
 # A token is replaced after this fraction of its lifetime. The remainder covers a manager outage.
-_REFRESH_MIN: Final = 0.4
+_REFRESH_FRACTION: Final = 0.4
 _REFRESH_JITTER: Final = 0.1
 
 _SESSION_TIMEOUT_S: Final = 5.0
@@ -65,21 +65,21 @@ class TokenFile:
         self._entry = task_id + IDENTITY_SUFFIX
         self._settings = settings
         self._notices = notices
-        self._refresh_s = 0.0  # refresh at once: the token's age is unknown after a restart
+        self._refresh_at_s = 0.0  # refresh at once: the token's age is unknown after a restart
 
     async def prepare(self) -> TaskFileMount:
-        """Write a token unless the file has a recent one; return the directory's mount.
+        """Write a token unless the current one is still fresh; return the directory's mount.
 
         Waits while no manager is available. Errors: SkepError.
         """
-        if self._refresh_s <= self._env.clock.now_s():
+        if self._refresh_at_s <= self._env.clock.now_s():
             await self._notices.retry("waits for its identity token", self._write, TEMPORARY_ERRORS)
         return TaskFileMount(self._env.files.locate(self._entry), TOKEN_DIR)
 
     async def run(self) -> None:
         """Replace the token whenever it is due, until cancelled."""
         while True:
-            if (delay_s := self._refresh_s - self._env.clock.now_s()) > 0:
+            if (delay_s := self._refresh_at_s - self._env.clock.now_s()) > 0:
                 await self._env.clock.sleep(delay_s)
             await self._notices.retry("cannot refresh the identity token", self._write)
 
@@ -87,5 +87,5 @@ class TokenFile:
         settings, now_s = self._settings, self._env.clock.now_s()
         token = await self._env.issue_token(self._task_id, settings.audience, settings.lifetime_s)
         await self._env.files.write(f"{self._entry}/{settings.file_name}", token.value.encode())
-        fraction = _REFRESH_MIN + _REFRESH_JITTER * self._env.random()
-        self._refresh_s = now_s + token.lifetime_s * fraction
+        fraction = _REFRESH_FRACTION + _REFRESH_JITTER * self._env.random()
+        self._refresh_at_s = now_s + token.lifetime_s * fraction

@@ -10,7 +10,7 @@ import structlog
 from msgspec.structs import replace
 
 from skep.api.errors import Expired, SkepError, Unavailable
-from skep.api.types.tasks import LEASE_ENDING, TaskState, TaskStatus
+from skep.api.types.tasks import LEASE_EXPIRING, TaskState, TaskStatus
 from skep.process.backoff import Backoff, RandomSource
 from skep.process.clock import Clock
 
@@ -26,7 +26,7 @@ _MAX_ERROR_LENGTH: Final = 1000
 
 
 class TaskNotices:
-    """The current problems of one task. They are not persisted, but redetected after a restart."""
+    """A task's current problems ("notices"). Kept in memory, and detected again after a restart."""
 
     def __init__(
         self, task_id: str, clock: Clock, random: RandomSource, on_change: Callable[[], None]
@@ -36,14 +36,14 @@ class TaskNotices:
         self._random = random
         self._on_change = on_change
         self._problems: dict[object, str] = {}
-        self._is_lease_ending = False
+        self._is_lease_expiring = False
 
     def annotate(self, status: TaskStatus) -> TaskStatus:
-        """Return a status with the notices, unless the task has ended or has an error itself."""
+        """Add the notices to a status, unless the task has ended or already has an error."""
         if status.State > TaskState.RUNNING or status.Err:
             return status
         error = "; ".join(sorted(set(self._problems.values())))[:_MAX_ERROR_LENGTH]
-        message = LEASE_ENDING if self._is_lease_ending else status.Message
+        message = LEASE_EXPIRING if self._is_lease_expiring else status.Message
         return replace(status, Message=message, Err=error)
 
     def set_problem(
@@ -59,10 +59,10 @@ class TaskNotices:
             del self._problems[source]
         self._on_change()
 
-    def set_lease_ending(self, is_ending: bool) -> None:
-        """Ask the managers to replace the task, or withdraw the request."""
-        if is_ending != self._is_lease_ending:
-            self._is_lease_ending = is_ending
+    def set_lease_expiring(self, is_ending: bool) -> None:
+        """Set or clear the status message that asks the managers to replace the task."""
+        if is_ending != self._is_lease_expiring:
+            self._is_lease_expiring = is_ending
             self._on_change()
 
     async def retry(

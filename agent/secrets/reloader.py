@@ -1,4 +1,4 @@
-"""Give a running task new secrets and configs: switch its files, signal it, and check its health.
+"""Reload a running task's secrets and configs: replace its files, signal it, and check its health.
 
 The managers request a *reload* by sending the task with new references and a new `ReloadNumber`.
 The node reports twice: when the task was signalled, and when it has stayed healthy afterwards.
@@ -49,7 +49,7 @@ class ReloaderEnv:
 
 
 class Reloader:
-    """Keeps the files of one task current."""
+    """Keeps one task's secret and config files up to date."""
 
     def __init__(self, env: ReloaderEnv, task: AssignedTask) -> None:
         self._env = env
@@ -72,27 +72,29 @@ class Reloader:
         await self._env.clock.sleep(SETTLE_S)
         self._may_signal.set()
         try:
-            await self._notify()  # the daemon may have been killed between a switch and its signal
+            await (
+                self._signal_if_changed()
+            )  # the daemon may have been killed between a switch and its signal
         except SkepError as error:
             log.warning("task.not_signalled", task=task_name(self._task), error=error.message)
         if last is None or last.IsHealthy or last.Err:
-            await self._wait_for_request(0 if last is None else last.Number)
+            await self._wait_for_reload_request(0 if last is None else last.Number)
         while True:
             number = self._task.ReloadNumber
-            await wait_first(self._reload(number, report), self._wait_for_request(number))
-            await self._wait_for_request(number)
+            await wait_first(self._reload(number, report), self._wait_for_reload_request(number))
+            await self._wait_for_reload_request(number)
 
     async def refresh(self) -> None:
-        """Build the task's files again, switch to them, and signal the task if they differ.
+        """Rebuild and replace the task's files, and signal the task if they have changed.
 
-        The signal waits until the task runs. Errors: SkepError.
+        The signal is deferred until the task is running. Errors: SkepError.
         """
         async with self._switch_lock:
             await self._env.files.switch(self._task.ID, await self._env.build_files(self._task))
         await self._may_signal.wait()
-        await self._notify()
+        await self._signal_if_changed()
 
-    async def _wait_for_request(self, last_number: int) -> None:
+    async def _wait_for_reload_request(self, last_number: int) -> None:
         # Accept any different number: it decreases if the managers are restored from a backup.
         await self._changed.wait_for(lambda: self._task.ReloadNumber != last_number)
 
@@ -111,13 +113,13 @@ class Reloader:
             log.warning("task.not_reloaded", task=task_name(self._task), error=error.message)
             await report(ReloadStatus(Number=number, Err=error.message))
 
-    async def _notify(self) -> None:
-        """Signal the task if the last file switch is unannounced. Delivery is at-least-once."""
+    async def _signal_if_changed(self) -> None:
+        """Signal the task if its files changed since the last signal. Delivery is at-least-once."""
         signal = get_change_signal(self._task.ServiceLabels)
         if not signal:
             return
         async with self._signal_lock:
-            generation = await self._env.files.find_unnotified(self._task.ID)
+            generation = await self._env.files.find_pending_generation(self._task.ID)
             if generation is not None:
                 await self._env.executor.signal(self._require_container(), signal)
                 await self._env.files.mark_notified(self._task.ID, generation)

@@ -1,4 +1,4 @@
-"""Take a reading shortly before each heartbeat, which carries the usage since the previous one."""
+"""Sample resource usage shortly before each heartbeat, so that the heartbeat can report it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 # How long before a heartbeat the reading starts. A late reading waits for the next heartbeat.
-_LEAD_S = 0.3
+_LEAD_TIME_S = 0.3
 # With a very short heartbeat period, only some heartbeats carry samples.
 _MIN_INTERVAL_S = 2.0
 
@@ -23,7 +23,7 @@ _MIN_INTERVAL_S = 2.0
 class UsageSampler:
     """Samples usage for the heartbeats of a session. A heartbeat never waits for it.
 
-    `period_s` is the minimum time between readings, which the leader of a large cluster sets.
+    `period_s` is the minimum time between readings; the leader sets it in a large cluster.
     """
 
     def __init__(self, read: Callable[[], Awaitable[CounterReading]], clock: Clock) -> None:
@@ -46,11 +46,11 @@ class UsageSampler:
             await self._clock.sleep(self._due_s - self._clock.now_s())
 
     def schedule(self, delay_s: float) -> None:
-        """Schedule a reading for the heartbeat that is sent after this delay, if one is due."""
+        """Schedule a reading, if one is due, just before the heartbeat in `delay_s` seconds."""
         due_s = self._clock.now_s() + delay_s
-        since_s = self._clock.now_s() if self._reported is None else self._reported.node.time_s
-        if self._is_failing or due_s - since_s >= self.period_s:
-            self._due_s = due_s - _LEAD_S
+        baseline_s = self._clock.now_s() if self._reported is None else self._reported.node.time_s
+        if self._is_failing or due_s - baseline_s >= self.period_s:
+            self._due_s = due_s - _LEAD_TIME_S
             self._scheduled.set()
 
     def take_report(self) -> UsageReport:

@@ -31,13 +31,13 @@ _AUTOLOCK_TIMEOUT_S = 3.0
 
 
 async def update_saved_addresses(env: SwarmEnv, state: SavedNodeState) -> SavedNodeState:
-    """Return a resuming node's state with the machine's current addresses. It never fails."""
+    """Return a resuming node's state with the machine's current addresses. Errors are logged."""
     try:
         machine = await _inspect_machine(env, source="")
     except SkepError as error:
         log.warning("swarm.addresses_not_checked", error=error.message)
         return state
-    return await _save_change(env, state, replace_lost_addresses(state, machine))
+    return await _save_if_changed(env, state, replace_lost_addresses(state, machine))
 
 
 async def follow_addresses(env: SwarmEnv) -> Never:
@@ -71,7 +71,7 @@ async def check_addresses(env: SwarmEnv, node: SwarmNode, addresses: frozenset[s
         source = await env.find_connected_source(list_other_managers(state))
         machine = await _inspect_machine(env, source)
         if replace_lost_addresses(state, machine) != state:
-            if await _would_lock(env, node):
+            if await _would_lock_manager(env, node):
                 problems = [describe_pending_restart(address) for address in lost]
             else:
                 await _restart(env, node, machine)
@@ -95,7 +95,7 @@ async def _inspect_machine(env: SwarmEnv, source: str) -> Machine:
     )
 
 
-async def _would_lock(env: SwarmEnv, node: SwarmNode) -> bool:
+async def _would_lock_manager(env: SwarmEnv, node: SwarmNode) -> bool:
     """Return whether a restart would lock a manager that is currently serving clients."""
     if env.has_auto_unlock or node.status.manager is not ManagerPhase.SERVING:
         return False
@@ -107,19 +107,21 @@ async def _would_lock(env: SwarmEnv, node: SwarmNode) -> bool:
 
 
 async def _restart(env: SwarmEnv, node: SwarmNode, machine: Machine) -> None:
-    """Replace the node, as a restart of the daemon would. Its tasks keep running."""
+    """Restart the swarm node with its new addresses. Its tasks keep running."""
     async with env.membership.lock:
         if env.membership.node is not node:
             return
         await node.pause()
         await node.stop()
-        state = await _save_change(env, node.state, replace_lost_addresses(node.state, machine))
-        successor = await env.new_node(state)
-        env.membership.replace_node(successor)
-        successor.start(ResumeSwarm())
+        state = await _save_if_changed(env, node.state, replace_lost_addresses(node.state, machine))
+        new_node = await env.new_node(state)
+        env.membership.replace_node(new_node)
+        new_node.start(ResumeSwarm())
 
 
-async def _save_change(env: SwarmEnv, old: SavedNodeState, new: SavedNodeState) -> SavedNodeState:
+async def _save_if_changed(
+    env: SwarmEnv, old: SavedNodeState, new: SavedNodeState
+) -> SavedNodeState:
     if new != old:
         log.warning(
             "swarm.address_changed",

@@ -25,8 +25,8 @@ class RelayUnavailable(Unavailable):
     """The leader is unreachable, both directly and through the follower that sent the redirect."""
 
     def __init__(self, leader_address: str, relay_address: str, error: SkepError) -> None:
-        is_old = isinstance(error, Unsupported)
-        reason = "it runs a release before 0.4.0" if is_old else error.message
+        is_old_release = isinstance(error, Unsupported)
+        reason = "it runs a release before 0.4.0" if is_old_release else error.message
         super().__init__(
             f"failed to connect to the leader at {leader_address}, and the manager at "
             f"{relay_address} does not relay: {reason}"
@@ -34,7 +34,7 @@ class RelayUnavailable(Unavailable):
 
 
 class Detour:
-    """Holds the relay route of the current session, if it has one."""
+    """Holds the current session's relay route to the leader, if the direct link is down."""
 
     def __init__(self, relays: Relays, clock: Clock) -> None:
         self._relays = relays
@@ -45,7 +45,7 @@ class Detour:
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AsyncIterator[None]:
-        """Relay the block's new leader connections through a follower. Errors: RelayUnavailable."""
+        """Relay new connections to the leader while the block runs. Errors: RelayUnavailable."""
         async with AsyncExitStack() as stack:
             try:
                 self._route = await stack.enter_async_context(
@@ -60,7 +60,7 @@ class Detour:
                 self._route = None
 
     async def close(self) -> None:
-        """Close the connections that have outlasted their route, such as a tunnel."""
+        """Close relayed connections that outlived their route, such as tunnels."""
         await self._relays.close()
 
     def resolve(self, address: str) -> str:

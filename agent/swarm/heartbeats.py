@@ -23,10 +23,10 @@ _TIMEOUT_S = 120.0
 class Heartbeats:
     """Sends one session's heartbeats and pings.
 
-    send:                   takes a timeout; returns the seconds until the next heartbeat.
-    before_send:            receives the seconds until a heartbeat is sent.
-    ping:                   takes a timeout; None for a connection to the local manager.
-    wait_for_other_leader:  takes the expected response time; returns if the leader has changed.
+    send:                   sends a heartbeat with a timeout; returns the next heartbeat period.
+    before_send:            called with the delay in seconds until the next heartbeat.
+    ping:                   pings the leader with a timeout; None if the manager is local.
+    wait_for_other_leader:  given the expected latency, returns once the leader has changed.
     """
 
     clock: Clock
@@ -38,7 +38,7 @@ class Heartbeats:
     wait_for_other_leader: Callable[[float], Awaitable[LeaderRedirect]]
 
     async def run(self, period_s: float, response_s: float) -> LeaderRedirect:
-        """Send heartbeats; return if a response is late because the cluster has another leader.
+        """Send heartbeats until a response is late because the leader changed; return a redirect.
 
         response_s:  the latency of the leader's last response.
         """
@@ -56,7 +56,7 @@ class Heartbeats:
             period_s, response_s = outcome, self.clock.now_s() - sent_s
 
     async def _ping_for(self, duration_s: float, response_s: float) -> LeaderRedirect | None:
-        """Ping the leader for `duration_s`, or until the cluster has another leader."""
+        """Ping the leader for `duration_s`, or until the leader changes."""
         end_s = self.clock.now_s() + duration_s
         interval_s = get_ping_interval_s(self.get_reconnect_window_s())
         while self.ping is not None and end_s - self.clock.now_s() > interval_s:

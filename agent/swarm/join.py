@@ -105,7 +105,7 @@ def _validate(request: SwarmJoinRequest) -> None:
 
 
 class BehindNat(InvalidArgument):
-    """The managers see this machine at an address that it does not have."""
+    """The source address that the managers see is not one of this machine's addresses."""
 
     def __init__(self, chosen: str, seen: str) -> None:
         super().__init__(
@@ -130,7 +130,7 @@ async def check_not_behind_nat(
     own = await env.list_addresses()
     for remote in remotes:
         try:
-            seen = await _find_foreign_source(env, remote, token, own)
+            seen = await _find_nat_address(env, remote, token, own)
         except SkepError as error:
             log.debug("swarm.nat_not_checked", manager=remote, error=error.message)
             continue
@@ -139,14 +139,16 @@ async def check_not_behind_nat(
         return
 
 
-async def _find_foreign_source(env: SwarmEnv, remote: str, token: str, own: Collection[str]) -> str:
+async def _find_nat_address(env: SwarmEnv, remote: str, token: str, own: Collection[str]) -> str:
     """Return the source address that a manager sees if every direct path is NATed; else ""."""
-    first = await env.ask_source_address(remote, token)
-    if first.source in own:
+    first_response = await env.ask_source_address(remote, token)
+    if first_response.source in own:
         return ""
     seen = ""
-    for address in first.direct_addresses:
-        response = first if address == remote else await env.ask_source_address(address, token)
+    for address in first_response.direct_addresses:
+        response = (
+            first_response if address == remote else await env.ask_source_address(address, token)
+        )
         if response.source in own:
             return ""
         seen = response.source

@@ -22,7 +22,7 @@ from engine.access.networks import NetworkGuard
 from engine.core.networks.network_filters import matches
 from engine.core.networks.network_options import DRIVERS, find_unknown_options, parse_options
 from engine.networks import swarm_scope
-from engine.networks.create import NetworkExists, create, names_plugin
+from engine.networks.create import NetworkExists, create, requires_plugin
 from engine.networks.env import NetworksEnv
 from engine.networks.inspect import inspect, list_networks
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
@@ -146,10 +146,12 @@ async def inspect_node_network(
     record = env.engine.store.find(cluster_network.Id)
     network = replace(cluster_network, Containers={})
     if record is not None:
-        on_node = await inspect(_get_unrestricted_env(env), record.id)  # authorized by the manager
-        network = replace(network, Containers=on_node.Containers)
+        local_network = await inspect(
+            _get_unrestricted_env(env), record.id
+        )  # authorized by the manager
+        network = replace(network, Containers=local_network.Containers)
         if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
-            network = replace(on_node, Created=network.Created, Services=network.Services)
+            network = replace(local_network, Created=network.Created, Services=network.Services)
     return env.guard.hide_other_containers(network) if env.guard is not UNRESTRICTED else network
 
 
@@ -173,7 +175,7 @@ async def create_node_network(
     _require_manager(env)
     if any(
         record.name == request.Name
-        for record in env.engine.store.whole.all()
+        for record in env.engine.store.unfiltered.all()
         if record.scope == LOCAL
     ):
         raise NetworkExists(request.Name)
@@ -185,13 +187,13 @@ async def create_node_network(
 
 
 async def _check_driver(env: NodeNetworksEnv, request: NetworkCreateRequest) -> str:
-    """Reject a swarm network that no node could create; return a warning."""
+    """Validate a swarm network's driver and options; return a warning about unknown options."""
     driver, options = request.Driver, request.Options or {}
-    # Skip restricted users: the manager denies them plugins, and they must not learn which exist.
+    # Skip this for restricted users: they may not use plugins, and must not learn which exist.
     if (
         driver not in {"", _OVERLAY}
         and env.guard is UNRESTRICTED
-        and names_plugin(env.engine, request)
+        and requires_plugin(env.engine, request)
     ):
         await (await env.engine.drivers.load_plugins(driver)).resolve_plugins(request)
     if driver not in DRIVERS:
@@ -207,8 +209,9 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
     if local_record is not None:
         if env.guard is not UNRESTRICTED:
             env.guard.check_removal(local_record)
-        for other in env.engine.store.whole.all():
-            # Remove unused instances first: they outlive their last container by a few seconds.
+        for other in env.engine.store.unfiltered.all():
+            # First remove the unused local instances of swarm networks that take their config from
+            # this network: they outlive their last container by a few seconds.
             if other.is_instance and other.config_from == local_record.name:
                 await swarm_scope.remove_instance(_get_unrestricted_env(env), other)
         await remove(env.engine, local_record.id)
@@ -219,10 +222,10 @@ async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
         _require_manager(env)
     await env.overlay.state.attachments.wait_for_release(None)
     await _call_manager(env, "DELETE", f"/networks/{quote(ref, safe='')}")
-    await _drop_copies(env, ref)
+    await _remove_local_copies(env, ref)
 
 
-async def _drop_copies(env: NodeNetworksEnv, ref: str) -> None:
+async def _remove_local_copies(env: NodeNetworksEnv, ref: str) -> None:
     """Remove the node's copy of a removed network, so that its name and subnet are free."""
     for record in list(env.engine.store.all()):
         if record.scope == SWARM and ref in {record.id, short_id(record.id), record.name}:
@@ -246,7 +249,7 @@ async def prune_node_networks(
                 await _call_manager(env, "DELETE", f"/networks/{network.Id}")
             except ManagerHttpError:
                 continue
-            await _drop_copies(env, network.Id)
+            await _remove_local_copies(env, network.Id)
             removed = [*removed, network.Name]
     return NetworkPruneResponse(removed or None)
 
@@ -257,12 +260,14 @@ async def _inspect_on_node(env: NodeNetworksEnv, ref: str) -> Network:
 
 
 def _get_unrestricted_env(env: NodeNetworksEnv) -> NetworksEnv:
-    return dataclasses.replace(env.engine, store=env.engine.store.whole)
+    return dataclasses.replace(env.engine, store=env.engine.store.unfiltered)
 
 
 async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
-    """Return whether a network of the cluster is known to have this name."""
-    if any(record.name == name for record in env.engine.store.whole.all() if record.scope == SWARM):
+    """Return whether a swarm network with this name is known to exist."""
+    if any(
+        record.name == name for record in env.engine.store.unfiltered.all() if record.scope == SWARM
+    ):
         return True
     if not name or not is_control_available(env.status()):
         return False
@@ -279,7 +284,7 @@ async def _has_swarm_network(env: NodeNetworksEnv, name: str) -> bool:
 async def _find_local(env: NodeNetworksEnv, ref: str) -> NetworkRecord | None:
     """Return the local-scoped network with this name or id; None if there is none."""
     try:
-        record = env.engine.store.whole.get(ref)
+        record = env.engine.store.unfiltered.get(ref)
     except NoSuchNetwork:
         return None
     is_prefix = ref not in {record.id, record.name}

@@ -1,6 +1,6 @@
 """A swarm node: its certificate, its session, and its manager if it has one.
 
-The certificate defines the role: a manager runs while the certificate has the manager's role. When
+The certificate defines the role: a manager runs while the certificate has the manager role. When
 a session message shows another role, the node requests a new certificate.
 """
 
@@ -65,7 +65,7 @@ class NodeEnv:
     """The dependencies of a node.
 
     follow_events: republishes the local manager's events.
-    set_address_ranges: receives the swarm's pools, its nodes' networks, and this node's address.
+    set_address_ranges: called with the swarm's address pools, the node subnets and this node's IP.
     serve_tunnel:  opens a tunnel to the manager at an address, and serves it until it ends.
     """
 
@@ -189,8 +189,8 @@ class SwarmNode:
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
     async def diagnose(self, *, probes_paths: bool) -> list[NodeProblem]:
-        """Return the problems that this node sees, even if no manager is reachable."""
-        is_lost = self._has_session and not self._env.overlays.is_connected
+        """Return the problems detected on this node, even if no manager is reachable."""
+        is_disconnected = self._has_session and not self._env.overlays.is_connected
         env = DiagnosisEnv(
             health=self._env.health,
             clock=self._env.clock,
@@ -201,7 +201,7 @@ class SwarmNode:
                 if manager.node_id != self.node_id
             ],
             check_port=self._env.dispatchers.check_port,
-            session_error=self._session_error if is_lost or not self._has_session else "",
+            session_error=self._session_error if is_disconnected or not self._has_session else "",
         )
         return await diagnose(env, probes_paths=probes_paths)
 
@@ -220,7 +220,7 @@ class SwarmNode:
                 self._status_deadline_s = 0.0
 
     async def wait_for_networks(self) -> bool:
-        """Wait until the node can attach containers; return False if that needs an operator."""
+        """Wait until the node can attach containers; return False if an operator must intervene."""
         await self._changed.wait_for(lambda: self._has_session or self._needs_operator())
         if self._has_session:
             await self._env.overlays.wait_until_connected()
@@ -286,7 +286,7 @@ class SwarmNode:
         error = None if task.cancelled() else task.exception()
         if error is not None:
             self._fatal_error = str(error)
-            log.error("swarm.failed", error=self._fatal_error, exc_info=_exc_info_of(error))
+            log.error("swarm.failed", error=self._fatal_error, exc_info=_get_exc_info(error))
         self._changed.notify()
 
     async def _run(self, mode: StartMode) -> None:
@@ -382,7 +382,7 @@ class SwarmNode:
                 random=self._env.random,
                 credentials=self._get_credentials,
                 credentials_changed=self._wait_for_new_credentials,
-                build_request=self._build_registration,
+                build_request=self._build_session_request,
                 on_message=self._on_session_message,
                 on_session_lost=self._on_session_lost,
                 session_loops=self._session_loops,
@@ -399,7 +399,7 @@ class SwarmNode:
     def _session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
-        subscriptions = self._tunnels.take_dial_orders(dispatcher.listen_orders(session_id))
+        subscriptions = self._tunnels.handle_dial_orders(dispatcher.listen_orders(session_id))
         return [
             *self._env.worker.session_loops(dispatcher, session_id),
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),
@@ -434,7 +434,7 @@ class SwarmNode:
                 log.debug("swarm.events_missed", reason=error.message)
             await self._env.clock.sleep(_EVENTS_RETRY_S)
 
-    async def _build_registration(self, previous_session_id: str) -> SessionRequest:
+    async def _build_session_request(self, previous_session_id: str) -> SessionRequest:
         host, _ = split_host_port(self.state.advertise, 0)
         return SessionRequest(
             description=msgspec.structs.replace(
@@ -467,7 +467,7 @@ class SwarmNode:
             certificates.request_renewal()
         managers = tuple(KnownManager(*manager) for manager in message.managers)
         if managers and managers != self.state.managers:
-            self._tunnels.keep_only(dict(message.managers))
+            self._tunnels.prune_tunnels(dict(message.managers))
             await self._save(msgspec.structs.replace(self.state, managers=managers))
         self._changed.notify()
 
@@ -514,6 +514,6 @@ class SwarmNode:
         self.state = state
 
 
-def _exc_info_of(error: BaseException) -> BaseException | None:
+def _get_exc_info(error: BaseException) -> BaseException | None:
     """Return the error if its traceback is worth logging."""
     return None if isinstance(error, SkepError) else error

@@ -30,10 +30,10 @@ class Unreachable(Unavailable):
 async def find_reachable(
     addresses: Sequence[str], check_port: Callable[[str], Awaitable[None]], clock: Clock
 ) -> str:
-    """Return the address that first accepts a connection; the first one has a head start.
+    """Return the first address to accept a connection; `addresses[0]` gets a head start.
 
     The timeout is a series of short sleeps, so a stall of this process uses up at most one sleep.
-    Errors:  Unreachable, at once if all refuse the connection.
+    Errors:  Unreachable; raised immediately if all addresses refuse the connection.
     """
     steps = [(addresses[:1], _HEAD_START_S), (addresses[1:], _ROUND_S - _HEAD_START_S)] * _ROUNDS
     attempts: dict[asyncio.Future[None], str] = {}
@@ -42,7 +42,7 @@ async def find_reachable(
         for step_addresses, duration_s in steps:
             for address in step_addresses:
                 attempts[asyncio.ensure_future(check_port(address))] = address
-            if accepted := await _wait_for_accepted(attempts, reasons, clock, duration_s):
+            if accepted := await _wait_for_connection(attempts, reasons, clock, duration_s):
                 return accepted
             if reasons.keys() >= set(addresses):
                 break
@@ -51,13 +51,13 @@ async def find_reachable(
     raise Unreachable(addresses[0], reasons.get(addresses[0], ""))
 
 
-async def _wait_for_accepted(
+async def _wait_for_connection(
     attempts: dict[asyncio.Future[None], str],
     reasons: dict[str, str],
     clock: Clock,
     duration_s: float,
 ) -> str | None:
-    """Return the first address that accepts in time, and move failed attempts to `reasons`."""
+    """Return the first address that connects in time; record connection errors in `reasons`."""
     timer = asyncio.ensure_future(clock.sleep(duration_s))
     try:
         while attempts and not timer.done():

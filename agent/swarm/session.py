@@ -1,7 +1,7 @@
 """A node's session with the managers: registration with the leader, heartbeats, reconnection.
 
 The session follows the leader. A follower redirects the agent to the leader; if a manager does not
-respond, the agent tries another. If only the leader is out of reach, the follower relays the
+respond, the agent tries another. If only the leader is unreachable, the follower relays the
 connection. Session messages are passed to the node.
 
 A new session costs the leader far more than a heartbeat. So the agent keeps waiting for a slow
@@ -86,7 +86,7 @@ class SessionEnv:
     on_session_lost:      receives the reason why a session was lost.
     session_loops:        returns the coroutines that run for as long as the session.
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
-    before_heartbeat:     receives the seconds until a heartbeat is sent.
+    before_heartbeat:     receives the delay in seconds until the next heartbeat.
     dial_address:         returns the address to dial for a manager's advertised address.
     is_own_manager:       returns whether an address belongs to this node's own manager.
     detour:               relays through a follower while the direct link to the leader is down.
@@ -130,19 +130,19 @@ class ManagerSession:
         self.peers = peers
         self._session_id = ""
         self._failures = 0
-        self._tried: list[str] = []
+        self._recent_attempts: list[str] = []
         self._link = LeaderLink()
         self._reconnect_window_s = self._heartbeat_s = 0.0
-        self._lost_s = self._logged_s = -math.inf
+        self._lost_at_s = self._logged_at_s = -math.inf
         self._successor_address = ""
         self._has_lost_session = False
         self._dispatcher: DispatcherClient | None = None
-        self._may_have_changed = asyncio.Event()
+        self._check_requested = asyncio.Event()
         self._standby = StandbyConnection(self._dial)
 
     def check_description(self) -> None:
         """Check the node's description now, and register again if it has changed."""
-        self._may_have_changed.set()
+        self._check_requested.set()
 
     async def pause(self) -> None:
         """Notify the managers that this agent is restarting; do nothing without a session."""
@@ -156,7 +156,7 @@ class ManagerSession:
     async def announce_leave(self, own_address: str) -> None:
         """Tell the leader, after `run` has ended, that the node has left.
 
-        If that fails, the leader marks the node as down when its heartbeats are missing.
+        If that fails, the leader marks the node as down when its heartbeats time out.
         own_address:  the address of the node's own manager, which has stopped.
         """
         if not self._session_id:
@@ -190,7 +190,7 @@ class ManagerSession:
         leader_address = referrer = ""  # `referrer` is the follower that sent the redirect
         redirects = 0
         while True:
-            address = leader_address or self.peers.choose(self._env.random(), self._tried)
+            address = leader_address or self.peers.choose(self._env.random(), self._recent_attempts)
             is_presumed_leader, leader_address = bool(leader_address), ""
             if address is None:
                 await self._back_off()
@@ -209,7 +209,7 @@ class ManagerSession:
                 elif is_presumed_leader and self._is_leader_probably_busy(started_s):
                     leader_address = address
                 redirects, referrer = 0, ""
-                await self._back_off(_classify(error), self._env.clock.now_s() - started_s)
+                await self._back_off(_classify_failure(error), self._env.clock.now_s() - started_s)
                 continue
             if redirect is None:
                 # The session is restarted on purpose; the same manager is still the leader.
@@ -227,7 +227,9 @@ class ManagerSession:
 
     def _remember_attempt(self, address: str) -> None:
         """Record an attempt, so that the other managers are tried before this one is retried."""
-        self._tried = [*self._tried, address][-max(len(self.peers.entries) - 1, 1) :]
+        self._recent_attempts = [*self._recent_attempts, address][
+            -max(len(self.peers.entries) - 1, 1) :
+        ]
 
     async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
         """Run a session with the leader: directly, or else through the referring follower.
@@ -258,8 +260,8 @@ class ManagerSession:
             return LinkFailure.SILENT if error.is_silent else LinkFailure.UNCLEAR
         has_answered = self._has_lost_session or isinstance(error, NoLeader)
         # In a large cluster, a handshake that times out was probably only slow.
-        is_large = self._reconnect_window_s > 0
-        return LinkFailure.ANSWERED if has_answered or is_large else LinkFailure.UNCLEAR
+        is_large_cluster = self._reconnect_window_s > 0
+        return LinkFailure.ANSWERED if has_answered or is_large_cluster else LinkFailure.UNCLEAR
 
     async def _is_directly_reachable(self, address: str) -> bool:
         try:
@@ -279,7 +281,7 @@ class ManagerSession:
         """
         if self._standby.has(address):
             return address
-        skipped = {address, *self._tried[-1:]}
+        skipped = {address, *self._recent_attempts[-1:]}
         # Skip the local manager: it always accepts, and may be partitioned along with this node.
         others = [
             other
@@ -358,8 +360,8 @@ class ManagerSession:
             return await wait_first(
                 self._receive_messages(messages),
                 heartbeats.run(first_message.heartbeat_s, response_s),
-                self._wait_for_new_description(request),
-                self._wait_for_reloaded_description(request),
+                self._poll_description(request),
+                self._check_description_on_request(request),
                 self._env.credentials_changed(credentials),
                 self._keep_standby(credentials),
                 self._wait_for_direct_link(address),
@@ -367,7 +369,7 @@ class ManagerSession:
             )
         finally:
             self._dispatcher, self._has_lost_session = None, True
-            self._lost_s = self._env.clock.now_s()
+            self._lost_at_s = self._env.clock.now_s()
 
     async def _register(
         self, dispatcher: DispatcherClient, address: str, request: SessionRequest
@@ -404,7 +406,7 @@ class ManagerSession:
         await self._env.on_message(message)
 
     async def _wait_for_other_leader(self, address: str, expected_s: float) -> LeaderRedirect:
-        """Ask the other managers in turn, until one knows of a leader at another address.
+        """Ask the other managers in turn, until one reports a leader at another address.
 
         expected_s:  how long the call may take. Each check costs a handshake, so a leader that is
                      known to be slow gets twice that time.
@@ -452,7 +454,7 @@ class ManagerSession:
     async def _ask_for_leader(
         self, client: DispatcherClient, address: str
     ) -> LeaderRedirect | None:
-        """Return the leader that the manager at this address knows of; None without a response."""
+        """Ask the manager at this address for the current leader; None if it does not respond."""
         request = replace(await self._env.build_request(self._session_id), is_probe=True)
         try:
             message = await _read_first(client.session(request), _LEADER_CHECK_TIMEOUT_S)
@@ -461,15 +463,15 @@ class ManagerSession:
         # Leaders from older releases do not support probes, and respond with a session.
         return message if isinstance(message, LeaderRedirect) else LeaderRedirect("", address)
 
-    async def _wait_for_new_description(self, request: SessionRequest) -> None:
+    async def _poll_description(self, request: SessionRequest) -> None:
         while True:
             await self._env.clock.sleep(_DESCRIPTION_CHECK_INTERVAL_S)
             if await self._is_outdated(request):
                 return
 
-    async def _wait_for_reloaded_description(self, request: SessionRequest) -> None:
-        while await self._may_have_changed.wait():
-            self._may_have_changed.clear()
+    async def _check_description_on_request(self, request: SessionRequest) -> None:
+        while await self._check_requested.wait():
+            self._check_requested.clear()
             if await self._is_outdated(request):
                 return
 
@@ -484,8 +486,8 @@ class ManagerSession:
         self._remember_attempt(address)
         self.peers = self.peers.observe(address, succeeded=False)
         now_s = self._env.clock.now_s()
-        if self._failures <= _LOGGED_FAILURES or now_s - self._logged_s >= _LOG_INTERVAL_S:
-            self._logged_s = now_s
+        if self._failures <= _LOGGED_FAILURES or now_s - self._logged_at_s >= _LOG_INTERVAL_S:
+            self._logged_at_s = now_s
             log.warning("session.failed", manager=address, error=error.message)
         if isinstance(error, NotFound):
             self._session_id = ""
@@ -498,7 +500,7 @@ class ManagerSession:
         # Add the reconnect window's jitter only to the first retry: later retries stay spread out.
         window_s = self._reconnect_window_s if self._has_lost_session else 0.0
         self._has_lost_session = False
-        outage_s = self._env.clock.now_s() - self._lost_s
+        outage_s = self._env.clock.now_s() - self._lost_at_s
         backoff = choose_backoff(failure, outage_s, self._heartbeat_s, self._reconnect_window_s)
         delay_s = backoff.delay_s(self._failures, self._env.random())
         if failure is Failure.UNREACHABLE:
@@ -506,7 +508,7 @@ class ManagerSession:
         await self._env.clock.sleep(delay_s + window_s * self._env.random())
 
 
-def _classify(error: SkepError) -> Failure:
+def _classify_failure(error: SkepError) -> Failure:
     if isinstance(error, Unreachable):
         return Failure.UNREACHABLE
     return Failure.NOT_REGISTERED if isinstance(error, Unavailable) else Failure.REFUSED

@@ -22,14 +22,14 @@ from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
 
-_BURST = 20
+_MAX_BURST_REPORTS = 20
 _MIN_PAUSE_S = 0.05
 _PAUSE_PER_VOLUME_S = 0.0005  # about 50 times the cost of listing a volume
 _RETRY_S = 30.0
 
 
 class VolumeReporter:
-    """Reports changes immediately; after a burst, at most once per period set by the leader.
+    """Reports changes immediately, rate-limited by a token bucket whose period the leader sets.
 
     list_volumes:  returns the named volumes, the most important first.
     changed:       is notified when a volume is created, changed or removed.
@@ -48,7 +48,7 @@ class VolumeReporter:
         self._random = random
 
     async def run(self, dispatcher: DispatcherClient) -> Never:
-        """Report until cancelled. Failures are ignored, because older managers reject reports."""
+        """Report until cancelled. Errors are not fatal, because older managers reject reports."""
         while True:
             try:
                 await self._report_changes(dispatcher)
@@ -62,7 +62,7 @@ class VolumeReporter:
         while not reply.MaxVolumes:
             await self._clock.sleep(reply.PeriodSeconds)
             reply = await dispatcher.report_inventory(InventoryReport())
-        sent_digest, due_s = reply.Digest, -math.inf
+        sent_digest, next_allowed_s = reply.Digest, -math.inf
         while True:
             change = self._changed.subscribe()
             try:
@@ -71,10 +71,13 @@ class VolumeReporter:
                 if (digest := compute_digest(report)) != sent_digest:
                     reply, sent_digest = await dispatcher.report_inventory(report), digest
                     period_s = reply.PeriodSeconds
-                    due_s = max(due_s, self._clock.now_s() - _BURST * period_s) + period_s
+                    next_allowed_s = (
+                        max(next_allowed_s, self._clock.now_s() - _MAX_BURST_REPORTS * period_s)
+                        + period_s
+                    )
                 if reply.MaxVolumes == limit:
                     await change
             finally:
                 change.cancel()
             pause_s = _MIN_PAUSE_S + len(volumes) * _PAUSE_PER_VOLUME_S
-            await self._clock.sleep(max(pause_s, due_s - self._clock.now_s()))
+            await self._clock.sleep(max(pause_s, next_allowed_s - self._clock.now_s()))

@@ -12,7 +12,7 @@ from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
-    KEEPS_UNNAMED_LABEL,
+    KEEPS_ANONYMOUS_LABEL,
     list_claimable_volumes,
     parse_claim_names,
 )
@@ -35,7 +35,7 @@ def with_image_volumes(
 ) -> TaskContainer:
     """Mount the image's volumes under per-slot names, if the slot keeps them across tasks."""
     request, host_config = container.request, container.request.HostConfig
-    if KEEPS_UNNAMED_LABEL not in task.ServiceLabels or not host_config:
+    if KEEPS_ANONYMOUS_LABEL not in task.ServiceLabels or not host_config:
         return container
     paths = executor.list_image_volumes(request.Image, container.owner, container.confinement)
     mounts = host_config.Mounts or []

@@ -32,9 +32,9 @@ from skep.api.labels.secret_variables import find_sources
 from skep.api.labels.table.privileges import SOCKET_ROLE
 from skep.api.labels.table.services import MAY_EXIT, VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import KEEPS_UNNAMED_LABEL
+from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
-from skep.api.unnamed_volumes import is_unnamed_volume
+from skep.api.unnamed_volumes import is_anonymous_volume_name
 from skep.process.tasks import race
 from skep.process.times import parse_duration_ns
 
@@ -71,7 +71,7 @@ class ControllerEnv:
     config files.
 
     `wait_for_drain` waits, with a timeout, until all nodes have removed the task from load
-    balancing. `pin_networks` protects the task's networks from removal during its block.
+    balancing. `pin_networks` is a context manager that prevents the removal of the task's networks.
     """
 
     executor: Executor
@@ -116,9 +116,11 @@ class TaskController:
     def list_unnamed_volumes(self) -> list[str]:
         """Return the container's volumes that carry over to the next task of its slot."""
         task = self._task
-        container = self.inspect() if KEEPS_UNNAMED_LABEL in task.ServiceLabels else None
+        container = self.inspect() if KEEPS_ANONYMOUS_LABEL in task.ServiceLabels else None
         volumes = () if container is None else container.volumes
-        return [name for name in volumes if is_unnamed_volume(task.ServiceName, task.Slot, name)]
+        return [
+            name for name in volumes if is_anonymous_volume_name(task.ServiceName, task.Slot, name)
+        ]
 
     async def _create(self, container: TaskContainer) -> None:
         await self._env.executor.ensure_image(
@@ -137,7 +139,7 @@ class TaskController:
         files = await self._env.build_files(self._task)
         mounts = [*await self._write_files(files), *token_mounts, *await self._open_socket()]
         async with self._env.pin_networks(self._task):
-            await self._env.executor.create(container, mounts, *self._locate_variables(files))
+            await self._env.executor.create(container, mounts, *self._map_env_to_files(files))
 
     async def start(self) -> None:
         """Start the container, and wait until it is healthy or has exited with code 0.
@@ -179,7 +181,7 @@ class TaskController:
         cause = ""
         try:
             if not self._has_started and not executor.inspect(container_id).pid:
-                await self._check_exit_before_restart(container_id)
+                await self._check_earlier_exit(container_id)
                 return
             if not self._has_started:
                 await self._reopen_socket(container_id)
@@ -222,8 +224,8 @@ class TaskController:
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
-    async def _check_exit_before_restart(self, container_id: str) -> None:
-        """Raise NonZeroExit if the container failed before this daemon started."""
+    async def _check_earlier_exit(self, container_id: str) -> None:
+        """Raise TaskFailed if a container that exited before this daemon started has failed."""
         exit_status = await self._env.executor.wait_exit(container_id)
         if exit_status.code == 0 and exit_status.error and MAY_EXIT.read(self._task.ServiceLabels):
             # Report a failure: a server stopped by a shutdown exits with 0, but must be restarted.
@@ -282,7 +284,7 @@ class TaskController:
         return container_id
 
     async def _open_socket(self) -> list[TaskFileMount]:
-        """Serve the task's limited socket, if it has one; return its mount."""
+        """Serve the task's restricted API socket, if it has one; return its mount."""
         socket = parse_socket(self._task.ServiceLabels)
         if socket is None:
             return []
@@ -315,8 +317,8 @@ class TaskController:
         is_switchable = is_reloadable(self._task.ServiceLabels)
         return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)
 
-    def _locate_variables(self, files: Sequence[TaskFile]) -> tuple[dict[str, str], dict[str, str]]:
-        """Map secret variables to host files: whole-file secrets first, then env-file entries."""
+    def _map_env_to_files(self, files: Sequence[TaskFile]) -> tuple[dict[str, str], dict[str, str]]:
+        """Return two maps of environment variables to host files: for secrets and for env files."""
         task = self._task
         sources = find_sources(task.Spec, task.ServiceLabels)
         is_switchable = is_reloadable(task.ServiceLabels)

@@ -56,7 +56,7 @@ from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
 
-# How long stopping a task waits for the managers to acknowledge its last status.
+# How long a stopping task waits for the managers to acknowledge its last status.
 _REPORT_TIMEOUT_S = 3.0
 _REMOVE_BACKOFF = Backoff(initial_s=0.5, max_s=60.0)
 # States that need no write to disk: after a crash, the step is simply repeated.
@@ -107,10 +107,10 @@ class TaskWorker:
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
         self._credentials = TaskCredentials(
-            env.credential_files, env.clock, env.random, self._on_notice
+            env.credential_files, env.clock, env.random, self._on_credential_notice
         )
         self._file_builder = TaskFileBuilder(
-            env.node, self._credentials, self._on_resolved, env.get_compatibility_level
+            env.node, self._credentials, self._on_secrets_resolved, env.get_compatibility_level
         )
         self._controller_env = ControllerEnv(
             executor=env.executor,
@@ -180,7 +180,7 @@ class TaskWorker:
         ]
 
     async def apply_assignments(self, messages: Sequence[AssignmentsMessage]) -> None:
-        """Apply an assignments update that consists of these messages.
+        """Apply one assignments update, which may span several messages.
 
         A new task that cannot be stored is rejected, so that it is rescheduled on another node;
         existing tasks keep running. If a call is interrupted, the next call completes its work.
@@ -276,7 +276,7 @@ class TaskWorker:
         assert self._group is not None
         await self._credentials.restore(self._group, active_task_ids)
         for task_id, task in tasks.items():
-            self._follow_credentials(self._add(task, stored.tasks[task_id].status))
+            self._sync_credentials(self._add(task, stored.tasks[task_id].status))
             self._start_runner(task_id)
 
     async def _report(
@@ -373,7 +373,7 @@ class TaskWorker:
         self._reporter.report(task.ID, self._credentials.annotate(task.ID, status))
         self._task_changed.notify()
         if runner := self._runners.get(task.ID):
-            self._follow_credentials(runner)
+            self._sync_credentials(runner)
         if status.State in _FAILURE_STATES:
             self._disk.request_check()
         if status.State in _TRANSIENT_STATES:
@@ -383,16 +383,16 @@ class TaskWorker:
         except SkepError as error:
             log.warning("task.not_kept", task_id=task.ID, error=error.message)
 
-    def _on_notice(self, task_id: str) -> None:
+    def _on_credential_notice(self, task_id: str) -> None:
         runner = self._runners.get(task_id)
         if runner is not None and not is_terminal(runner.status.State):
             self._reporter.report(task_id, self._credentials.annotate(task_id, runner.status))
 
-    def _on_resolved(self, task_id: str) -> None:
+    def _on_secrets_resolved(self, task_id: str) -> None:
         if runner := self._runners.get(task_id):
-            self._follow_credentials(runner)  # a reload may have added the task's first lease
+            self._sync_credentials(runner)  # a reload may have added the task's first lease
 
-    def _follow_credentials(self, runner: TaskRunner) -> None:
+    def _sync_credentials(self, runner: TaskRunner) -> None:
         switch_files = None if runner.reloader is None else runner.reloader.refresh
         self._credentials.follow(runner.task, runner.status.State, switch_files)
 
@@ -418,11 +418,11 @@ class TaskWorker:
 
 
 def _must_report(status: TaskStatus, known: TaskStatus) -> bool:
-    """Return whether the managers' copy of a task's state, reload status or notices is stale."""
+    """Return whether the managers' copy of a task's state, reload status or messages is stale."""
     if status.State > known.State or status.Reload != known.Reload:
         return True
-    has_other_notice = (status.Err, status.Message) != (known.Err, known.Message)
-    return status.State is known.State is TaskState.RUNNING and has_other_notice
+    message_changed = (status.Err, status.Message) != (known.Err, known.Message)
+    return status.State is known.State is TaskState.RUNNING and message_changed
 
 
 def _may_reload(task: AssignedTask) -> bool:

@@ -38,10 +38,10 @@ class TunnelDialer:
         finally:
             await cancel(*self._manager_ids)
 
-    async def take_dial_orders(
+    async def handle_dial_orders(
         self, orders: AsyncIterator[LogSubscriptionMessage | DialOrder]
     ) -> AsyncIterator[LogSubscriptionMessage]:
-        """Open a tunnel for each dial order, and yield the log subscriptions."""
+        """Open a tunnel for each `DialOrder` in the stream, and pass log subscriptions through."""
         async for order in orders:
             if isinstance(order, DialOrder):
                 tunnel = asyncio.create_task(self._serve(order), name="swarm.tunnel")
@@ -50,7 +50,7 @@ class TunnelDialer:
             else:
                 yield order
 
-    def keep_only(self, manager_ids: Collection[str]) -> None:
+    def prune_tunnels(self, manager_ids: Collection[str]) -> None:
         """Close the tunnels to nodes that are no longer managers."""
         for tunnel, manager_id in self._manager_ids.items():
             if manager_id not in manager_ids and not tunnel.cancelling():

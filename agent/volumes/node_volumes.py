@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from agent.core.task_to_container import LABEL_PREFIX, TaskContainer
 from agent.ports.dispatcher import DispatcherClient
-from agent.volumes.core.mounts import PublishedPath, with_published_paths
+from agent.volumes.core.mounts import PublishedPath, rewrite_cluster_mounts
 from agent.volumes.core.steps import (
     NO_TASK,
     STILL_MOUNTED,
@@ -115,7 +115,7 @@ class NodeVolumes:
                 await self._changed.wait()
 
     async def use_session(self, dispatcher: DispatcherClient) -> None:
-        """Exchange publications and reports until cancelled; older managers refuse the calls."""
+        """Receive publications and send reports until cancelled; older managers lack these RPCs."""
         await self._is_restored.wait()
         failures = 0
         while True:
@@ -134,15 +134,15 @@ class NodeVolumes:
         self._is_active.set()
         self._admitted_task_ids.add(task.ID)
         paths = [await self._wait_for_mount(task.ID, volume) for volume in task.Volumes]
-        return with_published_paths(container, paths)
+        return rewrite_cluster_mounts(container, paths)
 
     def release(self, task_id: str) -> None:
         """Record that the agent will not start a task's container again."""
         self._admitted_task_ids.discard(task_id)
         self._changed.notify()
 
-    def list_holders(self) -> dict[str, list[str]]:
-        """Return the tasks that may run on each publication, by its id."""
+    def get_authorized_tasks(self) -> dict[str, list[str]]:
+        """Map each publication's id to the ids of the tasks that are authorized to use it."""
         return {
             id_: self._assigned[id_].TaskIDs if id_ in self._assigned else []
             for id_ in self._states
@@ -230,24 +230,25 @@ def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:
     return {
         _get_task_id(record)
         for record in store.all()
-        if record.state.has_process and _find_access(record, publication_id)
+        if record.state.has_process and _get_access_modes(record, publication_id)
     }
 
 
 def check_start(
     store: ContainerStore, holders: Mapping[str, Collection[str]], record: ContainerRecord
 ) -> None:
-    """Reject a writer that the managers are unaware of. `holders` maps publications to tasks.
+    """Reject a writer that the managers are unaware of.
 
-    A volume stays mounted for a node's readers after its writer has moved. A plain container may
-    write while a running task also writes.
+    `holders` maps each publication id to the tasks that may use it. A volume stays mounted for a
+    node's readers after its writer has moved to another node. A standalone container may write only
+    while a running task also writes.
     Errors:  Conflict.
     """
     for id_, task_ids in holders.items():
-        if "w" not in _find_access(record, id_):
+        if "w" not in _get_access_modes(record, id_):
             continue
         if (task_id := _get_task_id(record)) == NO_TASK:
-            writers = (other for other in store.all() if "w" in _find_access(other, id_))
+            writers = (other for other in store.all() if "w" in _get_access_modes(other, id_))
             is_authorized = any(w.state.has_process and _get_task_id(w) != NO_TASK for w in writers)
         else:
             is_authorized = task_id in task_ids
@@ -262,7 +263,7 @@ def _get_task_id(record: ContainerRecord) -> str:
     return (record.config.Labels or {}).get(f"{LABEL_PREFIX}task.id", NO_TASK)
 
 
-def _find_access(record: ContainerRecord, publication_id: str) -> set[str]:
+def _get_access_modes(record: ContainerRecord, publication_id: str) -> set[str]:
     """Return "r" and "w" for a container's read-only and writable uses of a publication."""
     mounts = (mount for mount in record.mounts if publication_id in mount.source)
     devices = (d for d in record.host_config.Devices or () if publication_id in d.PathOnHost)

@@ -1,4 +1,4 @@
-"""The node services of this node's CSI plugins, with a record on disk for each mount."""
+"""Call the Node service of this node's CSI plugins, and record each mount on disk."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class CsiNodePlugins:
 
     async def restore(self) -> list[str]:
         """Return the publications that may be mounted, and keep their plugins enabled."""
-        ids = await _run_on_disk(lambda: [path.stem for path in self._directory.glob("*.json")])
+        ids = await _run_disk_io(lambda: [path.stem for path in self._directory.glob("*.json")])
         for id_ in ids:
             with suppress(Internal):  # `unmount` reports a damaged record
                 if record := await self._read_record(id_):
@@ -87,11 +87,11 @@ class CsiNodePlugins:
         def write_record() -> None:
             self._directory.mkdir(mode=0o700, exist_ok=True)
             record = CsiMountRecord(volume.Name, plugin.name, volume.Info.VolumeID)
-            replace_file(self._locate_record(volume.ID), msgspec.json.encode(record))
+            replace_file(self._get_record_path(volume.ID), msgspec.json.encode(record))
 
-        await _run_on_disk(write_record)
+        await _run_disk_io(write_record)
         if staged:
-            await _run_in_plugin(
+            await _run_plugin_io(
                 plugin, lambda: plugin.host_path(staged).mkdir(parents=True, exist_ok=True)
             )
         self._plugins.acquire(plugin.name, f"cluster volume {volume.Name}")
@@ -99,7 +99,7 @@ class CsiNodePlugins:
         if staged:
             await client.call("NodeStageVolume", stage, csi.Empty, _CALL_TIMEOUT_S)
         await client.call("NodePublishVolume", publish, csi.Empty, _CALL_TIMEOUT_S)
-        return str(await _run_in_plugin(plugin, lambda: plugin.host_path(target)))
+        return str(await _run_plugin_io(plugin, lambda: plugin.host_path(target)))
 
     async def unmount(self, publication_id: str) -> None:
         """Unpublish and unstage a volume, and then delete its record."""
@@ -128,8 +128,8 @@ class CsiNodePlugins:
                 with suppress(OSError):  # most plugins remove them
                     plugin.host_path(path).rmdir()
 
-        await _run_in_plugin(plugin, clean_up)
-        await _run_on_disk(self._locate_record(publication_id).unlink)
+        await _run_plugin_io(plugin, clean_up)
+        await _run_disk_io(self._get_record_path(publication_id).unlink)
         self._plugins.release(record.plugin, f"cluster volume {record.name}")
 
     async def _query_info(self, name: str) -> None:
@@ -148,12 +148,12 @@ class CsiNodePlugins:
         plugin = await self._plugins.get(name, NODE_CAPABILITY)
         return plugin, CsiClient(name, Path(plugin.socket_path), "Node")
 
-    def _locate_record(self, publication_id: str) -> Path:
+    def _get_record_path(self, publication_id: str) -> Path:
         return self._directory / f"{publication_id}.json"
 
     async def _read_record(self, publication_id: str) -> CsiMountRecord | None:
-        path = self._locate_record(publication_id)
-        data = await _run_on_disk(lambda: path.read_bytes() if path.exists() else None)
+        path = self._get_record_path(publication_id)
+        data = await _run_disk_io(lambda: path.read_bytes() if path.exists() else None)
         try:
             return None if data is None else msgspec.json.decode(data, type=CsiMountRecord)
         except msgspec.MsgspecError as error:
@@ -188,14 +188,14 @@ def _build_mount_requests(
     return stage, publish
 
 
-async def _run_in_plugin(plugin: Plugin, work: Callable[[], T]) -> T:
+async def _run_plugin_io(plugin: Plugin, work: Callable[[], T]) -> T:
     try:
         return await access_files(plugin.name, work, _INFO_TIMEOUT_S)
     except OSError as error:
         raise Internal(f"plugin {plugin.name}: {error.filename}: {error.strerror}") from error
 
 
-async def _run_on_disk(work: Callable[[], T]) -> T:
+async def _run_disk_io(work: Callable[[], T]) -> T:
     try:
         return await finish_in_thread(work)
     except OSError as error:

@@ -30,7 +30,7 @@ from skep.api.types.gateway import GatewayReport
 from skep.api.types.nodes import EngineDescription, NodeDescription, Platform
 from skep.api.types.resources import ResourceObject
 from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
-from skep.api.wire_version import VERSION, version_plugins
+from skep.api.wire_version import VERSION, build_version_plugins
 from skep.pki.certificates import MANAGER_NAME, tls_info
 from skep.pki.channels import SESSION_PING_INTERVAL_S, Credentials, open_session_channel
 from skep.pki.ssl_context import load_credentials
@@ -136,7 +136,7 @@ class SimulatedAgent:
             Hostname=f"node{self._number}",
             Platform=Platform("x86_64", "linux"),
             Resources=ResourceObject(NanoCPUs=8 * 10**9, MemoryBytes=16 << 30),
-            Engine=EngineDescription(EngineVersion="0.3.0", Plugins=list(version_plugins())),
+            Engine=EngineDescription(EngineVersion="0.3.0", Plugins=list(build_version_plugins())),
             TLSInfo=self._tls_info,
         )
         return SessionRequest(

@@ -18,17 +18,17 @@ from engine.access.holdings import (
     list_required_entitlements,
 )
 from engine.access.names import is_foreign_label, reject_foreign_labels
-from engine.containers.confinement import check_endpoint, confine, drop_short_alias
+from engine.containers.confinement import check_endpoint, confine, drop_compose_alias
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.links import parse_links
-from engine.core.runtime.mount_points import volumes_from_names
+from engine.core.runtime.mount_points import list_volumes_from_names
 from engine.core.runtime.mount_record import MountRecord
 from engine.images.access.views import restrict_to_container
 from engine.images.env import ImagesEnv
 from engine.networks.record import NetworkRecord
 from engine.security.core.labels import PRIVATE, get_relabel_mode
-from skep.api.access.fields.references import ListedKind, check_reference, check_unlisted
+from skep.api.access.fields.references import ListedKind, check_name_unlisted, check_reference
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import AdminRequired, Requirement, Rights
 from skep.api.errors import AmbiguousPrefix, NoSuchNetwork, PermissionDenied
@@ -64,7 +64,7 @@ class UserAdmission:
         if scope is None:
             return record
         endpoints = {
-            ref: drop_short_alias(self.env, record, scope, ref, settings)
+            ref: drop_compose_alias(self.env, record, scope, ref, settings)
             for ref, settings in record.requested_endpoints.items()
         }
         record = replace(record, endpoints=endpoints, requested_endpoints=endpoints)
@@ -74,7 +74,7 @@ class UserAdmission:
         """Check the container's references and entitlements. Errors: PermissionDenied."""
         rights, stack, host_config = self.rights, record.stack, record.host_config
         scope = rights.get_scope(stack)
-        for ref in (*list_joined_ids(record), *volumes_from_names(host_config)):
+        for ref in (*list_joined_ids(record), *list_volumes_from_names(host_config)):
             self._check_container(stack, self.env.store.resolve(ref))
         # Reject links: each start would copy the environment of whichever container has that name.
         if parse_links(host_config):
@@ -82,7 +82,7 @@ class UserAdmission:
         for mount in record.mounts:
             if mount.kind == "volume":
                 self._check_volume(record, mount)
-            if record.mount_label and self._is_foreign_relabel(record, mount):
+            if record.mount_label and self._is_unsafe_relabel(record, mount):
                 field = f"relabelling the mount {mount.destination}"
                 rights.require_entitlements(stack, [Requirement(field, Entitlement.HOST_PATHS)])
         self.check_networks(record)
@@ -90,14 +90,14 @@ class UserAdmission:
         rights.require_entitlements(stack, list_binding_requirements(host_config, scope))
 
     def check_networks(self, record: ContainerRecord) -> None:
-        """Check all endpoints of a container or a build's step."""
+        """Check all endpoints of a container or a build step."""
         for ref, settings in record.requested_endpoints.items():
             self.check_network(record, _find_network(self.env, ref), settings)
 
     def check_network(
         self, record: ContainerRecord, network: NetworkRecord | None, settings: EndpointSettings
     ) -> None:
-        """Check an endpoint. `network` is None if still unknown; it is then checked at start."""
+        """Check an endpoint. An unresolved network (None) is checked when the container starts."""
         rights, stack = self.rights, record.stack
         if network is None:
             rights.require("use", "network", stack)
@@ -133,10 +133,10 @@ class UserAdmission:
             return
         rights.require("create", "volume", stack)
         check_name(rights, "volume", mount.volume, stack)
-        check_unlisted(rights.scopes, "volume", mount.volume)
+        check_name_unlisted(rights.scopes, "volume", mount.volume)
         reject_foreign_labels(rights, mount.volume_labels or {}, stack)
 
-    def _is_foreign_relabel(self, record: ContainerRecord, mount: MountRecord) -> bool:
+    def _is_unsafe_relabel(self, record: ContainerRecord, mount: MountRecord) -> bool:
         """Return whether `:z` or `:Z` could lock the host or another stack out of its files."""
         mode = get_relabel_mode(mount, record.host_config)
         if volume := self.env.volumes.store.find(mount.volume):

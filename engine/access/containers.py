@@ -1,7 +1,7 @@
-"""Check a restricted user's requests about containers and execs.
+"""Authorize a restricted user's container and exec requests.
 
-The access check has already required the operation's right on the container in the path, and has
-replaced its name with its id.
+The access check has already verified the user's permission for the operation on the container in
+the URL path, and has replaced the container's name with its id.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from engine.access.admission import UserAdmission
 from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
 from engine.access.holdings import list_required_entitlements
 from engine.access.names import check_not_an_id, choose_new_owner
-from engine.containers.confinement import check_endpoint, drop_short_alias, fetch_network
+from engine.containers.confinement import check_endpoint, drop_compose_alias, fetch_network
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_instance import get_instance
 from engine.containers.record import ContainerRecord
@@ -54,11 +54,11 @@ class ContainerGuard:
         name = name.removeprefix("/")
         stack = choose_new_owner(self.rights, "container", name, request.Labels or {})
         check_not_an_id("container", name)
-        self._check_capacity(stack, "a standalone container")
+        self._check_node_and_quota(stack, "a standalone container")
         return stack
 
     def check_node(self, stack: str, kinds: str) -> None:
-        """Refuse to run `kinds`, such as "builds", on a node that the stack's scope excludes."""
+        """Reject a type of workload, such as "builds", if the stack's scope excludes this node."""
         scope = self.rights.get_scope(stack)
         if scope is not None and not self.env.scopes.may_run(scope.Name):
             raise PermissionDenied(
@@ -67,7 +67,7 @@ class ContainerGuard:
                 "`skep login --worker HOST` writes a context for it"
             )
 
-    def check_entry(self, container_id: str) -> None:
+    def check_entitlements(self, container_id: str) -> None:
         """Require the user to have every entitlement that the container uses."""
         record = self.env.store.get(container_id)
         requirements = list_required_entitlements(
@@ -77,14 +77,14 @@ class ContainerGuard:
 
     def check_start(self, container_id: str) -> None:
         """Check a start or a restart."""
-        self.check_entry(container_id)
+        self.check_entitlements(container_id)
         record = self.env.store.get(container_id)
         if not record.state.is_running:
-            self._check_capacity(record.stack, "the start of a container")
+            self._check_node_and_quota(record.stack, "the start of a container")
 
     def check_update(self, container_id: str, request: ContainerUpdateRequest) -> None:
         """Check an update of resource limits, which quotas do not account for."""
-        self.check_entry(container_id)
+        self.check_entitlements(container_id)
         stack = self.env.store.get(container_id).stack
         self.rights.require_entitlements(stack, apply_rules(request, UPDATE_RULES))
         self._check_quota(stack, "the update of a container")
@@ -102,7 +102,7 @@ class ContainerGuard:
 
     def check_exec(self, container_id: str, request: ExecCreateRequest) -> None:
         """Check a new exec."""
-        self.check_entry(container_id)
+        self.check_entitlements(container_id)
         stack = self.env.store.get(container_id).stack
         self.rights.require_entitlements(stack, apply_rules(request, EXEC_RULES))
 
@@ -112,11 +112,11 @@ class ContainerGuard:
         self.check_exec(instance.container_id, instance.request)
 
     def resolve_commit(self, ref: str) -> str:
-        """Check a commit, which copies a container's files and variables; return its id."""
+        """Check a commit, which copies files and environment variables; return the container id."""
         record = self.env.store.resolve(ref)
         self.rights.require("export", "container", record.stack, ref)
         self.rights.require("reveal", "container", record.stack, ref)
-        self.check_entry(record.id)
+        self.check_entitlements(record.id)
         return record.id
 
     def check_ps_arguments(self, arguments: str) -> None:
@@ -129,11 +129,11 @@ class ContainerGuard:
     ) -> tuple[str, NetworkConnectRequest]:
         """Check a new endpoint; return the network id, and the request with the container id."""
         container = self._resolve_for_update(request.Container)
-        self.check_entry(container.id)
+        self.check_entitlements(container.id)
         network = await fetch_network(self.env, container, ref)
         settings = request.EndpointConfig or EndpointSettings()
         if scope := self.rights.get_scope(container.stack):
-            settings = drop_short_alias(self.env, container, scope, network.id, settings)
+            settings = drop_compose_alias(self.env, container, scope, network.id, settings)
         self.admission.check_network(self.env.store.get(container.id), network, settings)
         return network.id, replace(request, Container=container.id, EndpointConfig=settings)
 
@@ -146,7 +146,7 @@ class ContainerGuard:
         self.rights.require("update", "container", record.stack, ref)
         return record
 
-    def _check_capacity(self, stack: str, purpose: str) -> None:
+    def _check_node_and_quota(self, stack: str, purpose: str) -> None:
         self.check_node(stack, "containers")
         self._check_quota(stack, purpose)
 

@@ -46,7 +46,7 @@ def list_required_entitlements(
 
 
 def list_joined_ids(record: ContainerRecord) -> set[str]:
-    """Return the containers whose namespaces a container joins."""
+    """Return the ids of the containers whose namespaces a container joins."""
     host_config = record.host_config
     modes = (host_config.NetworkMode, host_config.PidMode, host_config.IpcMode)
     return set(filter(None, map(joined_container, modes)))
@@ -65,7 +65,7 @@ def list_anonymous_volume_users(
 def list_stored_volume_requirements(
     volume: VolumeRecord, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the requirements of an existing volume: none for a scope-listed non-bind volume."""
+    """Return a volume's requirements; none if the scope lists it, unless it is a bind mount."""
     is_bind = volume.is_local and is_bind_volume(volume.options)
     if scope and volume.name in scope.Volumes and not is_bind:
         return []

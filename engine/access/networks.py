@@ -1,4 +1,4 @@
-"""Check a restricted user's requests about the networks that this node knows."""
+"""Authorize a restricted user's requests for the networks on this node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from engine.containers.env import ContainersEnv
 from engine.networks.dns_names import GWBRIDGE
 from engine.networks.record import NetworkRecord
 from skep.api.access.fields.networks import list_network_requirements
-from skep.api.access.fields.references import check_unlisted
+from skep.api.access.fields.references import check_name_unlisted
 from skep.api.access.rights import AdminRequired, Rights
 from skep.api.types.networks import Network, NetworkCreateRequest
 
@@ -38,12 +38,12 @@ class NetworkGuard:
         ids = (record.id for record in self.env.networks.store.all())
         if len(name) == _ID_LENGTH or any(network_id.startswith(name) for network_id in ids):
             check_not_an_id("network", name)
-        check_unlisted(rights.scopes, "network", name)
+        check_name_unlisted(rights.scopes, "network", name)
         rights.require_entitlements(stack, list_network_requirements(request))
         return stack
 
     def check_removal(self, record: NetworkRecord) -> None:
-        """Require the right to delete a network. Being listed in a scope does not grant it."""
+        """Require permission to delete a network; listing it in a scope does not grant that."""
         if record.name in _SYSTEM_NAMES:
             raise AdminRequired(self.rights.user, f"removing the network {record.name}")
         self.rights.require("delete", "network", record.stack, record.name)

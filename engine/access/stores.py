@@ -1,8 +1,8 @@
-"""The stores of containers, volumes and networks for one request of a restricted user.
+"""Per-request views of the container, volume and network stores for a restricted user.
 
-Each is a view that shares all state with the node's store. It lists only the objects on which the
-user has the request's right, refuses references to others, and rejects new objects of other owners.
-So a route or an operation that omits a check fails closed.
+Each view shares all state with the node's store. It lists only the objects on which the user may
+perform the request's verb, refuses references to other objects, and rejects new objects that have
+another owner. A route or an operation that omits a check therefore fails closed.
 """
 
 from __future__ import annotations
@@ -26,28 +26,31 @@ from skep.api.access.operation import Action
 from skep.api.access.rights import MissingRight, Rights
 from skep.api.errors import NoSuchContainer, PermissionDenied
 
-_VERBS_ON_LISTED: Final = frozenset({"list", "inspect", "create"})
-"""Verbs also allowed on objects a scope lists but does not own; `create` returns existing ones."""
+_LISTED_OBJECT_VERBS: Final = frozenset({"list", "inspect", "create"})
+"""Verbs that are also allowed on objects that a scope lists but does not own.
+
+`create` is included because it returns the existing object.
+"""
 
 
 def restrict_containers(env: ContainersEnv, rights: Rights, verb: Action) -> ContainersEnv:
-    """Return the environment with the containers on which a user has a right, and their images."""
+    """Restrict `env` to the containers on which the user may perform `verb`, and their images."""
     images = restrict_to_scopes(env.images, rights, list_scopes(rights, verb, "container"))
     return replace(env, store=ScopedContainerStore(env.store, rights, verb), images=images)
 
 
 def restrict_volumes(env: VolumesEnv, rights: Rights, verb: Action) -> VolumesEnv:
-    """Return the environment with the volumes on which a user has a right."""
+    """Restrict `env` to the volumes on which the user may perform `verb`."""
     return replace(env, store=ScopedVolumeStore(env.store, rights, verb))
 
 
 def restrict_networks(env: NetworksEnv, rights: Rights, verb: Action) -> NetworksEnv:
-    """Return the environment with the networks on which a user has a right."""
+    """Restrict `env` to the networks on which the user may perform `verb`."""
     return replace(env, store=ScopedNetworkStore(env.store, rights, verb))
 
 
 class ScopedContainerStore(ContainerStore):
-    """The containers on which a user has a right.
+    """A view of the containers that a user may access.
 
     `get` and `find` are not filtered: their full ids come from records, never from a request.
     """
@@ -59,8 +62,8 @@ class ScopedContainerStore(ContainerStore):
         self._store, self._rights, self._verb = store, rights, verb
 
     @property
-    def whole(self) -> ContainerStore:
-        """The node's store."""
+    def unfiltered(self) -> ContainerStore:
+        """The underlying, unfiltered store."""
         return self._store
 
     def all(self) -> list[ContainerRecord]:
@@ -85,7 +88,7 @@ class ScopedContainerStore(ContainerStore):
 
 
 class ScopedVolumeStore(VolumeStore):
-    """The volumes on which a user has a right."""
+    """A view of the volumes that a user may access."""
 
     __slots__ = ("_rights", "_store", "_verb")
 
@@ -94,8 +97,8 @@ class ScopedVolumeStore(VolumeStore):
         self._store, self._rights, self._verb = store, rights, verb
 
     @property
-    def whole(self) -> VolumeStore:
-        """The node's store."""
+    def unfiltered(self) -> VolumeStore:
+        """The underlying, unfiltered store."""
         return self._store
 
     def all(self) -> list[VolumeRecord]:
@@ -116,13 +119,13 @@ class ScopedVolumeStore(VolumeStore):
         await self._store.put(record)
 
     def _allows(self, record: VolumeRecord) -> bool:
-        if self._verb in _VERBS_ON_LISTED:
+        if self._verb in _LISTED_OBJECT_VERBS:
             return is_visible(self._rights, self._verb, "volume", record.name, record.stack)
         return self._rights.allows(self._verb, "volume", record.stack)
 
 
 class ScopedNetworkStore(NetworkStore):
-    """The networks on which a user has a right. Everyone may read the predefined networks."""
+    """A view of the networks that a user may access. Everyone may read the predefined networks."""
 
     __slots__ = ("_rights", "_store", "_verb")
 
@@ -131,8 +134,8 @@ class ScopedNetworkStore(NetworkStore):
         self._store, self._rights, self._verb = store, rights, verb
 
     @property
-    def whole(self) -> NetworkStore:
-        """The node's store."""
+    def unfiltered(self) -> NetworkStore:
+        """The underlying, unfiltered store."""
         return self._store
 
     def all(self) -> list[NetworkRecord]:
@@ -152,7 +155,7 @@ class ScopedNetworkStore(NetworkStore):
         await self._store.put(record)
 
     def _allows(self, record: NetworkRecord) -> bool:
-        if self._verb in _VERBS_ON_LISTED:
+        if self._verb in _LISTED_OBJECT_VERBS:
             return record.name in PREDEFINED_NAMES or is_visible(
                 self._rights, self._verb, "network", record.name, record.stack
             )

@@ -32,7 +32,7 @@ from skep.api.mount_targets import clean_target
 from skep.api.references import parse_normalized
 from skep.api.types.assignments import Confinement
 
-_ROLES_WITHIN_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
+_ROLES_UP_TO_DEPLOYER: Final = frozenset({"viewer", "operator", "deployer"})
 
 
 def create_admission(
@@ -76,7 +76,7 @@ class TaskAdmission:
             if mount.kind == "bind" and (request := requested.get(mount.destination)):
                 self._check_redirect(record.stack, clean_target(request.Source or ""), mount)
             self._check_volume(record, mount)
-        if privilege := self._find_privilege(record):
+        if privilege := self._find_privileged_field(record):
             images = {mount.source: mount.image_id for mount in record.mounts if mount.image_id}
             for ref, image_id in (images | {record.image_ref: record.image_id}).items():
                 if self._is_local_tag(record.stack, ref, image_id):
@@ -86,7 +86,7 @@ class TaskAdmission:
                     )
 
     def _check_redirect(self, stack: str, requested_source: str, mount: MountRecord) -> None:
-        """Check the path that `docker-paths` chose, since managers saw only the requested path."""
+        """Check a bind source that `docker-paths` redirected; managers saw only the original."""
         scope = self.scopes.by_stack.get(stack)
         is_redirected = has_counterpart(requested_source) and mount.source != requested_source
         if scope and is_redirected and list_resolved_mount_requirements(mount, scope):
@@ -115,19 +115,21 @@ class TaskAdmission:
                 f"the volume {volume.name} has options that need the entitlement 'host-paths': "
                 "repeat them in the service's mount, so that the managers can check them"
             )
-        if any(map(self._find_privilege, list_anonymous_volume_users(self.env, volume, record))):
+        if any(
+            map(self._find_privileged_field, list_anonymous_volume_users(self.env, volume, record))
+        ):
             raise PermissionDenied(
                 f"the anonymous volume {volume.name} belongs to a container with entitlements: "
                 "use a named volume to share files with it"
             )
 
-    def _find_privilege(self, record: ContainerRecord) -> str:
-        """Return a field of a container that a plain deployer of its scope may not set, or ""."""
+    def _find_privileged_field(self, record: ContainerRecord) -> str:
+        """Return a container field that needs more than the scope's deployer role, or ""."""
         scope = self.scopes.by_stack.get(record.stack)
         own_scopes = {"", scope.Name if scope else ""}
         for required in list_required_entitlements(self.env, record, scope):
             grant = required.socket
-            if not (grant and grant.Role in _ROLES_WITHIN_DEPLOYER and grant.Scope in own_scopes):
+            if not (grant and grant.Role in _ROLES_UP_TO_DEPLOYER and grant.Scope in own_scopes):
                 return required.field
         return ""
 

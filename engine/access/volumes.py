@@ -1,4 +1,4 @@
-"""Check a restricted user's requests about volumes."""
+"""Authorize a restricted user's volume requests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from engine.access.core.fields import VOLUME_RULES
 from engine.access.names import choose_new_owner, is_visible
 from engine.volumes.env import VolumesEnv
 from skep.api.access.fields.mounts import list_volume_requirements
-from skep.api.access.fields.references import check_unlisted
+from skep.api.access.fields.references import check_name_unlisted
 from skep.api.access.fields.rules import apply_rules
 from skep.api.access.operation import Action
 from skep.api.access.rights import MissingRight, Rights
@@ -28,7 +28,7 @@ class VolumeGuard:
         rights = self.rights
         stack = choose_new_owner(rights, "volume", request.Name, request.Labels or {})
         if self.env.store.find(request.Name) is None:
-            check_unlisted(rights.scopes, "volume", request.Name)
+            check_name_unlisted(rights.scopes, "volume", request.Name)
         requirements = list_volume_requirements(
             request.Driver, request.DriverOpts or {}, rights.get_scope(stack), "DriverOpts"
         )
@@ -36,7 +36,7 @@ class VolumeGuard:
         return stack
 
     def present(self, volume: Volume, verb: Action) -> Volume:
-        """Return a volume, if the user may see it."""
+        """Return the volume if the user may read it; otherwise raise MissingRight."""
         for visible in self.select([volume], verb):
             return visible
         raise MissingRight(self.rights.user, verb, "volume", f"on {volume.Name}")

@@ -53,7 +53,7 @@ class LocalVolumeDisk:
         self._deletions: set[asyncio.Task[None]] = set()
 
     def mountpoint(self, name: str) -> Path:
-        """Return the path of a volume's content, whether it exists or not."""
+        """Return the path of a volume's data directory, whether it exists or not."""
         return self._root / name / "_data"
 
     async def has_files(self, name: str) -> bool:
@@ -61,7 +61,7 @@ class LocalVolumeDisk:
         with _translate_errors(f"create {name}"):
             return await asyncio.to_thread(_contains_files, self._root / name)
 
-    async def list_filled(self) -> list[str]:
+    async def list_non_empty(self) -> list[str]:
         """Return the names of the non-empty volume directories. Errors: Internal."""
 
         def list_names() -> list[str]:
@@ -73,7 +73,7 @@ class LocalVolumeDisk:
             return await asyncio.to_thread(list_names)
 
     async def create(self, name: str) -> None:
-        """Create the directories, if missing. Errors: Internal."""
+        """Create a volume's directories, if missing. Errors: Internal."""
         with _translate_errors(f"create {name}"):
             await finish_in_thread(self._create, name)
 
@@ -169,7 +169,7 @@ class LocalVolumeDisk:
             path.rename(trash_path)
         except FileNotFoundError:
             return None
-        # Persist the rename: a directory without a record would block reuse of the name.
+        # Persist the rename: an orphaned directory would block reuse of the volume name.
         fsync_paths(self._root)
         return trash_path
 
@@ -249,10 +249,10 @@ def _mount_if_needed(plan: MountPlan, target: Path) -> None:
 async def _resolve_server_address(plan: MountPlan) -> MountPlan:
     """Resolve the server's host name for a network file system; this is repeated at each mount."""
     server = find_server(plan)
-    return with_server_address(plan, await _resolve(server)) if server else plan
+    return with_server_address(plan, await _resolve_host(server)) if server else plan
 
 
-async def _resolve(host: str) -> str:
+async def _resolve_host(host: str) -> str:
     """Return a host's address, preferring IPv4. Errors: Internal."""
     loop = asyncio.get_running_loop()
     try:

@@ -102,7 +102,7 @@ class ProcessRunner:
         return process.returncode, stdout, stderr
 
     def kill(self) -> None:
-        """Kill the current process and its own process group, if any, and refuse to start more."""
+        """Kill the running child, and its process group if it leads one; refuse further spawns."""
         with self._lock:
             self._is_killed = True
             if self._process is None or self._process.returncode is not None:
@@ -115,7 +115,7 @@ class ProcessRunner:
 
 
 async def run_with_processes(executor: Executor, work: Callable[[ProcessRunner], T]) -> T:
-    """Run `work` in the executor; if the caller is cancelled, kill its process and wait for it."""
+    """Run `work` in the executor; on cancellation, kill its child process and wait for `work`."""
     runner = ProcessRunner()
     future = asyncio.get_running_loop().run_in_executor(executor, work, runner)
     try:

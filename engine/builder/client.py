@@ -14,7 +14,7 @@ from skep.api.references import DEFAULT_DOMAIN, Reference
 from skep.api.types.registry import AuthConfig
 from skep.registry.port import AuthProvider, DelegatedAuth, Registry
 
-SMALL_FILE_BYTES = 16 << 20
+MAX_SMALL_FILE_BYTES = 16 << 20
 """The size limit for files read into memory, such as a Dockerfile or a `.dockerignore` file."""
 
 # The host under which clients store their Docker Hub credentials.
@@ -61,16 +61,16 @@ class BuildClient(Protocol):
     """The client of a build: a BuildKit session, or a context that was uploaded as a tar."""
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
-        """Return small files of a local context by path, omitting missing ones."""
+        """Read small files from the local context `name`, keyed by path; omit missing files."""
 
     def open_directory(
         self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AbstractAsyncContextManager[Path]:
-        """Provide a directory with the requested files, unchanged until the block exits.
+        """Yield a directory of the requested files; it does not change until the block exits.
 
-        `progress` receives the number of bytes received so far. Owners are 0:0; times, modes and
-        links are the client's. An unchanged file keeps its inode from build to build. A file
-        whose content, mode or time changed must be replaced, never modified in place: layers
+        `progress` is called with the bytes received so far. Files are owned by 0:0; timestamps,
+        modes and links are preserved. An unchanged file keeps its inode across builds. A file
+        whose content, mode or mtime changed must be replaced, never modified in place: layers
         hard-link these files, and a directory's cached hash is valid until its ctime changes.
         Errors:  NotFound (the client offers no such context), InvalidArgument (bad paths),
                  Unavailable.

@@ -13,7 +13,7 @@ from engine.builder.plan.steps import BuildTarget
 from engine.images.record import ImageRecord
 
 STAGE_IDS = "stages.ids"
-"""Key of the exporter response: the image ids of `BuildResult.stages`, joined by commas."""
+"""Exporter response key; the value is the comma-separated image IDs of `BuildResult.stages`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class BuildRequest:
     context: the URL of a remote context, or "" for the client's local directory "context".
     inputs: results of other builds, by key. Named contexts refer to them as `input:KEY`. Their
         layers are kept while this build runs.
-    frontend, attributes: the request as the client sent it, for the provenance.
+    frontend, attributes: the client's original request, recorded in the provenance attestation.
     parsed: the Dockerfile, if the caller has already parsed it.
     warnings: messages about options that have no effect.
     """
@@ -72,7 +72,7 @@ class BuiltImage:
 
     layers: the image's `LayerChain`, base layer first.
     has_inline_cache: whether the image config gets an inline cache.
-    capture: the inputs and steps of the build, for the provenance.
+    capture: the inputs and steps of the build, recorded in the provenance attestation.
     sbom_layers: the output of the SBOM scanner, or () if there was no scan.
     bases: the build's base images. Their layers are kept even if the images are removed.
     """

@@ -13,8 +13,8 @@ from engine.core.runtime.docker_paths import (
     format_other_engine_warning,
     is_docker_socket,
     is_limited_socket,
-    may_be_socket,
-    with_socket,
+    may_be_api_socket,
+    redirect_socket_mount,
 )
 from engine.core.runtime.mount_record import MountRecord
 from skep.api.errors import Internal
@@ -45,7 +45,7 @@ async def redirect_docker_socket(
         if path not in other_engine_sockets and real_paths.get(path) not in own_sockets
     }
     redirected = [
-        with_socket(mount, own_sockets[0])
+        redirect_socket_mount(mount, own_sockets[0])
         if is_docker_socket(mount) and mount.source in sources_to_replace
         else mount
         for mount in mounts
@@ -61,7 +61,7 @@ async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> No
     A bind mount refers to an inode, and the daemon creates a new socket inode at every startup.
     """
     own_sockets = env.settings.current.api_sockets
-    binds = [mount for mount in record.mounts if may_be_socket(mount, own_sockets)]
+    binds = [mount for mount in record.mounts if may_be_api_socket(mount, own_sockets)]
     if not binds:
         return
     sockets = await env.files.resolve_sockets([mount.source for mount in binds])

@@ -49,7 +49,7 @@ async def path_stat(env: ContainersEnv, ref: str, path: str) -> str:
     record = env.store.resolve(ref)
     abs_path = absolute_path(path)
     async with rootfs_view(env, record) as view:
-        info = await _translate_missing(env.archiver.stat(view, abs_path), path, ref)
+        info = await _translate_not_found(env.archiver.stat(view, abs_path), path, ref)
     return _build_stat_header(abs_path, info)
 
 
@@ -64,7 +64,7 @@ async def get_archive(env: ContainersEnv, ref: str, path: str) -> tuple[str, Asy
     (info, chunks), stack = await read_and_keep_mounted(
         env,
         record,
-        lambda view: _translate_missing(env.archiver.pack(view, abs_path, name), path, ref),
+        lambda view: _translate_not_found(env.archiver.pack(view, abs_path, name), path, ref),
     )
     publish_event(env, record, "archive-path", path=path)
     return _build_stat_header(abs_path, info), RootfsStream(chunks, stack)
@@ -106,7 +106,7 @@ async def _extract_archive(
             owner = (user.uid, user.gid)
         request = ExtractRequest(path, options.no_overwrite_dir_non_dir, owner)
         try:
-            await _translate_missing(env.archiver.extract(view, request, chunks), path, ref)
+            await _translate_not_found(env.archiver.extract(view, request, chunks), path, ref)
         except TargetReadOnly as error:
             if _is_in_mount(record, path):
                 raise
@@ -119,7 +119,7 @@ def _is_in_mount(record: ContainerRecord, path: str) -> bool:
 
 
 async def _drain_body(chunks: AsyncIterator[bytes]) -> None:
-    """Discard the rest of the request body; clients read the response only after sending it."""
+    """Discard the rest of the request body; clients send it all before reading a response."""
     try:
         async with asyncio.timeout(_DRAIN_TIMEOUT_S):
             async for _ in chunks:
@@ -128,7 +128,7 @@ async def _drain_body(chunks: AsyncIterator[bytes]) -> None:
         log.debug("container.upload_dropped", reason=repr(error))
 
 
-async def _translate_missing(work: Awaitable[Result], path: str, ref: str) -> Result:
+async def _translate_not_found(work: Awaitable[Result], path: str, ref: str) -> Result:
     try:
         return await work
     except PathNotFound as error:

@@ -1,4 +1,4 @@
-"""Restrict a scope's containers to the networks that the scope may use.
+"""Restrict the containers of an access scope to the networks that the scope may use.
 
 A container's record refers to networks by name, and another scope can reuse a name while the
 container is stopped. Every start therefore checks the networks again, and then uses their ids.
@@ -108,11 +108,11 @@ def check_endpoint(
         return
     own_name = "" if record.is_task else record.name  # a task's name ends with its id
     for name in filter(None, (own_name, record.config.Hostname, *(settings.Aliases or ()))):
-        _check_shared_name(scopes, record.stack, name, network.name)
+        _check_dns_name(scopes, record.stack, name, network.name)
 
 
-def _check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) -> None:
-    """Allow only generated or scope-reserved names; others may be in use on another network."""
+def _check_dns_name(scopes: ScopeIndex, stack: str, name: str, network: str) -> None:
+    """Reject DNS names that could shadow others; allow only generated or scope-reserved names."""
     if reserving_stack := scopes.find_reserving_stack(name):
         is_allowed = scopes.by_stack[reserving_stack] is scopes.by_stack[stack] and "." not in name
     else:
@@ -124,20 +124,20 @@ def _check_shared_name(scopes: ScopeIndex, stack: str, name: str, network: str) 
         )
 
 
-def drop_short_alias(
+def drop_compose_alias(
     env: ContainersEnv,
     record: ContainerRecord,
     scope: AccessScope,
     ref: str,
     settings: EndpointSettings,
 ) -> EndpointSettings:
-    """Drop the alias that Compose always adds, such as `db` for `web-db-1`, on a shared network."""
+    """Drop Compose's implicit service alias, such as `db` for `web-db-1`, on a shared network."""
     network = env.networks.store.find(ref)
     is_shared = ref in scope.Networks if network is None else network.stack not in scope.stacks
-    short_name = (record.config.Labels or {}).get(_COMPOSE_SERVICE_LABEL)
+    service_name = (record.config.Labels or {}).get(_COMPOSE_SERVICE_LABEL)
     if not is_shared or not settings.Aliases:
         return settings
-    return replace(settings, Aliases=[alias for alias in settings.Aliases if alias != short_name])
+    return replace(settings, Aliases=[alias for alias in settings.Aliases if alias != service_name])
 
 
 async def _create_missing_bridge(env: ContainersEnv, record: ContainerRecord, ref: str) -> None:

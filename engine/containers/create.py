@@ -19,7 +19,7 @@ from engine.containers.store import NameInUse
 from engine.core.containers.names import check_name, random_name
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.owners import find_labelled_stack
-from engine.core.runtime.mount_points import HiddenFile, with_hidden_files
+from engine.core.runtime.mount_points import HiddenFile, add_hidden_file_mounts
 from engine.core.runtime.mount_record import MountRecord
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
@@ -43,7 +43,7 @@ class Admission(Protocol):
     """Applies the access policy to a new container; see `engine.access.admission`."""
 
     def select_images(self, stack: str) -> ImagesEnv:
-        """Return the images that a container of a stack may use."""
+        """Return the image environment for a stack's containers."""
         ...
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
@@ -72,8 +72,8 @@ async def create(
     """Create a container atomically.
 
     `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
-    `secret_env` maps the names of secret variables to the host files with their values, and
-    `secret_env_files` maps further variables to the env files that define them.
+    `secret_env` maps secret environment variables to the host files that hold their values, and
+    `secret_env_files` maps additional variables to the env files that define them.
     An image for another platform causes a warning, unless `platform` requests that platform.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
@@ -114,7 +114,7 @@ async def create(
         trust_warnings += await _check_image_mounts(env, record.mounts)
         record = replace(
             record,
-            mounts=with_hidden_files(record.mounts, files or {}),
+            mounts=add_hidden_file_mounts(record.mounts, files or {}),
             secret_env=dict(secret_env or {}),
             secret_env_files=dict(secret_env_files or {}),
         )
@@ -192,8 +192,10 @@ async def _create_volume(
         owner=record.stack,
     )
     # Never roll back a plugin's named volume: it may be pre-existing, or in use on another node.
-    is_private = volume.is_local or mount.anonymous
-    if is_new and is_private and volume.owner == record.stack:  # another scope may have won a race
+    may_roll_back = volume.is_local or mount.anonymous
+    if (
+        is_new and may_roll_back and volume.owner == record.stack
+    ):  # another scope may have won a race
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, record.id)
     rollback.callback(release, env.volumes, mount.volume, record.id)
@@ -207,7 +209,7 @@ async def _roll_back_volume(env: ContainersEnv, name: str) -> None:
 
 
 async def _check_image_mounts(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
-    """Apply the trust policy to mounted images, whose programs a container can run."""
+    """Apply the trust policy to image mounts, because a container can execute their files."""
     warnings = []
     for mount in mounts:
         if image := env.images.store.find(mount.image_id):

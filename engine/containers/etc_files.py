@@ -10,11 +10,11 @@ from engine.containers.links import linked_hosts
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.containers.etc_files import (
+    add_host_entries,
     build_hosts_file,
     build_resolv_conf,
+    remove_host_entries,
     uses_only_systemd_stub,
-    with_addresses,
-    without_addresses,
 )
 from engine.core.networks.dns import ADDRESS
 from engine.networks.dns_names import DEFAULT_BRIDGE
@@ -46,7 +46,7 @@ async def write_etc_files(
 async def update_etc_files(
     env: ContainersEnv, before: ContainerRecord, after: ContainerRecord
 ) -> None:
-    """Update a running container's hosts and resolv.conf after a change of its endpoints.
+    """Update a running container's hosts and resolv.conf after its endpoints change.
 
     A resolv.conf that was edited inside the container is kept.
     """
@@ -57,9 +57,9 @@ async def update_etc_files(
     config = after.config
 
     def edit_hosts(text: str) -> str:
-        remaining = without_addresses(text, set(old_addresses) - set(new_addresses))
+        remaining = remove_host_entries(text, set(old_addresses) - set(new_addresses))
         added = [address for address in new_addresses if address not in old_addresses]
-        return with_addresses(remaining, config.Hostname, config.Domainname, added)
+        return add_host_entries(remaining, config.Hostname, config.Domainname, added)
 
     def edit_resolv_conf(text: str) -> str:
         generated = render_resolv_conf(env, before, before.endpoints)
@@ -88,15 +88,20 @@ def _get_hostname_addresses(
 
 
 def find_network_owner(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
-    """Follow a chain of `container:X` modes to its end. Errors: NoSuchContainer."""
+    """Return the container that owns the network namespace.
+
+    This follows `container:X` network modes transitively.
+
+    Errors:  NoSuchContainer.
+    """
     seen = set()
     while (ref := joined_container(record.host_config.NetworkMode)) and record.id not in seen:
         seen.add(record.id)
-        record = env.store.whole.resolve(ref)
+        record = env.store.unfiltered.resolve(ref)
     return record
 
 
-def etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
+def get_etc_paths(env: ContainersEnv, record: ContainerRecord) -> dict[str, str]:
     """Map each file's path in the container to its path on the host."""
     directory = env.files.directory(find_network_owner(env, record).id)
     return {f"/etc/{name}": str(directory / name) for name in (RESOLV_CONF, HOSTNAME, HOSTS)}
@@ -108,7 +113,7 @@ def _render_hosts(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox 
         # With host networking, use the host's /etc/hosts followed by the `--add-host` entries.
         generated = build_hosts_file("", "", [], extra, "127.0.0.1")
         added = generated.splitlines()[len(build_hosts_file("", "", []).splitlines()) :]
-        return "\n".join([env.files.host_hosts().rstrip("\n"), *added]) + "\n"
+        return "\n".join([env.files.read_etc_hosts().rstrip("\n"), *added]) + "\n"
     addresses = _get_hostname_addresses(env, sandbox.endpoints)
     gateways = (endpoint.Gateway for endpoint in sandbox.endpoints.values())
     gateway = host_gateway(env, next(filter(None, gateways), ""))

@@ -40,7 +40,7 @@ def networks_in_use(store: ContainerStore) -> set[str]:
     """Return the names and ids of the networks of all containers, running or not."""
     return {
         ref
-        for record in store.whole.all()
+        for record in store.unfiltered.all()
         for name, endpoint in record.endpoints.items()
         for ref in (name, endpoint.NetworkID)
         if ref

@@ -91,7 +91,7 @@ def with_legacy_config(
 async def measure_sizes(env: ContainersEnv, record: ContainerRecord) -> tuple[int, int]:
     """Return the sizes of the writable layer and of the image, in bytes."""
     writable_bytes = await env.images.snapshotter.usage(record.id)
-    image = env.images.store.whole.find(record.image_id)
+    image = env.images.store.unfiltered.find(record.image_id)
     return writable_bytes, image.size if image is not None else 0
 
 
@@ -138,7 +138,7 @@ def _render_links(env: ContainersEnv, record: ContainerRecord) -> list[str] | No
     for target, alias in parse_links(record.host_config):
         name = target
         with suppress(SkepError):  # the target may have been removed
-            name = env.store.whole.resolve(target).name
+            name = env.store.unfiltered.resolve(target).name
         links.append(f"/{name}:/{record.name}/{alias}")
     return links or None
 

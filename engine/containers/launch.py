@@ -24,7 +24,7 @@ from engine.containers.oci_spec import (
     with_apparmor_profile,
 )
 from engine.containers.record import ContainerRecord
-from engine.containers.sandbox import open_network, static_endpoints
+from engine.containers.sandbox import build_placeholder_endpoints, open_network
 from engine.containers.secret_env import list_secret_names
 from engine.containers.teardown import get_runtime, teardown
 from engine.core.containers.container_state import LifecycleEvent, apply_event
@@ -187,7 +187,9 @@ def _running_endpoints(
 ) -> dict[str, EndpointSettings]:
     if sandbox is not None:
         return sandbox.endpoints
-    return static_endpoints(env, "host") if record.host_config.NetworkMode == "host" else {}
+    return (
+        build_placeholder_endpoints(env, "host") if record.host_config.NetworkMode == "host" else {}
+    )
 
 
 async def _roll_back(env: ContainersEnv, record: ContainerRecord, error: BaseException) -> None:

@@ -29,7 +29,7 @@ def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
     """Reject links to containers that do not exist. Errors: InvalidArgument."""
     for target, _ in parse_links(host_config):
         try:
-            env.store.whole.resolve(target)
+            env.store.unfiltered.resolve(target)
         except NoSuchContainer as error:
             raise InvalidArgument(
                 f"could not get container for {target}: {error.message}"
@@ -71,7 +71,7 @@ def _resolve_links(
 ) -> list[tuple[str, ContainerRecord, str]]:
     links = []
     for target, alias in parse_links(record.host_config):
-        linked = env.store.whole.resolve(target)
+        linked = env.store.unfiltered.resolve(target)
         endpoint = linked.endpoints.get(DEFAULT_BRIDGE)
         if not linked.state.has_process or endpoint is None or not endpoint.IPAddress:
             raise LinkTargetNotRunning(target, record.name, alias)

@@ -68,7 +68,7 @@ async def list_containers(
     rows = [
         _build_row(env, record, now_ns, health=health, manifests=manifests) for record in records
     ]
-    if link_names := _link_names(env):
+    if link_names := _collect_link_names(env):
         rows = [replace(row, Names=[*row.Names, *link_names.get(row.Id, ())]) for row in rows]
     if size:
         rows = [await _with_size(env, *pair) for pair in zip(rows, records, strict=True)]
@@ -76,7 +76,7 @@ async def list_containers(
 
 
 def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
-    """Remove annotations from the rows, as before API 1.46."""
+    """Remove annotations from the summaries, for API versions before 1.46."""
     return [
         replace(row, HostConfig=SummaryHostConfig(row.HostConfig.NetworkMode))
         if row.HostConfig.Annotations
@@ -85,7 +85,7 @@ def without_annotations(rows: list[ContainerSummary]) -> list[ContainerSummary]:
     ]
 
 
-def _link_names(env: ContainersEnv) -> dict[str, list[str]]:
+def _collect_link_names(env: ContainersEnv) -> dict[str, list[str]]:
     """Map container ids to the additional names that links give them, such as "/web/db"."""
     by_id: dict[str, list[str]] = {}
     for owner in env.store.all():
@@ -103,7 +103,7 @@ def _created_ns(record: ContainerRecord) -> int:
 def _build_row(
     env: ContainersEnv, record: ContainerRecord, now_ns: int, *, health: bool, manifests: bool
 ) -> ContainerSummary:
-    row = _cached_summary(env, record, _display_image(env, record))
+    row = _get_cached_summary(env, record, _get_display_image(env, record))
     health_state = record.health
     status = status_text(record.state, health_state.status if health_state else "", now_ns)
     manifest = record.image_manifest if manifests and record.image_manifest else UNSET
@@ -137,14 +137,14 @@ def _select_records(
         for record in records
         if (before is None or record.created_ns < before)
         and (since is None or record.created_ns > since)
-        and matches(filter_attributes(env, record), filters, resolved)
+        and matches(build_filter_attributes(env, record), filters, resolved)
     ]
 
 
 def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
     image_ids: set[str] = set()
     for ref in refs:
-        image_ids.update(_find_in_any_scope(env, _normalize_image_ref(ref)))
+        image_ids.update(_find_image_ids(env, _normalize_image_ref(ref)))
         try:
             image_ids.add(env.images.store.resolve(ref).id)
         except SkepError:
@@ -152,13 +152,13 @@ def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
     return image_ids
 
 
-def _find_in_any_scope(env: ContainersEnv, name: str) -> set[str]:
-    """Return the ids of the images with this normalized name, whether shared or in any scope."""
+def _find_image_ids(env: ContainersEnv, name: str) -> set[str]:
+    """Return the ids of the images with this normalized name, in any image namespace."""
     references = env.images.store.by_reference()
     return {references[stored] for stored in references if split_namespace(stored)[1] == name}
 
 
-def filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttributes:
+def build_filter_attributes(env: ContainersEnv, record: ContainerRecord) -> FilterAttributes:
     """Return the attributes that filters compare."""
     volumes: set[str] = set()
     for mount in record.mounts:
@@ -191,7 +191,7 @@ def _ancestor_image_ids(env: ContainersEnv, record: ContainerRecord) -> set[str]
     }
 
 
-def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
+def _get_display_image(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return the image reference given at create, or the image id if the tag has moved."""
     name, store = _normalize_image_ref(record.image_ref), env.images.store
     index = store.indexes.get(name)
@@ -200,7 +200,7 @@ def _display_image(env: ContainersEnv, record: ContainerRecord) -> str:
         or record.image_id in (index.images if index else ())
         or _resolves_to_own_image(env, record)
         # The image exists, but is not visible to the caller.
-        or store.find(record.image_id) is not store.whole.find(record.image_id)
+        or store.find(record.image_id) is not store.unfiltered.find(record.image_id)
         or name in store.list_names(record.image_id, store.list_namespaces(record.image_id))
     )
     return record.image_ref if is_current else record.image_id
@@ -231,8 +231,10 @@ async def _with_size(
     return replace(row, SizeRw=writable_bytes, SizeRootFs=writable_bytes + image_bytes)
 
 
-def _cached_summary(env: ContainersEnv, record: ContainerRecord, image: str) -> ContainerSummary:
-    """Return the row of a record, cached until the record changes; `Status` is added later."""
+def _get_cached_summary(
+    env: ContainersEnv, record: ContainerRecord, image: str
+) -> ContainerSummary:
+    """Return a container's summary, cached until its record changes; `Status` is added later."""
     cached = env.live.summaries.get(record.id)
     if cached is not None and cached.record is record and cached.row.Image == image:
         return cached.row

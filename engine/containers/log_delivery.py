@@ -55,7 +55,7 @@ class _Checkpoint(Struct, frozen=True, array_like=True):
 
 
 async def check_log_driver(env: ContainersEnv, driver: str) -> None:
-    """Require a built-in log driver or a plugin. Errors: InvalidArgument, PluginUnavailable."""
+    """Check that a log driver is available. Errors: InvalidArgument, PluginUnavailable."""
     if is_plugin_driver(driver):
         await log_plugins.check_plugin(env, driver)
 
@@ -197,7 +197,7 @@ class LogForwarder:
             await self._send_all(cursor)
             while (
                 self._expects_more_output
-            ):  # the container restarted while the destination was released
+            ):  # the container restarted while the destination was being released
                 await self._send_all(cursor)
         finally:
             cursor.close()
@@ -218,7 +218,7 @@ class LogForwarder:
             self._disconnect()
 
     async def _resume(self, cursor: LogCursor) -> None:
-        """Seek to the checkpoint of an earlier delivery of this log."""
+        """Seek to this log's saved checkpoint, if there is one."""
         encoded = await self._delivery.load_checkpoint(self._path)
         try:
             checkpoint = msgspec.msgpack.decode(encoded, type=_Checkpoint) if encoded else None
@@ -237,7 +237,7 @@ class LogForwarder:
             if await self._send_block(cursor, encode):
                 return True
             if not self._expects_more_output:
-                return await self._send_unterminated_lines(cursor, encode)
+                return await self._flush_partial_lines(cursor, encode)
             futures: set[asyncio.Future[Any]] = {exited, log_written}
             await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -260,7 +260,7 @@ class LogForwarder:
         await self._send(cursor)
         return True
 
-    async def _send_unterminated_lines(self, cursor: LogCursor, encode: LineEncoder) -> bool:
+    async def _flush_partial_lines(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         """Send the unterminated lines; return whether there were any."""
         unterminated = self._reader.flush()
         if unterminated:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.plugins.logs.core.protocol import LoggerInfo
-from engine.plugins.logs.driver import CAPABILITY, PluginDestination, has_read_logs
+from engine.plugins.logs.driver import CAPABILITY, PluginDestination, supports_read_logs
 from engine.ports.plugins import PluginNotFound, Plugins
 from skep.api.errors import InvalidArgument
 from skep.process.times import to_api_time
@@ -23,7 +23,7 @@ async def check_plugin(env: ContainersEnv, name: str) -> None:
 async def is_plugin_readable(env: ContainersEnv, name: str) -> bool:
     """Return whether a plugin supports `docker logs`. Errors: as `check_plugin`."""
     await check_plugin(env, name)
-    return await has_read_logs(_get_plugins(env, name), name)
+    return await supports_read_logs(_get_plugins(env, name), name)
 
 
 def create_destination(env: ContainersEnv, record: ContainerRecord) -> PluginDestination:

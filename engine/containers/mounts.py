@@ -14,11 +14,11 @@ from engine.volumes.mount import mount as mount_volume
 # Subpaths and images are mounted at numbered, per-container mount points on the host ("pins").
 # Subpaths use the mount's index as the number, and images use the index plus this offset.
 _IMAGE_PIN_OFFSET = 10_000
-_INIT_PIN = 2 * _IMAGE_PIN_OFFSET
+_INIT_PIN_INDEX = 2 * _IMAGE_PIN_OFFSET
 
 
 async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path) -> None:
-    """Mount the volumes of a container whose root is mounted; populate new ones from the image.
+    """Mount the volumes of a container, and populate new volumes from its mounted rootfs.
 
     Missing host directories of `-v` bind mounts are recreated, as in Docker.
     Errors:  NoSuchVolume, Internal.
@@ -29,7 +29,7 @@ async def prepare_mounts(env: ContainersEnv, record: ContainerRecord, root: Path
     if to_create:
         await env.files.make_directories(to_create)
     if record.host_config.IpcMode == "shareable":
-        await env.files.open_shm(record.id, record.host_config.ShmSize)
+        await env.files.mount_shm(record.id, record.host_config.ShmSize)
     for mount in record.mounts:
         if mount.kind != "volume":
             continue
@@ -53,8 +53,8 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     for index, mount in enumerate(record.mounts):
         match mount.kind:
             case "bind" if mount.hidden and _is_untrusted(env, record):
-                sources[mount.destination] = await _pin_task_file(env, record.id, index, mount)
-            case "bind" if _must_stay_read_only(mount) and _is_untrusted(env, record):
+                sources[mount.destination] = await _pin_secrets_dir(env, record.id, index, mount)
+            case "bind" if _needs_read_only_pin(mount) and _is_untrusted(env, record):
                 pinned = await env.volumes.pins.pin_read_only(
                     record.id, index, mount.source, is_recursive=not mount.non_recursive
                 )
@@ -78,7 +78,7 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
 
 
 def get_mount_label(env: ContainersEnv, record: ContainerRecord) -> str:
-    """Return the SELinux label of a container's files; "" while SELinux is not in use."""
+    """Return the SELinux label of a container's files; "" if SELinux is not in use."""
     return record.mount_label if env.selinux else ""
 
 
@@ -90,7 +90,9 @@ async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> st
     """
     if not path or not (record.is_restricted or env.scopes.get_policy()):
         return path
-    return str(await env.volumes.pins.pin_read_only(record.id, _INIT_PIN, path, is_recursive=False))
+    return str(
+        await env.volumes.pins.pin_read_only(record.id, _INIT_PIN_INDEX, path, is_recursive=False)
+    )
 
 
 async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
@@ -99,19 +101,19 @@ async def release_mounts(env: ContainersEnv, record: ContainerRecord) -> None:
     await env.volumes.pins.release(record.id)
 
 
-def _must_stay_read_only(mount: MountRecord) -> bool:
+def _needs_read_only_pin(mount: MountRecord) -> bool:
     """Return whether a bind mount is recursively read-only, and has no shared propagation."""
     is_shared = mount.propagation in {"shared", "rshared"}
     return mount.read_only and not mount.shallow_read_only and not is_shared
 
 
 def _is_untrusted(env: ContainersEnv, record: ContainerRecord) -> bool:
-    """Return whether a restricted user may have chosen the container's files."""
+    """Return whether a restricted user may control the container's file system."""
     scopes = env.scopes.get_index()
     return record.is_restricted or (scopes is not None and record.stack in scopes.by_stack)
 
 
-async def _pin_task_file(
+async def _pin_secrets_dir(
     env: ContainersEnv, container_id: str, index: int, mount: MountRecord
 ) -> str:
     """Pin a secrets directory read-only: the agent writes there as root, and follows symlinks."""

@@ -28,7 +28,7 @@ from engine.core.containers.merge import command_line, merge
 from engine.core.runtime import docker_paths
 from engine.core.runtime.docker_paths import is_limited_socket
 from engine.core.runtime.environment import check_cwd
-from engine.core.runtime.mount_points import plan_mounts, volumes_from_names
+from engine.core.runtime.mount_points import list_volumes_from_names, plan_mounts
 from engine.core.runtime.mount_record import (
     MountRecord,
     check_data_root_propagation,
@@ -162,7 +162,7 @@ def _plan_mounts(
 
     volumes_from = {
         ref: [*filterfalse(is_limited_socket, _resolve_container(env, ref).mounts)]
-        for ref in volumes_from_names(host_config)
+        for ref in list_volumes_from_names(host_config)
     }
     mounts = _name_anonymous_volumes(plan_mounts(host_config, config.Volumes, volumes_from, adjust))
     if (settings := env.settings.current).docker_paths:
@@ -195,7 +195,7 @@ def _resolve_image_mount(env: ContainersEnv, mount: MountRecord) -> MountRecord:
 
 def _resolve_container(env: ContainersEnv, ref: str) -> ContainerRecord:
     try:
-        return env.store.whole.resolve(ref)
+        return env.store.unfiltered.resolve(ref)
     except NoSuchContainer as error:
         # Not 404: clients would conclude that an image is missing, and pull it.
         raise InvalidArgument(error.message) from error

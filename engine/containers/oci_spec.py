@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from engine.containers.cgroups import resolve_cgroups_path
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import etc_paths, find_network_owner
+from engine.containers.etc_files import find_network_owner, get_etc_paths
 from engine.containers.links import with_link_environment
 from engine.containers.mounts import get_mount_label, pin_init, resolve_sources
 from engine.containers.record import ContainerRecord
@@ -72,7 +72,7 @@ async def with_apparmor_profile(env: ContainersEnv, record: ContainerRecord) -> 
     if env.apparmor is None:
         return replace(record, apparmor_profile="")
     ref = joined_container(record.host_config.PidMode)
-    owner_profile = env.store.whole.resolve(ref).apparmor_profile if ref else None
+    owner_profile = env.store.unfiltered.resolve(ref).apparmor_profile if ref else None
     profile = await env.apparmor.resolve_profile(record.host_config, record.mounts, owner_profile)
     return replace(record, apparmor_profile=profile)
 
@@ -127,7 +127,7 @@ async def gather_spec_input(
         cgroups_path=resolve_cgroups_path(env, host_config, record.id),
         own_network=joined_container(host_config.NetworkMode) is None and sandbox is not None,
         mounts=mounts,
-        files=etc_paths(env, record),
+        files=get_etc_paths(env, record),
         shm_source=_resolve_shm_source(env, record),
         shm_size=settings.default_shm_size,
         host_devices=await env.kernel.list_devices() if host_config.Privileged else (),
@@ -185,7 +185,7 @@ def _namespace_for_mode(env: ContainersEnv, mode: str, kind: str) -> str:
 
 
 def _get_joined_pid(env: ContainersEnv, ref: str, kind: str) -> int:
-    other = env.store.whole.resolve(ref)
+    other = env.store.unfiltered.resolve(ref)
     if not other.state.has_process:
         raise Conflict(f"cannot join {kind.upper()} of a non running container: {other.id}")
     if kind == "ipc" and other.host_config.IpcMode not in {"shareable", "host"}:
@@ -201,9 +201,9 @@ def _resolve_shm_source(env: ContainersEnv, record: ContainerRecord) -> str:
     if record.host_config.IpcMode == "shareable":
         return str(env.files.shm(record.id))
     ref = joined_container(record.host_config.IpcMode)
-    if ref is None or env.store.whole.resolve(ref).host_config.IpcMode == "host":
+    if ref is None or env.store.unfiltered.resolve(ref).host_config.IpcMode == "host":
         return ""
-    return str(env.files.shm(env.store.whole.resolve(ref).id))
+    return str(env.files.shm(env.store.unfiltered.resolve(ref).id))
 
 
 async def _build_spec_mounts(env: ContainersEnv, record: ContainerRecord) -> list[SpecMount]:

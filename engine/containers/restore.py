@@ -49,13 +49,13 @@ _STOPPED_WITH_DAEMON = "the container was stopped with the daemon"
 
 
 async def restore(env: ContainersEnv) -> None:
-    """Load the records and reconcile the kernel's state with them; also restore the networks.
+    """Load the container records, reconcile them with the host, and restore the networks.
 
     Call it after images and volumes are restored, before requests are served.
     """
     await env.store.load()
-    _fill_in_owners(env)
-    await _undo_interrupted_creations(env)
+    _backfill_owners(env)
+    await _roll_back_interrupted_creates(env)
     _acquire_volumes(env)
     adopted = _adopt_monitors(env)
     await _recover_namespaces(env, adopted)
@@ -79,20 +79,20 @@ async def wait_for_boot_starts(
     wait_for_swarm:  returns True once the managers can assign addresses, False if they cannot.
     """
     await env.live.drain("boot:", _BOOT_TIMEOUT_S)
-    waiting = [
+    pending_ids = [
         record.id
         for record in env.store.all()
         if record.state.status is Status.EXITED and env.live.get_or_create(record.id).restart_task
     ]
-    if not waiting:
+    if not pending_ids:
         return
     with suppress(TimeoutError):
         async with asyncio.timeout(_BOOT_TIMEOUT_S):
             if not await wait_for_swarm():
                 return
         semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
-        for container_id in waiting:
-            env.live.spawn(_start_now(env, container_id, semaphore), f"boot:{container_id}")
+        for container_id in pending_ids:
+            env.live.spawn(_retry_start_now(env, container_id, semaphore), f"boot:{container_id}")
         await env.live.drain("boot:", _BOOT_TIMEOUT_S)
 
 
@@ -102,14 +102,14 @@ async def shutdown(env: ContainersEnv) -> None:
         env.live.is_closing = True
         timeout_s = env.settings.current.shutdown_timeout_s
         running = [record for record in env.store.all() if record.state.is_running]
-        await asyncio.gather(*(_stop(env, record, timeout_s) for record in running))
+        await asyncio.gather(*(_stop_for_shutdown(env, record, timeout_s) for record in running))
     # Let the tasks that delete removed containers and release resources finish first.
     await env.live.drain("erase:", _CLEANUP_TIMEOUT_S)
     await env.live.drain("teardown:", _CLEANUP_TIMEOUT_S)
     await env.live.cancel_all()
 
 
-def _fill_in_owners(env: ContainersEnv) -> None:
+def _backfill_owners(env: ContainersEnv) -> None:
     """Backfill `owner` in older records from the stack label, unless the image set that label."""
     for record in env.store.all():
         if record.owner is None and (image := env.images.store.find(record.image_id)):
@@ -117,7 +117,7 @@ def _fill_in_owners(env: ContainersEnv) -> None:
             env.store.set(replace(record, owner=find_labelled_stack(dict(labels))))
 
 
-async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> None:
+async def _stop_for_shutdown(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> None:
     try:
         container_timeout_s = record.config.StopTimeout
         await stop(
@@ -137,7 +137,7 @@ async def _stop(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> 
         log.warning("container.stop_failed", container_id=record.id, reason=error.message)
 
 
-async def _undo_interrupted_creations(env: ContainersEnv) -> None:
+async def _roll_back_interrupted_creates(env: ContainersEnv) -> None:
     """Roll back interrupted creates, which left records without a writable layer."""
     ids_with_layer = env.images.snapshotter.container_ids()
     for record in env.store.all():
@@ -189,7 +189,8 @@ async def _recover_namespaces(env: ContainersEnv, adopted: dict[str, MonitoredPr
 async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
     """Remove leftovers of interrupted starts and removals, with or without a record.
 
-    Containers with a missed exit keep their bundle, because `_reconcile` needs its exit file.
+    A container that exited while the daemon was down keeps its bundle, because `_reconcile` needs
+    the exit file.
     """
     records = {record.id: record for record in env.store.all()}
     recorded_running = {record.id for record in records.values() if record.state.has_process}
@@ -282,7 +283,9 @@ async def _start(env: ContainersEnv, container_id: str, semaphore: asyncio.Semap
                 schedule_start_retry(env, container_id)
 
 
-async def _start_now(env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore) -> None:
+async def _retry_start_now(
+    env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore
+) -> None:
     """Start a container without waiting for its next retry, unless a retry already started it."""
     live = env.live.get_or_create(container_id)
     async with live.lock:

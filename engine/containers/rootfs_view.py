@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TypeVar
 
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import etc_paths
+from engine.containers.etc_files import get_etc_paths
 from engine.containers.mounts import (
     get_mount_label,
     prepare_mounts,
@@ -116,7 +116,7 @@ async def _list_etc_binds(env: ContainersEnv, record: ContainerRecord) -> list[B
     if not record.state.started_ns:
         return []
     try:
-        paths = etc_paths(env, record)
+        paths = get_etc_paths(env, record)
     except NoSuchContainer:  # the network's owner was removed, along with these files
         return []
     missing = await env.files.find_missing_paths(list(paths.values()))
@@ -135,7 +135,7 @@ async def _unmount_stopped(env: ContainersEnv, record: ContainerRecord, *, mount
             if mount.volume:
                 await unmount_volume(env.volumes, mount.volume, record.id)
         if record.host_config.IpcMode == "shareable":
-            await env.files.close_shm(record.id)
+            await env.files.unmount_shm(record.id)
     await env.images.snapshotter.unmount(record.id)
 
 

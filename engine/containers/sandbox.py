@@ -39,15 +39,17 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         return None
     ref = joined_container(mode)
     if ref is not None:
-        path = _joined_netns_path(env, record, ref)
+        path = _get_joined_netns_path(env, record, ref)
         return Sandbox(netns_path=path, endpoints={}, ports={}) if path else None
-    endpoints = _endpoints_to_create(env, record)
+    endpoints = _select_endpoints(env, record)
     scopes = env.scopes.get_index()
     request = SandboxRequest(
         container_id=record.id,
         container_name=record.name,
         hostname=record.config.Hostname,
-        endpoints=await _confine(env, record, endpoints) if record.is_confined else endpoints,
+        endpoints=await _resolve_confined(env, record, endpoints)
+        if record.is_confined
+        else endpoints,
         port_bindings=record.host_config.PortBindings or {},
         exposed=frozenset(
             port if "/" in port else f"{port}/tcp" for port in record.config.ExposedPorts or {}
@@ -56,12 +58,12 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         nameservers=nameservers(
             env.files.host_resolv_conf(), record.host_config.Dns or env.settings.current.dns
         ),
-        owner=_user_namespace(env, record),
+        owner=_get_user_namespace(env, record),
         is_in_scope=scopes is not None and record.stack in scopes.by_stack,
     )
     sandbox = await open_sandbox(env.networks, request)
     if mode == "none":
-        return replace(sandbox, endpoints=static_endpoints(env, mode))
+        return replace(sandbox, endpoints=build_placeholder_endpoints(env, mode))
     skipped_endpoints = {
         name: EndpointSettings() for name in record.requested_endpoints if name not in endpoints
     }
@@ -72,13 +74,13 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
     )
 
 
-async def _confine(
+async def _resolve_confined(
     env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
 ) -> Mapping[str, EndpointSettings]:
     return await confinement.resolve_networks(env, record, endpoints)
 
 
-def _endpoints_to_create(
+def _select_endpoints(
     env: ContainersEnv, record: ContainerRecord
 ) -> Mapping[str, EndpointSettings]:
     """Return the endpoints to create, without the default bridge if it is disabled."""
@@ -92,20 +94,20 @@ def _endpoints_to_create(
     }
 
 
-def _user_namespace(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
+def _get_user_namespace(env: ContainersEnv, record: ContainerRecord) -> UserNamespace | None:
     id_maps = get_id_maps(env, record)
     return UserNamespace(id_maps, find_joined_user_namespace(env, record)) if id_maps else None
 
 
-def static_endpoints(env: ContainersEnv, mode: str) -> dict[str, EndpointSettings]:
+def build_placeholder_endpoints(env: ContainersEnv, mode: str) -> dict[str, EndpointSettings]:
     """Return the placeholder endpoint of the `none` or `host` mode, which has no addresses."""
     network = env.networks.store.get(mode)
     return {mode: EndpointSettings(NetworkID=network.id, EndpointID=new_id())}
 
 
-def _joined_netns_path(env: ContainersEnv, record: ContainerRecord, ref: str) -> str:
+def _get_joined_netns_path(env: ContainersEnv, record: ContainerRecord, ref: str) -> str:
     """Return the network namespace path of the container `ref`; "" if it uses the host's."""
-    other = env.store.whole.resolve(ref)
+    other = env.store.unfiltered.resolve(ref)
     if other.id == record.id:
         raise CannotJoinOwnNetwork
     if not other.state.has_process:

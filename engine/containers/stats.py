@@ -84,7 +84,7 @@ def _has_network_stats(env: ContainersEnv, record: ContainerRecord) -> bool:
     if ref is None:
         return mode != "host"
     try:
-        return env.store.whole.resolve(ref).host_config.NetworkMode != "host"
+        return env.store.unfiltered.resolve(ref).host_config.NetworkMode != "host"
     except SkepError:
         return True
 

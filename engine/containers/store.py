@@ -24,7 +24,7 @@ class NameInUse(Conflict):
 
 
 class ContainerStore:
-    """Every container of this engine; reads never touch the disk.
+    """Stores the records of this engine's containers. Reads are served from memory.
 
     `generation` increases with every change: caches are valid while it is unchanged.
     """
@@ -37,8 +37,8 @@ class ContainerStore:
         self.generation = 0
 
     @property
-    def whole(self) -> ContainerStore:
-        """The unfiltered store, even on a scoped view; used to find conflicts and resolve refs."""
+    def unfiltered(self) -> ContainerStore:
+        """The store without access scope filtering, for conflict checks and reference lookups."""
         return self
 
     async def load(self) -> None:
@@ -85,9 +85,9 @@ class ContainerStore:
         record = self._by_id.get(ref)
         if record is not None:
             return record
-        named = self._by_id.get(self._names.get(ref.removeprefix("/"), ""))
-        if named is not None:
-            return named
+        name_match = self._by_id.get(self._names.get(ref.removeprefix("/"), ""))
+        if name_match is not None:
+            return name_match
         if not ref:
             raise NoSuchContainer(ref)
         matches = [container_id for container_id in self._by_id if container_id.startswith(ref)]

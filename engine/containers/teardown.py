@@ -50,7 +50,7 @@ async def _release_resources(
             work = unmount_volume(env.volumes, mount.volume, record.id)
             await _try_step("volume", record.id, work)
     if record.host_config.IpcMode == "shareable":
-        await _try_step("shm", record.id, env.files.close_shm(record.id))
+        await _try_step("shm", record.id, env.files.unmount_shm(record.id))
     await _try_step("root", record.id, env.images.snapshotter.unmount(record.id))
     await _try_step("mounts", record.id, release_mounts(env, record))
     await _try_step("log", record.id, finish_rotation(env, record))

@@ -16,7 +16,7 @@ from engine.core.containers.container_state import Status
 from engine.core.containers.links import with_renamed_target
 from engine.core.containers.names import check_name
 from engine.core.containers.update import apply_update, list_ignored_changes
-from engine.core.runtime.block_limits import with_removed_limits
+from engine.core.runtime.block_limits import reset_removed_limits
 from engine.core.runtime.oci_limits import build_resources, check_limits
 from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.networks.resolver import rename as rename_on_networks
@@ -78,7 +78,7 @@ async def _apply_limits(
         new_resources["pids"] = {"limit": -1}
     if new_resources == old_resources:
         return
-    new_resources = with_removed_limits(old_resources, new_resources)
+    new_resources = reset_removed_limits(old_resources, new_resources)
     try:
         await env.runtime.update(get_runtime(env, record.runtime), record.id, new_resources)
     except RuntimeFailed as error:
@@ -143,7 +143,7 @@ async def _rename_in_cluster(env: ContainersEnv, record: ContainerRecord) -> Non
 
 async def _update_links(env: ContainersEnv, old_name: str, new_name: str) -> None:
     """Update the links of other containers to the new name."""
-    for other in env.store.whole.all():
+    for other in env.store.unfiltered.all():
         links = with_renamed_target(other.host_config, old_name, new_name)
         if links == (other.host_config.Links or []):
             continue

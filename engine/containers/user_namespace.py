@@ -41,7 +41,7 @@ def find_joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> s
     )
     joined_records = {
         other.id: other
-        for other in (env.store.whole.resolve(ref) for ref in refs if ref is not None)
+        for other in (env.store.unfiltered.resolve(ref) for ref in refs if ref is not None)
     }
     owner_ids = {_find_namespace_owner(env, other).id for other in joined_records.values()}
     if len(owner_ids) > 1:

@@ -59,7 +59,7 @@ class Gateway:
         self._failure = ""
         self._network_problems: list[str] = []
         self._proxy_problem = ""
-        self._draining: frozenset[str] = frozenset()
+        self._draining_tasks: frozenset[str] = frozenset()
         self._retries = 0
         self._retry_at_s = 0.0
 
@@ -81,7 +81,7 @@ class Gateway:
             for network in () if self._failure else update.networks:
                 await self._holds.hold_new_services(network)
             if self._is_synced and not update.is_complete:
-                plan_groups = map(self._build_urgent_plans, update.networks)
+                plan_groups = map(self._build_early_plans, update.networks)
                 await self._apply_changes(
                     {key: plan for plans in plan_groups for key, plan in plans.items()}
                 )
@@ -93,10 +93,10 @@ class Gateway:
             self._addresses = addresses = update_addresses(
                 old_addresses or {}, update, self._env.state.node_id
             )
-            has_new_state = any(
+            has_new_snapshot = any(
                 network.network and network.network_id in addresses for network in update.networks
             )
-            if addresses != old_addresses or has_new_state:
+            if addresses != old_addresses or has_new_snapshot:
                 self._is_synced = False
             if self._is_synced:
                 plan_groups = (
@@ -163,13 +163,13 @@ class Gateway:
     async def list_draining_tasks(self) -> frozenset[str]:
         """Return the tasks that were removed from their routes but have in-flight requests."""
         try:
-            self._draining = (
+            self._draining_tasks = (
                 await self._proxy.list_draining_tasks() if self._is_running else frozenset()
             )
         except SkepError as error:
             log.warning("gateway.draining_unknown", error=error.message)
             self._is_synced = False
-        return self._draining
+        return self._draining_tasks
 
     async def report(self) -> GatewayReport | None:
         """Return request counts and problems, or None if this node needs no gateway."""
@@ -199,7 +199,7 @@ class Gateway:
             await self._proxy.detach()
 
     async def close(self) -> None:
-        """Remove routes, proxy and sandbox. Errors: Internal."""
+        """Remove the routes, the proxy and the sandbox. Errors: Internal."""
         async with self._lock:
             self._addresses = {}
             await self._holds.release(lambda _: True)
@@ -296,8 +296,8 @@ class Gateway:
                 plans |= build_route_plans(endpoint, service_id, service, net_state.members)
         return plans
 
-    def _build_urgent_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
-        """Return the route plans that can be applied before the overlay networks are updated.
+    def _build_early_plans(self, update: NetworkUpdate) -> dict[str, RoutePlan | None]:
+        """Return the plans that can be applied early, before the overlay networks are updated.
 
         These are the plans of updated HTTP services whose tasks this node already knows.
         """

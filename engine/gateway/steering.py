@@ -1,6 +1,7 @@
 """Maintain the nftables tables that redirect (DNAT) connections to the HTTP gateway.
 
-There is one table in each client's sandbox, one on the host, and one in the gateway's sandbox.
+There is one table in the sandbox of each client container, one on the host, and one in the
+gateway's sandbox.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class GatewayDnat:
     async def apply_to_sandbox(self, record: SandboxRecord) -> None:
         """Install the table for a container's current networks. Errors: Internal."""
         async with self._lock:
-            if record.container_id in self._clients or self._client_elements(record):
+            if record.container_id in self._clients or self._get_client_elements(record):
                 transaction = self._build_client_transaction(record)
                 await self._env.nft.run(
                     transaction.key, transaction.namespace_path, transaction.script
@@ -82,7 +83,7 @@ class GatewayDnat:
         """Map each redirected IPv4 TCP port on the host to its target port on the gateway."""
         return {
             int(key): parse_target(target)[1]
-            for (map_name, key), target in self._host_elements().items()
+            for (map_name, key), target in self._get_host_elements().items()
             if map_name == "routes4"
         }
 
@@ -92,18 +93,18 @@ class GatewayDnat:
         async with self._lock:
             all_rules = self._rules.values()
             tables = [
-                ("on the host", HOST_NETNS, self._host_table, self._host_elements()),
+                ("on the host", HOST_NETNS, self._host_table, self._get_host_elements()),
                 (
                     "in its sandbox",
                     sandbox_path(env),
                     OPEN_PORTS_TABLE,
-                    _merge(route_rules.gateway for route_rules in all_rules),
+                    _merge_elements(route_rules.gateway for route_rules in all_rules),
                 ),
             ]
             for record in list_client_sandboxes(env):
                 path = env.links.namespace_path(record.container_id)
                 location = f"in container {record.container_name}"
-                tables.append((location, path, CLIENT_TABLE, self._client_elements(record)))
+                tables.append((location, path, CLIENT_TABLE, self._get_client_elements(record)))
             return [
                 f"{location}: {difference}"
                 for location, path, table, elements in tables
@@ -123,8 +124,8 @@ class GatewayDnat:
         self, before: Iterable[RouteElements], after: Iterable[RouteElements]
     ) -> None:
         script = OPEN_PORTS_TABLE.update(
-            _merge(route_rules.gateway for route_rules in before),
-            _merge(route_rules.gateway for route_rules in after),
+            _merge_elements(route_rules.gateway for route_rules in before),
+            _merge_elements(route_rules.gateway for route_rules in after),
         )
         if not await self._try_update(GATEWAY_SANDBOX, sandbox_path(self._env), script):
             await self._rebuild_gateway()
@@ -135,8 +136,8 @@ class GatewayDnat:
         if not self._env.settings.current.iptables:
             return
         script = self._host_table.update(
-            _merge(route_rules.host for route_rules in before),
-            _merge(route_rules.host for route_rules in after),
+            _merge_elements(route_rules.host for route_rules in before),
+            _merge_elements(route_rules.host for route_rules in after),
         )
         if not await self._try_update(_HOST_KEY, HOST_NETNS, script):
             await self._rebuild_host()
@@ -177,14 +178,14 @@ class GatewayDnat:
     async def _rebuild_gateway(self) -> None:
         if has_sandbox(self._env):
             script = OPEN_PORTS_TABLE.rebuild(
-                _merge(rules.gateway for rules in self._rules.values())
+                _merge_elements(rules.gateway for rules in self._rules.values())
             )
             await self._env.nft.run(GATEWAY_SANDBOX, sandbox_path(self._env), script)
 
     async def _rebuild_host(self) -> None:
         is_needed = self._rules and self._env.settings.current.iptables
         script = (
-            self._host_table.rebuild(self._host_elements())
+            self._host_table.rebuild(self._get_host_elements())
             if is_needed
             else delete_table_script(self._host_table.name)
         )
@@ -205,7 +206,7 @@ class GatewayDnat:
                 )
 
     def _build_client_transaction(self, record: SandboxRecord) -> NftTransaction:
-        if elements := self._client_elements(record):
+        if elements := self._get_client_elements(record):
             self._clients.add(record.container_id)
             return self._to_transaction(record, CLIENT_TABLE.rebuild(elements))
         self._clients.discard(record.container_id)
@@ -215,13 +216,13 @@ class GatewayDnat:
         path = self._env.links.namespace_path(record.container_id)
         return NftTransaction(record.container_id, path, script)
 
-    def _client_elements(self, record: SandboxRecord) -> Elements:
+    def _get_client_elements(self, record: SandboxRecord) -> Elements:
         return _select_client_elements(record, self._rules.values())
 
-    def _host_elements(self) -> Elements:
+    def _get_host_elements(self) -> Elements:
         if not self._env.settings.current.iptables:
             return {}
-        return _merge(rules.host for rules in self._rules.values())
+        return _merge_elements(rules.host for rules in self._rules.values())
 
 
 def list_client_sandboxes(
@@ -243,8 +244,8 @@ def list_client_sandboxes(
 
 def _select_client_elements(record: SandboxRecord, all_rules: Iterable[RouteElements]) -> Elements:
     networks = {endpoint.network_id for endpoint in record.endpoints}
-    return _merge(rules.client for rules in all_rules if rules.network_id in networks)
+    return _merge_elements(rules.client for rules in all_rules if rules.network_id in networks)
 
 
-def _merge(parts: Iterable[Elements]) -> Elements:
+def _merge_elements(parts: Iterable[Elements]) -> Elements:
     return {element: value for part in parts for element, value in part.items()}

@@ -23,19 +23,22 @@ def merge_index(
     names: Sequence[str],
     holds: ExitStack,
 ) -> IndexRecord:
-    """Return a stored index's record, merging `new_entries` with the existing entries of `names`.
+    """Build the record of an index from `new_entries` and the existing entries of `names`.
 
-    An entry is kept only if the index lists its digest, so unrelated images are never added.
+    An entry is kept only if the index lists its digest, so unrelated images are never added. The
+    index's blobs are protected from garbage collection until `holds` is closed.
     """
     old_entries = [entry for name in names for entry in list_entries(env, name)]
-    stored = {entry.listed.digest: entry for entry in (*old_entries, *new_entries)}
+    entries_by_digest = {entry.listed.digest: entry for entry in (*old_entries, *new_entries)}
     # An index may list an image's manifest as an attestation too.
-    stored |= {entry.listed.digest: entry for entry in (*old_entries, *new_entries) if entry.image}
+    entries_by_digest |= {
+        entry.listed.digest: entry for entry in (*old_entries, *new_entries) if entry.image
+    }
     manifests = read_index(env, descriptor).manifests
     entries = [
         replace(entry, original=listed) if entry.original else replace(entry, descriptor=listed)
         for listed in manifests
-        if (entry := stored.get(listed.digest))
+        if (entry := entries_by_digest.get(listed.digest))
     ]
     index = IndexRecord(
         image=choose_default_image(env, entries),
@@ -69,17 +72,19 @@ async def combine_platforms(
     """
     index = env.store.indexes.get(tag)
     image_ids = index.images if index else [env.store.get_image_id(tag) or ""]
-    others = {
+    other_images = {
         other.id: other
         for other in map(env.store.find, image_ids)
         if other and normalize_platform(other.platform) != normalize_platform(image.platform)
     }
-    if others.keys() <= {*(pulled.images if pulled else ())}:
+    if other_images.keys() <= {*(pulled.images if pulled else ())}:
         return None
-    entries, unlisted = [], [*others.values(), image]
+    entries, images_to_add = [], [*other_images.values(), image]
     if index is not None:
         holds.enter_context(env.store.holding(index.blobs))
-        entries, unlisted = select_entries(index, others), [image]
-    entries += [await store_image_entry(env, record, record.platform, holds) for record in unlisted]
+        entries, images_to_add = select_entries(index, other_images), [image]
+    entries += [
+        await store_image_entry(env, record, record.platform, holds) for record in images_to_add
+    ]
     entries.sort(key=lambda entry: not entry.image)  # images before attestations
     return await store_index(env, choose_default_image(env, entries), entries, holds)

@@ -62,7 +62,7 @@ class ImagesEnv:
         """The namespace in which operations store images; "" for the shared namespace."""
         return (
             ""
-            if self.access is UNRESTRICTED or self.store is self.store.whole
+            if self.access is UNRESTRICTED or self.store is self.store.unfiltered
             else self.access.home
         )
 

@@ -38,8 +38,8 @@ async def fetch_layer(
             progress, layer_id, plan.blob.size, "Downloading", final_status="Verifying Checksum"
         )
         # Under access control, deduplicate downloads only within one namespace and repository.
-        # Otherwise a scope could get another repository's content, or an error caused by another
-        # scope's credentials.
+        # Otherwise a restricted user could get another repository's content, or an error caused by
+        # another user's credentials.
         source = "" if env.access is UNRESTRICTED else f"{env.namespace}/{reference.name}"
         download = _create_download(env, reference, plan.blob, auth, source)
         await env.transfers.run_or_join(digest + source, download, bar)
@@ -60,7 +60,8 @@ def _create_download(
     """Return a function that downloads and verifies a blob, for `Transfers.run_or_join`.
 
     A resumed download with a wrong digest is retried once from the start: the earlier partial
-    download may have been corrupt. If `source` is set, a failed download is discarded, not resumed.
+    download may have been corrupt. `source` is the namespace and repository of a restricted user's
+    download; if it is set, a failed download is discarded, not resumed.
     """
 
     async def download(report: ReportBytes) -> None:

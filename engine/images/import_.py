@@ -107,7 +107,7 @@ async def import_url(
     """
     url = _parse_source(source)
     if env.access is not UNRESTRICTED:
-        env.access.check_download()
+        env.access.check_url_import()
     public_url = _QUERY.sub("", strip_credentials(url))
     spec = replace(spec, message=spec.message or f"Imported from {public_url}")
     async with aclosing(_download(url, public_url, progress, max_bytes)) as chunks:

@@ -15,8 +15,9 @@ _SHORT_ID_LENGTH = 12
 
 
 def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[str], bool]) -> str:
-    """Return an image's id. Prefixes under 12 digits match only if `may_abbreviate` allows it.
+    """Resolve a reference, digest or id prefix to an image id.
 
+    An id prefix shorter than 12 digits matches only images for which `may_abbreviate` is true.
     Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
     """
     hex_id = ref.removeprefix("sha256:")
@@ -31,12 +32,12 @@ def resolve_image_id(catalog: ImageCatalog, ref: str, may_abbreviate: Callable[[
         if resolved is not None:
             return resolved
     if not _HEX.fullmatch(hex_id):
-        raise NoSuchImage(_with_tag(ref))
+        raise NoSuchImage(_format_reference(ref))
     matches = [image_id for image_id in catalog.images if image_id.startswith(digest)]
     if len(ref) < _SHORT_ID_LENGTH and ref == hex_id:
         matches = [*filter(may_abbreviate, matches)]
     if not matches:
-        raise NoSuchImage(_with_tag(ref))
+        raise NoSuchImage(_format_reference(ref))
     if len(matches) > 1:
         raise AmbiguousPrefix(ref)
     return matches[0]
@@ -62,8 +63,8 @@ def _find_by_digest(catalog: ImageCatalog, digest: str) -> str | None:
     for image in catalog.images.values():
         if digest in (image.manifest_digest, image.descriptor and image.descriptor.digest):
             return image.id
-    for listing in catalog.indexes.all().values():
-        for entry in listing.entries:
+    for index_record in catalog.indexes.all().values():
+        for entry in index_record.entries:
             if entry.image and entry.listed.digest == digest:
                 return entry.image
     index = _find_index_by_digest(catalog, digest)
@@ -79,7 +80,7 @@ def _find_by_reference(catalog: ImageCatalog, reference: Reference) -> str | Non
     return reference.digest if reference.name in repositories else None
 
 
-def _with_tag(ref: str) -> str:
+def _format_reference(ref: str) -> str:
     """Return the reference as Docker's error shows it: with `:latest` if it has no tag."""
     if ref.startswith("sha256:"):
         return ref

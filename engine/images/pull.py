@@ -178,7 +178,7 @@ async def _pull_one(
     progress: ProgressOutput,
 ) -> tuple[ImageRecord, bool]:
     """Pull one image; return its record, and whether the reference is new or has changed."""
-    resolved = await _resolve(env, reference, fetched, request)
+    resolved = await _resolve_image(env, reference, fetched, request)
     manifest = resolved.manifest
     config = parse_image_config(resolved.config)
     actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
@@ -196,10 +196,10 @@ async def _pull_one(
     previous = env.store.indexes.get(names[-1])
     previous_ids = {env.store.get_image_id(names[-1]), *(previous.images if previous else ())}
     record = await _fetch_image(env, reference, resolved, plans, names, request, progress)
-    default = env.store.find(env.store.get_image_id(names[-1]) or "")
-    if default and default.platform != record.platform:
+    default_image = env.store.find(env.store.get_image_id(names[-1]) or "")
+    if default_image and default_image.platform != record.platform:
         progress.report_message(
-            f"{reference.familiar} defaults to {format_platform(default.platform)}: "
+            f"{reference.familiar} defaults to {format_platform(default_image.platform)}: "
             f"select the pulled image with --platform {format_platform(record.platform)}"
         )
     env.events.publish(
@@ -258,7 +258,7 @@ async def _fetch_image(
                     merged = (
                         merge_index(env, index.descriptor, entries, names, holds) if index else None
                     )
-                    return await _register(env, image, layers, merged, names, request, holds)
+                    return await _register_image(env, image, layers, merged, names, request, holds)
     except BaseException as error:
         discard_blobs = isinstance(error, InvalidArgument | NoSpaceLeft)
         await release(env, blobs if discard_blobs else [], chains)
@@ -284,7 +284,7 @@ async def _store_entry(
     return replace(entry, original=index.entry)
 
 
-async def _register(
+async def _register_image(
     env: ImagesEnv,
     image: ImageRecord,
     layers: list[Layer],
@@ -293,10 +293,10 @@ async def _register(
     request: _PullRequest,
     holds: ExitStack,
 ) -> ImageRecord:
-    """Register a pulled image, and point the digest and optional tag to the image or its index."""
+    """Register a pulled image, and point its digest reference and tag at it or at its index."""
     digest_name, *tags = names
     combined = None
-    # Don't combine platforms in a scope: a pulled tag must not resolve to a locally built image.
+    # Don't combine platforms for restricted users: a pulled tag must not resolve to a local build.
     if tags and request.keep_other_platforms and env.access is UNRESTRICTED:
         combined = await combine_platforms(env, tags[0], image, index, holds)
     names = [digest_name] if combined else names
@@ -311,7 +311,7 @@ async def _register(
     return image
 
 
-async def _resolve(
+async def _resolve_image(
     env: ImagesEnv, reference: Reference, fetched: FetchedManifest, request: _PullRequest
 ) -> _ResolvedImage:
     """Resolve a name to the manifest and the configuration for a platform."""

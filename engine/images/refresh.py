@@ -15,8 +15,9 @@ _TIMEOUT_S = 5.0
 async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> None:
     """Pull a local image again if its registry has a different image under the tag.
 
-    Image ids and pulled digests are immutable, so they are not checked. A locally computed digest
-    is pulled, because only a pull proves that the image is in that repository.
+    Image ids and pulled digests are immutable, so they are not checked. A digest reference that
+    matches only a locally computed digest is pulled, because only a pull proves that the image is
+    in that repository.
     Errors:  as `inspect_distribution` and `pull`; the local image is then unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):

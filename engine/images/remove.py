@@ -124,7 +124,7 @@ def _select_platforms(
 async def _remove_platforms(
     env: ImagesEnv, ref: str, image: ImageRecord, image_ids: set[str], *, force: bool
 ) -> list[ImageDeleteItem]:
-    """Remove images from the indexes of all of `image`'s names. Errors: Conflict."""
+    """Remove `image_ids` from the index of each reference to `image`. Errors: Conflict."""
     indexes = {
         name: _without_images(env, index, image_ids)
         for name in env.store.references(image.id)
@@ -207,11 +207,13 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
 
 
 def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> list[Reference]:
-    """Return the stored form of a reference; a locally computed digest resolves to its tags."""
+    """Return the stored references that `ref` matches; for a locally computed digest, the tags."""
     reference = parse_normalized(ref)
     names = env.store.catalog.find_references(reference)
-    own = [parse_normalized(name) for name in names if env.store.get_image_id(name) == image.id]
-    return own or [reference.with_default_tag()]
+    matching = [
+        parse_normalized(name) for name in names if env.store.get_image_id(name) == image.id
+    ]
+    return matching or [reference.with_default_tag()]
 
 
 async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> ImagesPruneReport:
@@ -225,7 +227,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     used_image_ids = _find_used_image_ids(env)
     deleted: list[ImageDeleteItem] = []
     reclaimed_bytes = 0
-    for image in _iter_unlisted_images(env):
+    for image in _iter_top_level_images(env):
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
         fields = ImageFilterFields(image.created, image.config.Labels or {})
@@ -248,22 +250,22 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     return ImagesPruneReport(deleted or None, reclaimed_bytes)
 
 
-def _iter_unlisted_images(env: ImagesEnv) -> Iterator[ImageRecord]:
+def _iter_top_level_images(env: ImagesEnv) -> Iterator[ImageRecord]:
     """Yield the images that are not part of another image's index.
 
     Skipped images are checked again, because the caller may delete their index in the meantime.
     """
     pending = env.store.all()
     while True:
-        listed = []
+        index_members = []
         for image in pending:
             if env.store.indexes.find_index_references(image.id):
-                listed.append(image)
+                index_members.append(image)
             elif env.store.find(image.id):
                 yield image
-        if len(listed) == len(pending):
+        if len(index_members) == len(pending):
             return
-        pending = listed
+        pending = index_members
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:

@@ -1,7 +1,7 @@
-"""Reuse stored blobs and layers for a scope only if it has access to their content.
+"""Let a restricted caller reuse stored blobs and layers only if it has access to their content.
 
-The digests in manifests and archives are untrusted. Without these checks, a scope could read
-another scope's layers just by naming their digests, or store a different blob for a shared layer.
+The digests in manifests and archives are untrusted. Without these checks, a user could read
+another user's layers just by naming their digests, or store a different blob for a shared layer.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from skep.api.references import Reference
 def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str = "") -> bool:
     """Return whether the caller may use a stored blob instead of downloading it.
 
-    If `diff_id` is given, a restricted caller's reusable image must also list the blob with it.
+    A restricted caller may reuse only the layer blobs of images that `list_reusable` returns. If
+    `diff_id` is given, the layer must also have that diff id.
     """
     if env.access is not UNRESTRICTED and not any(
         digest == stored_digest and diff_id in {"", stored_diff_id}
@@ -32,7 +33,7 @@ def may_reuse_blob(env: ImagesEnv, source: Reference, digest: str, diff_id: str 
 
 
 async def verify_diff_id(env: ImagesEnv, digest: str, diff_id: str) -> None:
-    """Verify that a scope's blob matches an already unpacked layer. Errors: InvalidArgument."""
+    """Verify a restricted caller's blob against an unpacked layer. Errors: InvalidArgument."""
     if env.access is UNRESTRICTED or digest == diff_id:
         return
     if any((digest, diff_id) in _list_layers(image) for image in env.store.all()):

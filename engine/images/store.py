@@ -43,7 +43,7 @@ class ImageStore:
         self.view_cache: dict[Hashable, Any] = {}
 
     @property
-    def whole(self) -> ImageStore:
+    def unfiltered(self) -> ImageStore:
         """The node's unfiltered store, even when called on a user's or task's view."""
         return self
 
@@ -159,7 +159,7 @@ class ImageStore:
     def _may_abbreviate(self, image_id: str) -> bool:
         """Return whether an id prefix under 12 digits may match this image.
 
-        Images owned by a scope are excluded, so that a name such as `db` cannot match their ids.
+        Images that have an owner are excluded, so that a name such as `db` cannot match their ids.
         """
         return not self.owners.get(image_id)
 
@@ -184,19 +184,19 @@ class ImageStore:
         return sorted(self.catalog.references_by_image.get(image_id, ()))
 
     def list_names(self, image_id: str, namespaces: Collection[str]) -> list[str]:
-        """Return the names of an image and its indexes in `namespaces`, without the prefix."""
+        """Return the names of an image and its indexes in `namespaces`, without the namespace."""
         names = self._split_names(image_id)
         return [*dict.fromkeys(name for namespace, name in names if namespace in namespaces)]
 
     def list_namespaces(self, image_id: str) -> set[str]:
-        """Return the visible namespaces in which an image has a name; "" for the shared names."""
+        """Return the visible namespaces in which an image has a name; "" is the shared one."""
         return {namespace for namespace, _ in self._split_names(image_id)}
 
     def select_namespaces(self, image_id: str, reference: str) -> frozenset[str]:
         """Return the namespaces whose names and signatures apply when the caller uses an image.
 
         These are the shared namespace, the caller's namespaces and the namespace of `reference`.
-        Other scopes' namespaces are added only if the image is private and has no registry digest
+        Other namespaces are added only if the image is private and has no registry digest
         in any of these namespaces.
         """
         own = frozenset({"", *self._list_own_namespaces(reference)})
@@ -247,11 +247,11 @@ class ImageStore:
         await self._records.apply([RecordChange("blob", digest, msgspec.json.encode(compressed))])
         self._compressed[digest] = compressed
 
-    def find_proofs(self, image_id: str) -> bytes | None:
+    def find_signatures(self, image_id: str) -> bytes | None:
         """Return an image's accepted signatures, as serialized by engine/trust."""
         return self._signatures.get(image_id)
 
-    async def put_proofs(self, image_id: str, document: bytes) -> None:
+    async def put_signatures(self, image_id: str, document: bytes) -> None:
         """Store an image's accepted signatures, unless the image has been removed."""
         if image_id in self.catalog.images:
             self._signatures[image_id] = document
@@ -286,7 +286,7 @@ class ImageStore:
         document = None if index is None else encode_index_record(index)
         index_names = [name for name in references if index or self.indexes.get(name)]
         changes += [RecordChange("index", name, document) for name in index_names]
-        owner_changes = [] if owners is None else self._plan_owners(image, index, owners)
+        owner_changes = [] if owners is None else self._plan_owner_changes(image, index, owners)
         await self._records.apply(changes + owner_changes)
         self.owners.apply(owner_changes)
         self._layers.update({layer.chain_id: layer for layer in layers})
@@ -297,7 +297,7 @@ class ImageStore:
             self.indexes.put(name, index)
         self.view_cache.clear()
 
-    def _plan_owners(
+    def _plan_owner_changes(
         self, image: ImageRecord, index: IndexRecord | None, owners: Collection[str]
     ) -> list[RecordChange]:
         return [
@@ -308,7 +308,7 @@ class ImageStore:
         ]
 
     async def share(self, image_id: str) -> None:
-        """Make an image visible to all scopes."""
+        """Make an image visible in all namespaces."""
         await self._change_owners(self.owners.plan_removal(image_id))
 
     async def disown(self, image_id: str, namespaces: Collection[str]) -> None:

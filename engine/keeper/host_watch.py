@@ -21,15 +21,15 @@ _ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25
 _XFRM_GROUPS = 3, 4  # states and policies
 _NEW_NETCONF = 80
 _NETCONF_INDEX, _ALL_INTERFACES = 1, struct.pack("=i", -1)
-_NETCONF_BYTES, _ROUTE_BYTES = 4, 12  # struct netconfmsg, struct rtmsg
+_NETCONFMSG_BYTES, _RTMSG_BYTES = 4, 12  # struct netconfmsg, struct rtmsg
 _RTA_OIF = 4
-_IFF_UP, _NEW_DEVICE = 1, 0xFFFFFFFF
+_IFF_UP, _NEW_DEVICE_CHANGE_MASK = 1, 0xFFFFFFFF
 # XFRM_MSG_DELSA, DELPOLICY, UPDPOLICY, FLUSHSA and FLUSHPOLICY.
-_XFRM_CHANGES = frozenset({0x11, 0x14, 0x19, 0x1C, 0x1D, OVERFLOW.kind})
+_XFRM_CHANGE_TYPES = frozenset({0x11, 0x14, 0x19, 0x1C, 0x1D, OVERFLOW.kind})
 
 
 class HostWatch:
-    """Reads netlink notifications on the event loop. `list_own_links` names the links to watch."""
+    """Reads netlink notifications on the event loop. `list_own_links` returns the watched links."""
 
     def __init__(self, keeper: Keeper, list_own_links: Callable[[], Collection[str]]) -> None:
         self._keeper = keeper
@@ -60,30 +60,30 @@ class HostWatch:
         self._keeper.report_watched(Part.IPSEC)
 
     def close(self) -> None:
-        """End all subscriptions."""
+        """Close all netlink subscriptions."""
         while self._watches:
             self._watches.popitem()[1].close()
 
     def _on_route_changes(self, notifications: list[Notification]) -> None:
         has_overflowed = OVERFLOW in notifications
-        if has_overflowed or any(map(_is_global_setting, notifications)):
+        if has_overflowed or any(map(_is_global_netconf_change, notifications)):
             self._keeper.notify(Part.FORWARDING)
-        names = set(_list_damaged_links(notifications))
+        names = set(_iter_disrupted_links(notifications))
         if has_overflowed or (names and not names.isdisjoint(self._list_own_links())):
             self._keeper.notify(Part.LINKS)
             self._keeper.notify(Part.PARENTS)
 
     def _on_ipsec_changes(self, notifications: list[Notification]) -> None:
-        if any(notification.kind in _XFRM_CHANGES for notification in notifications):
+        if any(notification.kind in _XFRM_CHANGE_TYPES for notification in notifications):
             self._keeper.notify(Part.IPSEC)
 
 
-def _is_global_setting(notification: Notification) -> bool:
-    attributes = parse_attributes(notification.payload[_NETCONF_BYTES:])
+def _is_global_netconf_change(notification: Notification) -> bool:
+    attributes = parse_attributes(notification.payload[_NETCONFMSG_BYTES:])
     return notification.kind == _NEW_NETCONF and (_NETCONF_INDEX, _ALL_INTERFACES) in attributes
 
 
-def _list_damaged_links(notifications: Iterable[Notification]) -> Iterator[str]:
+def _iter_disrupted_links(notifications: Iterable[Notification]) -> Iterator[str]:
     """Yield the links that were deleted, detached or set down, or lost an address or a route."""
     indexes: set[bytes] = set()
     for kind, _, payload in notifications:
@@ -93,7 +93,7 @@ def _list_damaged_links(notifications: Iterable[Notification]) -> Iterator[str]:
         elif kind == netlink.DELETE_ADDRESS:
             indexes.add(payload[4:8])
         elif kind == netlink.DELETE_ROUTE:
-            indexes.add(dict(parse_attributes(payload[_ROUTE_BYTES:])).get(_RTA_OIF, bytes(4)))
+            indexes.add(dict(parse_attributes(payload[_RTMSG_BYTES:])).get(_RTA_OIF, bytes(4)))
     for index in indexes:
         with suppress(OSError):  # a deleted link is reported by a separate notification
             yield socket.if_indextoname(struct.unpack("=I", index)[0])
@@ -101,4 +101,4 @@ def _list_damaged_links(notifications: Iterable[Notification]) -> Iterator[str]:
 
 def _was_set_down(payload: bytes) -> bool:
     *_, flags, changed = IFINFOMSG.unpack_from(payload)
-    return bool(changed != _NEW_DEVICE and changed & _IFF_UP and not flags & _IFF_UP)
+    return bool(changed != _NEW_DEVICE_CHANGE_MASK and changed & _IFF_UP and not flags & _IFF_UP)

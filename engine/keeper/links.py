@@ -1,4 +1,4 @@
-"""Restore the host's bridges, the containers' links, IP forwarding, and UDP flows."""
+"""Restore bridges, container links and IP forwarding, and delete stale UDP conntrack entries."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _ALL_PORTS = 0
 
 def list_own_links(env: NetworksEnv) -> set[str]:
     """Return the names of the host's interfaces that the keeper restores."""
-    names = {network.bridge for network in env.store.all()} | _list_own_parents(env)
+    names = {network.bridge for network in env.store.all()} | _list_managed_parents(env)
     for sandbox in env.store.all_sandboxes():
         names.update(endpoint.link for endpoint in sandbox.endpoints)
     return names
@@ -36,10 +36,10 @@ async def restore_links(env: NetworksEnv) -> Repairs:
     """Repair the bridges, and then the veth pairs of running containers. Errors: Internal."""
     bridges = await env.links.restore_bridges()
     restored, failed = [*bridges.restored], {**bridges.failed}
-    attached = await env.links.list_attached_links()
+    bridge_by_link = await env.links.list_attached_links()
     for sandbox in [*env.store.all_sandboxes()]:
-        for network, endpoint in [*_list_bridge_endpoints(env, sandbox)]:
-            if attached.get(endpoint.link) == network.bridge:
+        for network, endpoint in [*_iter_bridge_endpoints(env, sandbox)]:
+            if bridge_by_link.get(endpoint.link) == network.bridge:
                 continue
             name = f"the link of container {sandbox.container_name} to {network.bridge}"
             try:
@@ -58,7 +58,7 @@ async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repai
     """
     restored, failed = [], {}
     async with env.store.change_lock:
-        for parent in sorted(_list_own_parents(env)):
+        for parent in sorted(_list_managed_parents(env)):
             try:
                 if was_created := await env.links.ensure_parent(parent):
                     lost.update(
@@ -100,10 +100,10 @@ async def _restore_veth(env: NetworksEnv, container_id: str, link: str) -> bool:
         sandbox = env.store.sandbox(container_id)
         if sandbox is None:
             return False
-        for network, endpoint in [*_list_bridge_endpoints(env, sandbox)]:
+        for network, endpoint in [*_iter_bridge_endpoints(env, sandbox)]:
             if endpoint.link != link or await env.links.is_attached(link, network.bridge):
                 continue
-            spec = _build_spec(env, sandbox, endpoint)
+            spec = _build_link_spec(env, sandbox, endpoint)
             if not await env.links.adopt(spec):
                 await env.links.attach(container_id, spec)
             return True
@@ -117,22 +117,24 @@ async def _recreate_subinterface(env: NetworksEnv, container_id: str, network_id
             return
         for endpoint in sandbox.endpoints:
             if endpoint.network_id == network_id:
-                spec = _build_spec(env, sandbox, endpoint)
+                spec = _build_link_spec(env, sandbox, endpoint)
                 await env.links.remove_link(container_id, spec)  # left by a failed attempt
                 await env.links.attach(container_id, spec)
 
 
-def _build_spec(env: NetworksEnv, sandbox: SandboxRecord, endpoint: EndpointRecord) -> LinkSpec:
+def _build_link_spec(
+    env: NetworksEnv, sandbox: SandboxRecord, endpoint: EndpointRecord
+) -> LinkSpec:
     network = env.store.get(endpoint.network_id)
     gateways = choose_gateways(pair_with_networks(env, sandbox.endpoints))
     return env.drivers.for_network(network).link_spec(network, endpoint, gateways)
 
 
-def _list_own_parents(env: NetworksEnv) -> set[str]:
+def _list_managed_parents(env: NetworksEnv) -> set[str]:
     return {network.parent for network in env.store.all() if network.has_own_parent}
 
 
-def _list_bridge_endpoints(
+def _iter_bridge_endpoints(
     env: NetworksEnv, sandbox: SandboxRecord
 ) -> Iterator[tuple[NetworkRecord, EndpointRecord]]:
     for endpoint in () if sandbox.has_exited else sandbox.endpoints:
@@ -144,7 +146,7 @@ def _list_bridge_endpoints(
 async def delete_untranslated_flows(env: OverlayEnv) -> None:
     """Delete conntrack entries for published UDP ports that missed DNAT. Errors: Internal.
 
-    The kernel translates a flow's addresses only at its first packet. A client that keeps sending
+    The kernel translates a flow's addresses only on its first packet. A client that keeps sending
     from one port would otherwise never reach its container.
     """
     ports = {number for protocol, number in env.state.published_ports if protocol == "udp"} | {

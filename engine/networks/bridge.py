@@ -182,7 +182,8 @@ class BridgeDriver(NetworkDriver):
 def _has_isolated_ports(env: NetworksEnv) -> bool:
     """Return whether any sandbox is on a network with `enable_icc=false`."""
     return any(
-        not network.icc and env.store.sandboxes_on(network.id) for network in env.store.whole.all()
+        not network.icc and env.store.sandboxes_on(network.id)
+        for network in env.store.unfiltered.all()
     )
 
 
@@ -261,7 +262,7 @@ async def enable_ip_forwarding(env: NetworksEnv, *, ipv6: bool) -> None:
 
 
 async def _block_routing(env: NetworksEnv, version: int) -> None:
-    own_bridges = {network.bridge for network in env.store.whole.all()}
+    own_bridges = {network.bridge for network in env.store.unfiltered.all()}
     await env.firewall.block_routing(version, await env.links.list_virtual_uplinks() - own_bridges)
     log.info(
         "network.router_closed",

@@ -44,13 +44,13 @@ async def close_sandbox(env: NetworksEnv, container_id: str) -> None:
     env.pending_repairs.forget(container_id)
     env.drivers.leave(record)
     env.store.unregister(container_id)
-    env.store.begin_close()
+    env.store.begin_sandbox_close()
     try:
         await _tear_down(env, record)
     finally:
         for endpoint in record.endpoints:
             release_endpoint(env, endpoint)
-        await env.store.end_close()
+        await env.store.end_sandbox_close()
 
 
 async def _tear_down(env: NetworksEnv, record: SandboxRecord) -> None:
@@ -62,5 +62,5 @@ async def _tear_down(env: NetworksEnv, record: SandboxRecord) -> None:
         cleanup.push_async_callback(env.drivers.after_leave, record, record.endpoints)
         cleanup.push_async_callback(env.links.close_namespace, container_id, links)
         if env.drivers.plugins:
-            cleanup.push_async_callback(env.drivers.plugins.return_links, record)
+            cleanup.push_async_callback(env.drivers.plugins.move_links_to_host, record)
         cleanup.push_async_callback(env.firewall.unpublish, record.port_mappings)

@@ -73,7 +73,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
     config_network = next(
         (
             network
-            for network in env.store.whole.all()
+            for network in env.store.unfiltered.all()
             if network.name == name and network.configuration
         ),
         None,
@@ -111,7 +111,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
     """Fail if another network uses this config-only network. Errors: ConfigNetworkInUse."""
     is_config_only = record.configuration is not None
-    networks = *env.store.whole.all(), *env.store.pending.values()
+    networks = *env.store.unfiltered.all(), *env.store.pending.values()
     if is_config_only and any(network.config_from == record.name for network in networks):
         raise ConfigNetworkInUse(record.name)
 

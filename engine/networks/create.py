@@ -52,18 +52,20 @@ async def create(
     """
     _validate(request)
     identity = NetworkIdentity(new_id(), owner)
-    _check_name(env, request, identity)
+    _check_name_available(env, request, identity)
     if request.ConfigOnly:
         record = replace(build_config_only_record(env, request), owner=owner)
         async with env.store.change_lock:
-            _check_name(env, request, identity)
-            await _install(env, record)
+            _check_name_available(env, request, identity)
+            await _store_and_set_up(env, record)
     else:
         record = await create_network(env, merge_config_from(env, request), identity)
     attributes = {"name": record.name, "type": record.driver}
     env.events.publish("network", "create", record.id, attributes, owner=record.stack)
-    has_own_options = request.ConfigOnly or record.is_remote
-    unknown_options = [] if has_own_options else find_unknown_options(record.driver, record.options)
+    skip_option_check = request.ConfigOnly or record.is_remote
+    unknown_options = (
+        [] if skip_option_check else find_unknown_options(record.driver, record.options)
+    )
     if request.IPAM and not get_ipam_driver(request):  # the default IPAM driver has no options
         unknown_options = [*unknown_options, *(request.IPAM.Options or ())]
     warning = f"options without effect: {', '.join(unknown_options)}" if unknown_options else ""
@@ -79,8 +81,8 @@ def _validate(request: NetworkCreateRequest) -> None:
         raise InvalidArgument("only networks of this machine are supported")
 
 
-def names_plugin(env: NetworksEnv, request: NetworkCreateRequest) -> bool:
-    """Return whether a request names a network driver or IPAM driver that is not built in."""
+def requires_plugin(env: NetworksEnv, request: NetworkCreateRequest) -> bool:
+    """Return whether a request uses a network driver or IPAM driver that is not built in."""
     return bool(get_ipam_driver(request)) or not env.drivers.is_built_in(request.Driver or "bridge")
 
 
@@ -99,29 +101,31 @@ async def create_network(
     """
     async with AsyncExitStack() as undo:
         pools: list[PoolRecord] = []
-        if names_plugin(env, request):
+        if requires_plugin(env, request):
             plugins = await env.drivers.load_plugins(get_ipam_driver(request) or request.Driver)
             request = await plugins.resolve_plugins(request)
             undo.push_async_callback(plugins.release_network, identity.id)
             pools = await plugins.request_pools(request, identity.id)
         async with env.store.change_lock:
-            _check_name(env, request, identity)
+            _check_name_available(env, request, identity)
             record = await _build_record(env, request, identity, pools)
             if not record.is_remote:
-                await _install(env, record)
+                await _store_and_set_up(env, record)
         if record.is_remote:
-            await _install_remote(env, record)
+            await _create_remote_network(env, record)
         undo.pop_all()
     return record
 
 
-def _check_name(env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity) -> None:
+def _check_name_available(
+    env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity
+) -> None:
     # A node's copy of a swarm network is looked up by id, so it may share a local network's name.
     if not identity.is_instance and env.store.has_name(request.Name):
         raise NetworkExists(request.Name)
 
 
-async def _install(env: NetworksEnv, record: NetworkRecord) -> None:
+async def _store_and_set_up(env: NetworksEnv, record: NetworkRecord) -> None:
     """Store a network before setting it up, so that `restore` can finish after a crash."""
     driver = env.drivers.for_network(record)
     async with AsyncExitStack() as undo:
@@ -134,7 +138,7 @@ async def _install(env: NetworksEnv, record: NetworkRecord) -> None:
         undo.pop_all()
 
 
-async def _install_remote(env: NetworksEnv, record: NetworkRecord) -> None:
+async def _create_remote_network(env: NetworksEnv, record: NetworkRecord) -> None:
     """Create a network in its plugin, then store it. `restore` undoes an interrupted creation."""
     async with AsyncExitStack() as undo:
         env.store.pending[record.id] = record

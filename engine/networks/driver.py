@@ -71,7 +71,7 @@ class NetworkDriver(Protocol):
     def reserve(
         self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
-        """Reserve addresses that the engine does not assign itself; yield the endpoint settings.
+        """Reserve externally allocated addresses; yield the endpoint settings.
 
         `names` are the container's name and hostname. `requested` is keyed by network name or id;
         this node may not know the network yet. When the context exits, addresses that the sandbox
@@ -90,7 +90,7 @@ class NetworkDriver(Protocol):
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
     ) -> EndpointSettings:
-        """Return an endpoint with addresses and MAC; `release_endpoint` releases them.
+        """Return the settings with IP and MAC addresses; `release_endpoint` releases them.
 
         Errors:  AddressTaken, AddressOutside, SubnetFull, and driver-specific errors.
         """
@@ -129,7 +129,7 @@ class NetworkDriver(Protocol):
     async def wait_for_release(
         self, container_id: str, teardown: asyncio.Future[None] | None
     ) -> None:
-        """Wait until other machines know that a container has left its networks.
+        """Wait until the other nodes know that a container has left its networks.
 
         `teardown` is the task, if any, that is closing the sandbox of the container's last run.
         """
@@ -190,5 +190,5 @@ class PluginDriver(NetworkDriver, Protocol):
     def release_endpoint(self, endpoint: EndpointRecord) -> None:
         """Undo `create_endpoint`, in the background."""
 
-    async def return_links(self, sandbox: SandboxRecord) -> None:
+    async def move_links_to_host(self, sandbox: SandboxRecord) -> None:
         """Move the plugins' interfaces back to the host, before the namespace is deleted."""

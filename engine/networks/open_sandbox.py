@@ -200,7 +200,7 @@ async def _set_up(
     undo.push_async_callback(env.store.delete_record, container_id)
     undo.push_async_callback(env.links.close_namespace, container_id, host_link_names)
     if env.drivers.plugins:
-        undo.push_async_callback(env.drivers.plugins.return_links, record)
+        undo.push_async_callback(env.drivers.plugins.move_links_to_host, record)
     undo.push_async_callback(env.firewall.unpublish, record.port_mappings)
     await _run_concurrently(
         env.store.save(record),

@@ -118,7 +118,7 @@ async def _choose_ipv4_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
     used_subnets = await env.links.list_host_subnets([settings.bridge])
     used_subnets += [
         subnet.subnet
-        for network in env.store.whole.all()
+        for network in env.store.unfiltered.all()
         if network.name != "bridge"
         for subnet in network.subnets
     ]
@@ -151,7 +151,7 @@ async def _choose_ipv6_subnet(env: NetworksEnv, stored: NetworkRecord | None) ->
         return previous[0]
     used_subnets = await env.links.list_host_subnets([env.settings.current.bridge])
     used_subnets += [
-        subnet.subnet for network in env.store.whole.all() for subnet in network.subnets
+        subnet.subnet for network in env.store.unfiltered.all() for subnet in network.subnets
     ]
     return allocate_subnet(env, 6, used_subnets)
 

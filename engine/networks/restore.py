@@ -32,7 +32,7 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
 
     Repairs these sandboxes, and removes veths on our bridges and namespaces in our directory that
     have no record. Foreign interfaces, tables and namespaces are left untouched.
-    Errors:  Internal if a bridge or the table cannot be set up.
+    Errors:  Internal if a bridge or the nftables table cannot be set up.
     """
     sandboxes = await env.store.load()
     live_ids = {*running}
@@ -44,12 +44,12 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     for record in live_sandboxes:
         env.store.register(record)
     await ensure_predefined(env)
-    # Only now is the set of networks final. Register again, without the endpoints on networks that
-    # no longer exist, and with DNS views that include the predefined networks.
+    # The set of networks is now final. Register the sandboxes again, without the endpoints on
+    # networks that no longer exist, and with DNS views that include the predefined networks.
     live_sandboxes = [_without_unknown_networks(env, record) for record in live_sandboxes]
     for record in live_sandboxes:
         env.store.register(record)
-    await _load_plugins(
+    await _restore_plugins(
         env, [record for record in sandboxes if record.container_id not in live_ids]
     )
     await _remove_orphaned_namespaces(env, live_sandboxes)
@@ -66,12 +66,12 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     )
 
 
-async def _load_plugins(env: NetworksEnv, dead_sandboxes: Collection[SandboxRecord]) -> None:
+async def _restore_plugins(env: NetworksEnv, dead_sandboxes: Collection[SandboxRecord]) -> None:
     """Load the plugin driver if needed, and move exited containers' interfaces back to the host."""
     if await env.store.has_plugin_state():
         plugins = await env.drivers.load_plugins("")
         for record in dead_sandboxes:
-            await plugins.return_links(record)
+            await plugins.move_links_to_host(record)
 
 
 async def _delete_record(env: NetworksEnv, container_id: str) -> None:
@@ -119,7 +119,9 @@ async def _restore_sandbox(env: NetworksEnv, record: SandboxRecord) -> None:
                 container_id=record.container_id, port=mapping.host_port, error=error.message,
             )  # fmt: skip
             part = f"the port {mapping.host_ip}:{mapping.host_port}/{mapping.protocol}"
-            env.pending_repairs.add(record, part, error.message, partial(_retry_port, env, mapping))
+            env.pending_repairs.add(
+                record, part, error.message, partial(_reserve_port_once, env, mapping)
+            )
 
 
 async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord) -> None:
@@ -131,8 +133,8 @@ async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord)
             log.info("network.link_mended", container_id=record.container_id, network=network.name)
 
 
-async def _retry_port(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
-    """Reserve the port without retrying, which could leak it if the container stops meanwhile."""
+async def _reserve_port_once(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
+    """Try once to reserve a port: a retry loop could leak it if the container stops meanwhile."""
     if mapping in record.port_mappings:
         env.reservations.reserve(mapping.protocol, mapping.host_ip, mapping.host_port)
         forward_ports(env, [mapping])

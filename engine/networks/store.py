@@ -14,7 +14,7 @@ from engine.ports.records import RecordChange, Records
 from skep.api.addresses import Subnet
 from skep.api.errors import AmbiguousPrefix, NoSuchNetwork
 
-_EMPTY_VIEW = DnsView(networks=(), may_forward=False)
+_EMPTY_DNS_VIEW = DnsView(networks=(), may_forward=False)
 
 
 class NetworkStore:
@@ -42,8 +42,8 @@ class NetworkStore:
         self._dns_views: dict[str, DnsView] = {}
 
     @property
-    def whole(self) -> NetworkStore:
-        """The unfiltered store, even in a user's view. Used to detect name and subnet conflicts."""
+    def unfiltered(self) -> NetworkStore:
+        """The store without per-user filtering, for detecting name and subnet conflicts."""
         return self
 
     async def load(self) -> list[SandboxRecord]:
@@ -101,7 +101,7 @@ class NetworkStore:
         await self._records.apply([RecordChange("network", record.id, None)])
 
     def subnets(self, network_id: str) -> list[Subnet]:
-        """Return a network's subnets with their free addresses, IPv4 first."""
+        """Return a network's subnets, which track their free addresses; IPv4 first."""
         return self._subnets.get(network_id, [])
 
     def list_used_subnets(self) -> list[str]:
@@ -110,7 +110,7 @@ class NetworkStore:
         return [subnet.subnet for network in networks for subnet in network.subnets]
 
     async def has_plugin_state(self) -> bool:
-        """Return whether a network uses a plugin, or a plugin release call is still pending."""
+        """Return whether a network uses a plugin, or plugin resources still await release."""
         return any(network.uses_plugins for network in self._networks.values()) or bool(
             await self._records.load("network undo")
         )
@@ -149,7 +149,7 @@ class NetworkStore:
 
     def view(self, container_id: str) -> DnsView:
         """Return the DNS view of a container, or an empty view if it has no sandbox."""
-        return self._dns_views.get(container_id, _EMPTY_VIEW)
+        return self._dns_views.get(container_id, _EMPTY_DNS_VIEW)
 
     async def save(self, record: SandboxRecord) -> None:
         """Write a sandbox's record to disk."""
@@ -177,11 +177,11 @@ class NetworkStore:
         """Return the lock for changes to a container's sandbox or to a swarm network instance."""
         return self._locks.setdefault(container_id, asyncio.Lock())
 
-    def begin_close(self) -> None:
+    def begin_sandbox_close(self) -> None:
         """Record that a sandbox is closing, so that its addresses will be released soon."""
         self._closing_count += 1
 
-    async def end_close(self) -> None:
+    async def end_sandbox_close(self) -> None:
         """Record that a sandbox has closed, and wake the tasks that wait for addresses."""
         self._closing_count -= 1
         async with self._addresses_released:

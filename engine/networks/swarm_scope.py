@@ -33,9 +33,9 @@ async def ensure_instance(env: NetworksEnv, network: ClusterNetwork) -> None:
     """Create the instance of a swarm network, unless it exists. Errors: InstanceFailed."""
     name = network.Spec.Name
     async with env.store.lock(network.ID):
-        if any(record.id == network.ID for record in env.store.whole.all()):
+        if any(record.id == network.ID for record in env.store.unfiltered.all()):
             return
-        for record in env.store.whole.all():
+        for record in env.store.unfiltered.all():
             if record.is_instance and record.name == name:  # a stale instance holds the subnet
                 await remove_instance(env, record)
         identity = NetworkIdentity(network.ID, network.Owner, is_instance=True)

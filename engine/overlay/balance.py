@@ -68,24 +68,24 @@ async def update_balancers(
     errors = await env.nft.run_all(transactions) if transactions else {}
     for container_id, error in errors.items():
         log.warning("network.balance_change_failed", container_id=container_id, error=error.message)
-        await _rebuild(env, container_id)
+        await _rebuild_or_queue_repair(env, container_id)
     for record in sandboxes_without_table:
-        await _rebuild_restored(env, record)
+        await _rebuild_after_restart(env, record)
 
 
-async def _rebuild_restored(env: OverlayEnv, record: SandboxRecord) -> None:
-    """Rebuild a running sandbox's table after a daemon restart, once all services are known.
+async def _rebuild_after_restart(env: OverlayEnv, record: SandboxRecord) -> None:
+    """Rebuild a running sandbox's table after a daemon restart, once its networks are synced.
 
     A sandbox that is still being opened is skipped; `rebuild_balancer` creates its table.
     """
     networks = list_overlay_networks(env, record)
     is_restored = record.container_id in env.state.restored
     if is_restored and all(get_network_state(env, network).is_synced for network in networks):
-        await _rebuild(env, record.container_id)
+        await _rebuild_or_queue_repair(env, record.container_id)
         env.state.restored.discard(record.container_id)
 
 
-async def _rebuild(env: OverlayEnv, container_id: str) -> None:
+async def _rebuild_or_queue_repair(env: OverlayEnv, container_id: str) -> None:
     record = env.store.sandbox(container_id)
     if record is None:
         return

@@ -16,7 +16,7 @@ from engine.networks.sandbox import GATEWAY_SANDBOX, HOST_NETNS, INGRESS_SANDBOX
 from engine.overlay.encryption import build_encryption_spec, compute_encryption_change, is_encrypted
 from engine.overlay.env import OverlayEnv
 from engine.overlay.filters import diff_source_filter, diff_tunnel_filter
-from engine.overlay.ingress import SANDBOX_TABLE, compute_published_targets, new_host_mesh
+from engine.overlay.ingress import SANDBOX_TABLE, compute_published_targets, new_host_mesh_table
 from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.overlay.state import NetworkState
 from skep.api.errors import SkepError
@@ -202,13 +202,13 @@ async def diff_ingress(env: OverlayEnv, network: NetworkRecord) -> list[str]:
         env, network, env.state.published.values()
     )
     read_weights = env.nft.read_target_weights
-    host_weights = await read_weights(HOST_NETNS, new_host_mesh(env).table)
+    host_weights = await read_weights(HOST_NETNS, new_host_mesh_table(env).table)
     path = env.links.namespace_path(INGRESS_SANDBOX)
     sandbox_weights = await read_weights(path, SANDBOX_TABLE)
     return [
         *diff_targets("published on the host", _with_nft_keys(host_targets), host_weights),
         *await _diff_known_ports(
-            env, "on the host", HOST_NETNS, new_host_mesh(env).table, host_targets
+            env, "on the host", HOST_NETNS, new_host_mesh_table(env).table, host_targets
         ),
         *diff_targets(
             "published in the ingress sandbox", _with_nft_keys(sandbox_targets), sandbox_weights

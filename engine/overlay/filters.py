@@ -28,7 +28,7 @@ async def sync_source_filter(
     attached: an unknown source is blocked. If the kernel lacks the nftables bridge family, this
     logs a warning and allows any source address, as Docker does.
     """
-    sources = _collect_sources(env, network)
+    sources = _collect_permitted_sources(env, network)
     try:
         if net_state.source_filter is not None:
             try:
@@ -62,7 +62,9 @@ async def diff_source_filter(
     return [f"permitted sources: {difference}" for difference in source_filter.diff(actual)]
 
 
-def _collect_sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, PermittedSource]:
+def _collect_permitted_sources(
+    env: OverlayEnv, network: NetworkRecord
+) -> dict[str, PermittedSource]:
     sources = {}
     for sandbox in env.store.sandboxes_on(network.id):
         for endpoint in sandbox.endpoints:
@@ -72,7 +74,8 @@ def _collect_sources(env: OverlayEnv, network: NetworkRecord) -> dict[str, Permi
                 sources[endpoint.link] = PermittedSource(
                     settings.MacAddress,
                     tuple(filter(None, addresses)),
-                    # All scopes share the ingress network, so allow them only inbound connections.
+                    # All access scopes share the ingress network, so their containers may only
+                    # accept connections on it.
                     may_connect=not (sandbox.is_in_scope and network.is_ingress),
                 )
     return sources
@@ -86,7 +89,7 @@ async def _run_script(env: OverlayEnv, network: NetworkRecord, script: str) -> N
 async def set_tunnel_senders(
     env: OverlayEnv, network: NetworkRecord, nodes: Collection[str]
 ) -> None:
-    """Accept a network's VXLAN traffic only from these nodes. Errors: Internal."""
+    """Allow only these nodes to send the network's VXLAN traffic. Errors: Internal."""
     assert network.overlay is not None
     tunnel_filter = env.state.tunnel_filter
     vnis = [tunnel.vni for tunnel in network.overlay.tunnels]
@@ -94,13 +97,13 @@ async def set_tunnel_senders(
         script = tunnel_filter.update_network(network.id, network.overlay.port, vnis, nodes)
         await _run_or_rebuild(env, tunnel_filter, script)
         return
-    tunnel_filter = env.state.tunnel_filter = _new_filter(env)
+    tunnel_filter = env.state.tunnel_filter = _new_tunnel_filter(env)
     tunnel_filter.update_network(network.id, network.overlay.port, vnis, nodes)
     await _run_or_rebuild(env, tunnel_filter, tunnel_filter.rebuild())
 
 
 async def clear_tunnel_senders(env: OverlayEnv, network_id: str) -> None:
-    """Remove a network from the filter after its tunnels were closed. Errors: Internal."""
+    """Remove a network from the tunnel filter after its tunnels were closed. Errors: Internal."""
     tunnel_filter = env.state.tunnel_filter
     if tunnel_filter is None:
         return
@@ -112,9 +115,9 @@ async def clear_tunnel_senders(env: OverlayEnv, network_id: str) -> None:
 
 
 async def remove_stale_tunnel_filter(env: OverlayEnv) -> None:
-    """At daemon startup, delete the table if no overlay network is in use. Errors: Internal."""
+    """At startup, delete the tunnel filter if no overlay network is in use. Errors: Internal."""
     if env.state.tunnel_filter is None:
-        await env.nft.run("host", HOST_NETNS, _new_filter(env).delete_table())
+        await env.nft.run("host", HOST_NETNS, _new_tunnel_filter(env).delete_table())
 
 
 async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
@@ -122,7 +125,7 @@ async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
 
     Errors:  Internal.
     """
-    tunnel_filter = env.state.tunnel_filter or _new_filter(env)
+    tunnel_filter = env.state.tunnel_filter or _new_tunnel_filter(env)
     actual = await env.nft.read_elements(HOST_NETNS, tunnel_filter.table)
     differences = format_differences(tunnel_filter.elements, actual)
     sender_differences = [f"permitted tunnel senders: {difference}" for difference in differences]
@@ -151,5 +154,5 @@ async def _run_or_rebuild(env: OverlayEnv, tunnel_filter: TunnelFilter, script: 
         await env.nft.run("host", HOST_NETNS, script)
 
 
-def _new_filter(env: OverlayEnv) -> TunnelFilter:
+def _new_tunnel_filter(env: OverlayEnv) -> TunnelFilter:
     return TunnelFilter(f"{env.settings.current.firewall_table}-tunnels")

@@ -1,7 +1,7 @@
 """Delete conntrack entries (flows) that would pin clients to removed load-balancing targets.
 
 A target is a task that receives a service's traffic.
-Conntrack keeps a flow on its target for as long as the client sends packets. Two cases differ:
+Conntrack keeps a flow on its target for as long as the client sends packets. There are two cases:
 
 - A *deleted* target has left the network. Its flows are deleted immediately.
 - A *retired* target has left its service but is still on the network, for example a task in its
@@ -45,7 +45,7 @@ _GRACE_AGE = 1
 
 
 async def delete_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Delete flows to targets that left a network; clients are balanced again, or reset.
+    """Delete flows to targets that left a network, so that clients are rebalanced or reset.
 
     Namespaces without an open UDP socket, and idle TCP connections, are skipped here;
     `age_flows` deletes their flows later.
@@ -64,7 +64,7 @@ async def delete_flows_to_endpoints(env: OverlayEnv, endpoints: Iterable[Endpoin
         address for endpoint in endpoints if endpoint.is_hidden for address in endpoint.addresses
     ]
     if protocols:
-        await _delete(env, [HOST_NETNS], addresses, _to_flow_kinds(protocols))
+        await _delete_in_namespaces(env, [HOST_NETNS], addresses, _to_flow_kinds(protocols))
 
 
 def retire_targets(
@@ -73,18 +73,18 @@ def retire_targets(
     previous: Mapping[str, Mapping[str, int]],
     current: Mapping[str, Mapping[str, int]],
 ) -> None:
-    """Record the targets that left their services. `previous` and `current` are keyed by VIP."""
+    """Retire the targets that left their services. `previous` and `current` are keyed by VIP."""
     old_targets = {target for targets in previous.values() for target in targets}
     new_targets = {target for targets in current.values() for target in targets}
     _retire(env, (FlowTarget(network_id, address) for address in old_targets - new_targets))
-    record_weights(env, network_id, old_targets - new_targets, current.values())
+    track_zero_weights(env, network_id, old_targets - new_targets, current.values())
     env.state.cancel_expiry(FlowTarget(network_id, address) for address in new_targets)
 
 
 async def retire_published_targets(
     env: OverlayEnv, port: Port, previous: Collection[str], current: Collection[str]
 ) -> None:
-    """Record the targets ("address . port") that left a published port of the host.
+    """Retire the targets ("address . port") that were removed from a published port of the host.
 
     Flows to containers that no longer exist are deleted immediately.
     """
@@ -103,25 +103,33 @@ async def retire_published_targets(
         if target.address in _list_ingress_addresses(env)
     ]:
         # The ingress sandbox would refuse pending connections, but local tasks may accept them.
-        await _delete(env, [HOST_NETNS], via_ingress, FlowKind.UNANSWERED, port_number)
+        await _delete_in_namespaces(
+            env, [HOST_NETNS], via_ingress, FlowKind.UNANSWERED, port_number
+        )
     deleted_addresses = [
         target.address for target in removed_targets if target.address not in live_addresses
     ]
     if deleted_addresses:
-        await _delete(env, [HOST_NETNS], deleted_addresses, _to_flow_kinds({protocol}))
+        await _delete_in_namespaces(
+            env, [HOST_NETNS], deleted_addresses, _to_flow_kinds({protocol})
+        )
 
 
-async def move_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
+async def rebalance_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
     """Delete UDP flows and unanswered connections to unreachable targets, to rebalance them."""
     await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.UNANSWERED)
     if not addresses or (mesh := env.state.host_mesh) is None:
         return
     # Also delete the host's flows to the ingress sandbox, which rejects them if it has no targets.
-    hops = _list_ingress_addresses(env)
+    ingress_addresses = _list_ingress_addresses(env)
     for port in list(env.state.published_ports):
         protocol, number = port
-        if protocol == "udp" and mesh.targets(port).isdisjoint(f"{hop} . {number}" for hop in hops):
-            await _delete(env, [HOST_NETNS], hops, FlowKind.DATAGRAMS, number)
+        if protocol == "udp" and mesh.targets(port).isdisjoint(
+            f"{ip} . {number}" for ip in ingress_addresses
+        ):
+            await _delete_in_namespaces(
+                env, [HOST_NETNS], ingress_addresses, FlowKind.DATAGRAMS, number
+            )
 
 
 async def delete_stuck_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
@@ -155,7 +163,9 @@ async def age_flows(env: OverlayEnv) -> None:
     for target in grace_ended:
         if not target.network_id:
             state.retired_ages.pop(target, None)
-            await _delete(env, [HOST_NETNS], [target.address], FlowKind.DATAGRAMS, target.port)
+            await _delete_in_namespaces(
+                env, [HOST_NETNS], [target.address], FlowKind.DATAGRAMS, target.port
+            )
     for network_id, addresses in _group_by_network(grace_ended).items():
         await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.STUCK)
     for network_id, addresses in _group_by_network(past_grace).items():
@@ -211,13 +221,13 @@ async def _delete_on_network(
         for container_id in container_ids
         if container_id not in SYSTEM_SANDBOXES
     ]
-    await _delete(env, client_paths, addresses, kinds, skip_idle=skip_idle)
+    await _delete_in_namespaces(env, client_paths, addresses, kinds, skip_idle=skip_idle)
     if INGRESS_SANDBOX in container_ids and env.state.published_ports:
         ingress_paths = [env.links.namespace_path(INGRESS_SANDBOX)]
-        await _delete(env, ingress_paths, addresses, kinds)
+        await _delete_in_namespaces(env, ingress_paths, addresses, kinds)
 
 
-async def _delete(
+async def _delete_in_namespaces(
     env: OverlayEnv,
     paths: Sequence[str],
     addresses: Collection[str],
@@ -248,7 +258,7 @@ The agent calls that function once per second.
 """
 
 
-def record_weights(
+def track_zero_weights(
     env: OverlayEnv, network_id: str, removed: Iterable[str], weights: Iterable[Mapping[str, int]]
 ) -> None:
     """Track the targets whose weight is 0, and stop tracking the `removed` addresses."""

@@ -83,7 +83,7 @@ async def close_ingress(env: OverlayEnv) -> None:
     for port in state.published_ports:
         release_port(env, port)
     state.published_ports.clear()
-    host_mesh = state.host_mesh or new_host_mesh(env)
+    host_mesh = state.host_mesh or new_host_mesh_table(env)
     state.host_mesh = state.sandbox_mesh = None
     state.published.clear()
     await env.health.set_counts({})
@@ -106,7 +106,9 @@ async def set_published_services(
     """
     network = env.store.get(network_id)
     state = env.state
-    old_ports = {port for id_ in changes for port in _published_ports(state.published.get(id_))}
+    old_ports = {
+        port for id_ in changes for port in _iter_published_ports(state.published.get(id_))
+    }
     if replace_all:
         state.published.clear()
         state.host_mesh = state.sandbox_mesh = None
@@ -116,14 +118,14 @@ async def set_published_services(
         else:
             state.published[service_id] = service
     changed = [service for service in changes.values() if service is not None]
-    new_ports = {port for service in changed for port in _published_ports(service)}
+    new_ports = {port for service in changed for port in _iter_published_ports(service)}
     _sync_reservations(env)
     await _apply_tables(env, network, changed, old_ports - new_ports)
     await env.health.set_counts(_count_local_targets(env, network))
 
 
 def _count_local_targets(env: OverlayEnv, network: NetworkRecord) -> dict[int, tuple[str, int]]:
-    """Return each service's name and number of targets on this node, by health port."""
+    """Return each service's name and number of targets on this node, by health check port."""
     members = get_network_state(env, network).members
     counts = {}
     for service in env.state.published.values():
@@ -140,7 +142,7 @@ async def _apply_tables(
     changed: Iterable[OverlayService],
     removed_ports: Collection[Port],
 ) -> None:
-    """Update the host's and the sandbox's nftables table.
+    """Update the nftables tables of the host and the ingress sandbox.
 
     A table is rebuilt if its update fails or its state is unknown.
     """
@@ -184,7 +186,7 @@ async def _apply_tables(
         for port, port_subnets in service.port_subnets.items()
     }
     if state.host_mesh is None:
-        state.host_mesh = new_host_mesh(env)
+        state.host_mesh = new_host_mesh_table(env)
         script = state.host_mesh.rebuild(compute_all_targets().host, subnets)
         await env.nft.run("host", HOST_NETNS, script)
     else:
@@ -251,15 +253,15 @@ def compute_published_targets(
                 host_targets.setdefault(port, {}),
                 sandbox_targets.setdefault(port, {}),
             )
-            remote_totals: dict[int, int] = {}
+            remote_weights: dict[int, int] = {}
             for address, weight in _iter_eligible_targets(env, service, members):
                 if address in gwbridge_addresses:
                     host_weights[f"{gwbridge_addresses[address]} . {target_port}"] = weight
                 else:
                     sandbox_weights[f"{address} . {target_port}"] = weight
                     family = get_ip_version(address)
-                    remote_totals[family] = remote_totals.get(family, 0) + weight
-            for version, total in remote_totals.items():
+                    remote_weights[family] = remote_weights.get(family, 0) + weight
+            for version, total in remote_weights.items():
                 if version in sandbox_ips:
                     host_weights[f"{sandbox_ips[version]} . {config.PublishedPort}"] = total
     return PublishedTargets(host_targets, sandbox_targets)
@@ -309,7 +311,7 @@ def _get_addresses_by_version(endpoint: EndpointRecord | None) -> dict[int, str]
     return {version: address for version, address in addresses.items() if address}
 
 
-def _published_ports(service: OverlayService | None) -> Iterable[Port]:
+def _iter_published_ports(service: OverlayService | None) -> Iterable[Port]:
     return map(_to_port, service.ports if service is not None else ())
 
 
@@ -317,15 +319,17 @@ def _to_port(config: PortConfig) -> Port:
     return config.Protocol or "tcp", config.PublishedPort
 
 
-def new_host_mesh(env: OverlayEnv) -> MeshTable:
+def new_host_mesh_table(env: OverlayEnv) -> MeshTable:
     """Return an empty routing mesh table for the host."""
     return MeshTable(f"{env.settings.current.firewall_table}-ingress", is_host=True)
 
 
 def _sync_reservations(env: OverlayEnv) -> None:
-    """Reserve the published ports, so that no other program or container here can bind them."""
+    """Reserve the published ports, so that no other program or container on the node binds them."""
     state = env.state
-    desired = {port for service in state.published.values() for port in _published_ports(service)}
+    desired = {
+        port for service in state.published.values() for port in _iter_published_ports(service)
+    }
     for port in state.published_ports - desired:
         release_port(env, port)
         state.published_ports.discard(port)
@@ -348,7 +352,8 @@ def reserve_port(env: OverlayEnv, port: Port) -> None:
                 env.reservations.reserve(protocol, address, number)
                 undo.callback(env.reservations.release, protocol, address, number)
         if env.settings.current.is_rootless:
-            # The sockets are in the host's namespace, so only the proxy can reach our NAT rules.
+            # The sockets are in the host's namespace, so traffic reaches our NAT rules only through
+            # the userland proxy.
             for address in _WILDCARD_ADDRESSES:
                 env.reservations.forward(
                     PortMapping(protocol, address, number, "127.0.0.1", number)

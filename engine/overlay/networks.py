@@ -1,8 +1,8 @@
 """Apply the managers' description of overlay networks: networks, members and services.
 
 A member is an endpoint on the network, on any node; a target is a member that receives a service's
-traffic. Calls for one network are serialized. A network's state is only kept in memory until the
-first local container joins, and is then programmed into the kernel.
+traffic. Calls for one network are serialized. A network's state stays in memory only, and is
+programmed into the kernel when the first local container joins.
 """
 
 from __future__ import annotations
@@ -181,7 +181,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
         new_targets: dict[str, Mapping[str, int]] = {}
         # If a removed target is no longer a member, its address is unknown, so all targets of the
         # service are replaced. The same applies to a service with unreachable targets.
-        full_ids: set[str] = set()
+        replaced_ids: set[str] = set()
         for change in changes:
             service = net_state.services.get(change.service_id)
             if service is None:
@@ -198,19 +198,19 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             if is_filtered:
                 _update_usable_service(env, network_id, net_state, service.id)
             else:
-                _update_target_entries(env, network_id, net_state, change)
+                _update_target_dns_entries(env, network_id, net_state, change)
             if is_filtered or not net_state.members.keys() >= set(change.removed):
-                full_ids.add(service.id)
-        full_targets = _map_usable_targets(net_state, full_ids)
+                replaced_ids.add(service.id)
+        replaced_targets = _usable_targets_by_vip(net_state, replaced_ids)
         env.state.record_change(net_state)
         retire_targets(env, network_id, removed_targets, new_targets)
         weights = {
             vip: {**removed_targets.get(vip, {}), **new_targets.get(vip, {})}
             for vip in removed_targets | new_targets
-            if vip not in full_targets
+            if vip not in replaced_targets
         }
         await update_balancers(
-            env, env.store.sandboxes_on(network_id), full_targets, weights=weights
+            env, env.store.sandboxes_on(network_id), replaced_targets, weights=weights
         )
 
 
@@ -234,12 +234,12 @@ async def set_unreachable_nodes(
         }
         for service_id in changed_ids:
             _update_usable_service(env, network.id, net_state, service_id)
-        if targets := _map_usable_targets(net_state, changed_ids):
+        if targets := _usable_targets_by_vip(net_state, changed_ids):
             await update_balancers(env, env.store.sandboxes_on(network.id), targets)
         return changed_ids
 
 
-def _map_usable_targets(
+def _usable_targets_by_vip(
     net_state: NetworkState, service_ids: Iterable[str]
 ) -> dict[str, Mapping[str, int]]:
     return {
@@ -249,7 +249,7 @@ def _map_usable_targets(
     }
 
 
-def _update_target_entries(
+def _update_target_dns_entries(
     env: OverlayEnv, network_id: str, net_state: NetworkState, change: TargetsChange
 ) -> None:
     """Update the DNS entries of a service's changed targets."""

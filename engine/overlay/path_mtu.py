@@ -26,37 +26,39 @@ def get_route_mtu(network: NetworkRecord, link_mtu: int) -> int:
     return mtu if mtu < network.mtu else 0
 
 
-async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_raise: bool) -> bool:
+async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_increase: bool) -> bool:
     """Apply a link MTU to current and future sandboxes; return whether all updates succeeded.
 
-    Unless `may_raise` is set, a lower existing MTU is kept, such as one set by the previous daemon.
+    Unless `may_increase` is set, a lower existing MTU is kept, such as the previous daemon's.
     """
     env.state.link_mtu = link_mtu
-    if not link_mtu and not may_raise:
+    if not link_mtu and not may_increase:
         return True
     is_complete = True
     for container_id in [sandbox.container_id for sandbox in env.store.all_sandboxes()]:
         # Take the lock to wait for any sandbox setup or network connect in progress.
         async with env.store.lock(container_id):
             if (sandbox := env.store.sandbox(container_id)) is not None:
-                is_complete &= await apply_route_mtu(env, sandbox, may_raise=may_raise)
+                is_complete &= await apply_route_mtu(env, sandbox, may_increase=may_increase)
     return is_complete
 
 
 async def apply_route_mtu(
-    env: OverlayEnv, sandbox: SandboxRecord, *, may_raise: bool = False
+    env: OverlayEnv, sandbox: SandboxRecord, *, may_increase: bool = False
 ) -> bool:
     """Apply the link MTU to a sandbox's overlay routes; on failure, log it and return False."""
     for endpoint in sandbox.endpoints:
         network = env.store.find(endpoint.network_id)
         if network is None or network.overlay is None or has_explicit_mtu(network):
             continue
-        if not (mtu := get_route_mtu(network, env.state.link_mtu)) and not may_raise:
+        if not (mtu := get_route_mtu(network, env.state.link_mtu)) and not may_increase:
             continue
         mtus = {version: clamp_to_min_mtu(mtu, version) for version in (4, 6)}
         container_id = sandbox.container_id
         try:
-            await env.links.set_route_mtu(container_id, endpoint.name, mtus, may_raise=may_raise)
+            await env.links.set_route_mtu(
+                container_id, endpoint.name, mtus, may_increase=may_increase
+            )
         except SkepError as error:
             log.warning("network.mtu_not_set", container_id=container_id, error=error.message)
             return False

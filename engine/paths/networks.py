@@ -34,13 +34,13 @@ class _OpenNetwork(NamedTuple):
 
 
 class ProbedNetworks:
-    """The networks with tunnels and peers. A network whose sockets fail is not probed."""
+    """Tracks the networks that have tunnels and peers, skipping any whose sockets fail to open."""
 
     def __init__(self, env: OverlayEnv, sockets: TunnelSockets) -> None:
         self._env = env
         self._sockets = sockets
         self._networks: dict[str, _OpenNetwork] = {}
-        self._lost: set[str] = set()
+        self._lost_tunnel_networks: set[str] = set()
         self._failures: Counter[str] = Counter()
 
     @property
@@ -51,7 +51,7 @@ class ProbedNetworks:
     @property
     def has_lost_tunnel(self) -> bool:
         """Whether a probe could not be sent, because its tunnel is gone."""
-        return bool(self._lost)
+        return bool(self._lost_tunnel_networks)
 
     async def refresh(self) -> dict[PathKey, PathSpec] | None:
         """Open and close sockets as needed; return the paths if any network has changed."""
@@ -63,9 +63,9 @@ class ProbedNetworks:
         }
         mtus = {
             id_: sockets.read_mtu(id_, _list_vnis(records[id_]))
-            for id_ in (sockets.network_ids & records.keys()) - self._lost
+            for id_ in (sockets.network_ids & records.keys()) - self._lost_tunnel_networks
         }
-        self._lost.clear()
+        self._lost_tunnel_networks.clear()
         await sockets.close(id_ for id_ in sockets.network_ids if not mtus.get(id_))
         self._failures = Counter({id_: self._failures[id_] for id_ in records})
         for id_ in records.keys() - sockets.network_ids:
@@ -78,7 +78,7 @@ class ProbedNetworks:
         if networks == self._networks:
             return None
         self._networks = networks
-        return list_paths(env.state.node_id, map(_describe, networks.values()))
+        return list_paths(env.state.node_id, map(_to_probed_network, networks.values()))
 
     def send(self, probes: Iterable[tuple[int, Probe]]) -> None:
         """Send probes with their tokens."""
@@ -86,13 +86,13 @@ class ProbedNetworks:
             vni = self._find_vni(route.network_id, route.responder[0])
             frame = build_probe(route, kind, size_bytes, token)
             if vni and not self._sockets.send(route.network_id, vni, frame):
-                self._lost.add(route.network_id)
+                self._lost_tunnel_networks.add(route.network_id)
 
     def receive(self) -> tuple[Iterable[int], set[PathKey]]:
         """Return the tokens of probe replies, and the paths that carried replies to clients."""
-        answers, samples = self._sockets.receive()
-        senders = {(network_id, parse_source_mac(frame)) for network_id, frame in samples}
-        return map(parse_token, answers), set(self._find_paths(senders))
+        probe_replies, traffic_samples = self._sockets.receive()
+        senders = {(network_id, parse_source_mac(frame)) for network_id, frame in traffic_samples}
+        return map(parse_token, probe_replies), set(self._find_paths(senders))
 
     def _find_vni(self, network_id: str, address: str) -> int | None:
         if (network := self._networks.get(network_id)) is None:
@@ -132,7 +132,7 @@ def _list_vnis(record: NetworkRecord) -> list[int]:
     return [tunnel.vni for tunnel in record.overlay.tunnels]
 
 
-def _describe(network: _OpenNetwork) -> ProbedNetwork:
+def _to_probed_network(network: _OpenNetwork) -> ProbedNetwork:
     record, state = network.record, network.state
     assert record.overlay is not None
     return ProbedNetwork(

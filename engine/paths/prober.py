@@ -30,8 +30,8 @@ log = structlog.get_logger(__name__)
 _MEMBERS_PER_REFRESH_TICK = 200
 _REFRESH_TICKS = 20
 _RETRY_S = 2.0
-_MACHINES_PER_CHECK = 16
-_MACHINE_CHECK_S = 2.0
+_HOSTS_PER_CHECK = 16
+_HOST_CHECK_INTERVAL_S = 2.0
 # Reset stuck connections only after an outage this long, so that they survive shorter outages.
 _RESET_AFTER_TICKS = 300
 _RESET_INTERVAL_S = 5.0
@@ -70,28 +70,28 @@ class Prober:
         self._withdrawal = TargetWithdrawal(env)
         self._withdrawn: frozenset[PathKey] = frozenset()
         # Whether the peer host of each failed path is up, least recently checked first.
-        self._machines: dict[PathKey, bool] = {}
+        self._is_host_up: dict[PathKey, bool] = {}
         self._refreshed_at = -_REFRESH_TICKS
         self._refresh_ticks = 0
-        self._must_apply = asyncio.Event()
+        self._apply_needed = asyncio.Event()
         self._ticked = Notifier()
-        self._has_failures = Notifier()
+        self._withdrawn_changed = Notifier()
 
     async def run(self) -> None:
         """Probe until cancelled, after restoring any previously withdrawn targets."""
-        self._must_apply.set()
+        self._apply_needed.set()
         self._env.state.probe_paths = self._probe_now
         try:
             await wait_first(
-                self._probe(),
+                self._run_probe_loop(),
                 self._apply(),
-                self._check_machines(),
+                self._check_hosts(),
                 self._reset_stuck_periodically(),
             )
         finally:
             self._env.state.probe_paths = None
 
-    async def _probe(self) -> None:
+    async def _run_probe_loop(self) -> None:
         monitor, networks, ticks = self._monitor, self._networks, 0
         while True:
             if self._is_refresh_due():
@@ -119,7 +119,7 @@ class Prober:
             self._refresh_ticks = self._networks.member_count // _MEMBERS_PER_REFRESH_TICK
             if self._withdrawn:
                 # Reapply the withdrawals, because a new network starts with none.
-                self._must_apply.set()
+                self._apply_needed.set()
 
     def _publish(self) -> None:
         """Publish the monitor's withdrawn and broken paths, and log any changes."""
@@ -131,10 +131,10 @@ class Prober:
                 is_restored = self._monitor.has_answered(key)
                 event = "path.restored" if is_restored else "path.no_longer_probed"
                 log.info(event, address=key.address, is_encrypted=key.is_encrypted)
-                self._machines.pop(key, None)
+                self._is_host_up.pop(key, None)
             self._withdrawn = withdrawn
-            self._must_apply.set()
-            self._has_failures.notify()
+            self._apply_needed.set()
+            self._withdrawn_changed.notify()
         broken = sorted(self._monitor.list_broken(), key=lambda path: path.key)
         reports = tuple(filter(None, map(self._describe, broken)))
         if reports != state.broken_paths:
@@ -147,15 +147,15 @@ class Prober:
     def _describe(self, path: Path) -> BrokenPath | None:
         """Return a path's report; None until the peer host has been checked."""
         key, mtu_bytes = path.key, 0
-        is_withdrawn = self._monitor.is_long_withdrawn(path)
+        is_withdrawn = self._monitor.is_outage_reportable(path)
         if path.loss.is_high and not (is_withdrawn and path.is_failed):
             fault = PathFault.LOSSY  # MTU discovery is unreliable under high loss
         elif not is_withdrawn:
             fault = PathFault.LOSES_LARGE_PACKETS
             overhead_bytes = -default_mtu(key.address, is_encrypted=key.is_encrypted, link_mtu=0)
             mtu_bytes = path.sizes.limit_bytes + overhead_bytes
-        elif key in self._machines or not path.is_failed:
-            fault = PathFault.BLOCKED if self._machines.get(key) else PathFault.SILENT
+        elif key in self._is_host_up or not path.is_failed:
+            fault = PathFault.BLOCKED if self._is_host_up.get(key) else PathFault.SILENT
         else:
             return None
         return BrokenPath(
@@ -170,33 +170,33 @@ class Prober:
 
     async def _apply(self) -> None:
         while True:
-            await self._must_apply.wait()
-            self._must_apply.clear()
+            await self._apply_needed.wait()
+            self._apply_needed.clear()
             await self._withdrawal.apply(self._withdrawn)
             if self._withdrawal.has_failed:
-                await wait_first(self._clock.sleep(_RETRY_S), self._must_apply.wait())
-                self._must_apply.set()
+                await wait_first(self._clock.sleep(_RETRY_S), self._apply_needed.wait())
+                self._apply_needed.set()
 
-    async def _check_machines(self) -> None:
-        """Check failed peers in batches, to distinguish a down machine from a blocked tunnel."""
+    async def _check_hosts(self) -> None:
+        """Check failed peers in batches, to tell a host that is down from a blocked tunnel."""
         while True:
-            await self._has_failures.wait_for(lambda: bool(self._withdrawn))
+            await self._withdrawn_changed.wait_for(lambda: bool(self._withdrawn))
             failed = {path.key: path for path in self._monitor.list_failed()}
-            keys = [*failed.keys() - self._machines.keys(), *filter(failed.get, self._machines)]
-            paths = [failed[key] for key in keys[:_MACHINES_PER_CHECK]]
+            keys = [*failed.keys() - self._is_host_up.keys(), *filter(failed.get, self._is_host_up)]
+            paths = [failed[key] for key in keys[:_HOSTS_PER_CHECK]]
             results = await asyncio.gather(*(self._check_machine(p.key.address) for p in paths))
-            # Wait, so that a machine that has just come back up is not reported as blocked.
-            await self._clock.sleep(_MACHINE_CHECK_S / 2)
+            # Wait, so that a host that has just come back up is not reported as blocked.
+            await self._clock.sleep(_HOST_CHECK_INTERVAL_S / 2)
             for path, is_up in zip(paths, results, strict=True):
                 if path.is_failed and path.key in self._withdrawn:
-                    self._machines.pop(path.key, None)
-                    self._machines[path.key] = is_up
-            if all(path.key in self._machines for path in self._monitor.list_failed()):
-                await self._clock.sleep(_MACHINE_CHECK_S / 2)
+                    self._is_host_up.pop(path.key, None)
+                    self._is_host_up[path.key] = is_up
+            if all(path.key in self._is_host_up for path in self._monitor.list_failed()):
+                await self._clock.sleep(_HOST_CHECK_INTERVAL_S / 2)
 
     async def _reset_stuck_periodically(self) -> None:
         while True:
-            await self._has_failures.wait_for(lambda: bool(self._withdrawn))
+            await self._withdrawn_changed.wait_for(lambda: bool(self._withdrawn))
             await self._clock.sleep(_RESET_INTERVAL_S)
             cutoff = self._monitor.tick - _RESET_AFTER_TICKS
             failed = self._monitor.list_failed()

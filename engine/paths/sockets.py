@@ -33,13 +33,13 @@ _IFREQ = struct.Struct("16si20x")
 _PROBE_BUFFER_BYTES = 2 << 20
 # A small buffer bounds the cost of sampling traffic: the kernel drops whatever does not fit.
 _TRAFFIC_BUFFER_BYTES = 32 << 10
-_MAX_ANSWERS_PER_READ, _MAX_SAMPLES_PER_READ = 2048, 128
+_MAX_REPLIES_PER_READ, _MAX_SAMPLES_PER_READ = 2048, 128
 _FRAME_BYTES = 128
 _DEVICE_GONE_ERRNOS = {errno.ENXIO, errno.ENODEV, errno.ENETDOWN}
 
 # The managers' port, which firewalls between nodes leave open. A worker refuses the connection.
 _MANAGER_PORT = 2377
-_MACHINE_TIMEOUT_S = 0.7
+_HOST_CHECK_TIMEOUT_S = 0.7
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class TunnelSockets:
 
     def __init__(self) -> None:
         self._networks: dict[str, dict[int, _Tunnel]] = {}
-        self._by_descriptor: dict[int, _Tunnel] = {}
+        self._tunnels_by_fd: dict[int, _Tunnel] = {}
         self._epoll = select.epoll()
 
     @property
@@ -71,17 +71,17 @@ class TunnelSockets:
         self._networks[network_id] = {tunnel.vni: tunnel for tunnel in tunnels}
         for tunnel in tunnels:
             tunnel.probes.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
-            for opened in (tunnel.probes, tunnel.traffic):
-                self._by_descriptor[opened.fileno()] = tunnel
-                self._epoll.register(opened, select.EPOLLIN)
+            for sock in (tunnel.probes, tunnel.traffic):
+                self._tunnels_by_fd[sock.fileno()] = tunnel
+                self._epoll.register(sock, select.EPOLLIN)
 
     async def close(self, network_ids: Iterable[str]) -> None:
         """Close the sockets of these networks."""
         tunnels = [tunnel for id_ in network_ids for tunnel in self._networks.pop(id_).values()]
         for tunnel in tunnels:
-            for opened in (tunnel.probes, tunnel.traffic):
-                del self._by_descriptor[opened.fileno()]
-                self._epoll.unregister(opened)
+            for sock in (tunnel.probes, tunnel.traffic):
+                del self._tunnels_by_fd[sock.fileno()]
+                self._epoll.unregister(sock)
         if tunnels:
             # Use a thread: closing a packet socket blocks for an RCU grace period.
             await finish_in_thread(_close_tunnels, tunnels)
@@ -92,7 +92,7 @@ class TunnelSockets:
         self._epoll.close()
 
     def read_mtu(self, network_id: str, vnis: Sequence[int]) -> int:
-        """Return the smallest MTU of a network's tunnels; 0 if the sockets must be opened again."""
+        """Return the smallest MTU of a network's tunnels, or 0 if the sockets must be reopened."""
         tunnels = self._networks[network_id]
         if tunnels.keys() != set(vnis):
             return 0
@@ -111,16 +111,16 @@ class TunnelSockets:
 
     def receive(self) -> tuple[list[bytes], list[tuple[str, bytes]]]:
         """Return the probe replies, and sampled traffic as (network id, frame) pairs."""
-        answers: list[bytes] = []
+        replies: list[bytes] = []
         samples: list[tuple[str, bytes]] = []
-        for descriptor, _ in self._epoll.poll(0):
-            tunnel = self._by_descriptor[descriptor]
-            if descriptor == tunnel.probes.fileno():
-                answers += _drain(tunnel.probes, _MAX_ANSWERS_PER_READ)
+        for fd, _ in self._epoll.poll(0):
+            tunnel = self._tunnels_by_fd[fd]
+            if fd == tunnel.probes.fileno():
+                replies += _drain(tunnel.probes, _MAX_REPLIES_PER_READ)
             else:
                 frames = _drain(tunnel.traffic, _MAX_SAMPLES_PER_READ)
                 samples += ((tunnel.network_id, frame) for frame in frames)
-        return answers, samples
+        return replies, samples
 
 
 def _open_tunnels(network_id: str, namespace: Path, vnis: Sequence[int]) -> list[_Tunnel]:
@@ -140,18 +140,18 @@ def _open_tunnels(network_id: str, namespace: Path, vnis: Sequence[int]) -> list
 
 
 def _open_socket(undo: ExitStack, vni: int, program: Program, buffer_bytes: int) -> socket.socket:
-    opened = undo.enter_context(
+    sock = undo.enter_context(
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
     )
-    attach_filter(opened, program)
+    attach_filter(sock, program)
     with suppress(OSError):  # since Linux 4.20; it saves a copy of each outgoing packet
-        opened.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
+        sock.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
     # Size the send buffer too: a probe to a dead machine occupies it while ARP is unresolved.
     for option in socket.SO_RCVBUF, socket.SO_SNDBUF:
-        set_buffer_size(opened, option, buffer_bytes)
+        set_buffer_size(sock, option, buffer_bytes)
     # Use ETH_P_ALL: a bridge consumes its ports' frames before protocol-specific sockets see them.
-    opened.bind((f"vx{vni}", _ETH_P_ALL))
-    return opened
+    sock.bind((f"vx{vni}", _ETH_P_ALL))
+    return sock
 
 
 def _close_tunnels(tunnels: list[_Tunnel]) -> None:
@@ -166,17 +166,17 @@ def _read_mtu(bound: socket.socket) -> int:
     return mtu
 
 
-def _drain(opened: socket.socket, limit: int) -> Iterator[bytes]:
+def _drain(sock: socket.socket, limit: int) -> Iterator[bytes]:
     with suppress(OSError):
         for _ in range(limit):
-            yield opened.recv(_FRAME_BYTES)
+            yield sock.recv(_FRAME_BYTES)
 
 
 async def is_machine_up(address: str) -> bool:
     """Return whether the machine responds to a ping or a TCP connection attempt."""
     for check in (_ping, _connect):
         with suppress(OSError):
-            async with asyncio.timeout(_MACHINE_TIMEOUT_S):
+            async with asyncio.timeout(_HOST_CHECK_TIMEOUT_S):
                 await check(address)
             return True
     return False

@@ -9,7 +9,7 @@ import structlog
 from engine.networks.record import NetworkRecord
 from engine.overlay.encryption import is_encrypted
 from engine.overlay.env import OverlayEnv
-from engine.overlay.flows import delete_stuck_flows, move_flows
+from engine.overlay.flows import delete_stuck_flows, rebalance_flows
 from engine.overlay.ingress import set_published_services
 from engine.overlay.namespace import get_network_state, list_overlay_networks
 from engine.overlay.networks import set_unreachable_nodes
@@ -50,7 +50,7 @@ class TargetWithdrawal:
         # Move flows last: until the tables are updated, they could be sent to the same target.
         for network_id in changed:
             if (net_state := env.state.find(network_id)) is not None:
-                await move_flows(env, network_id, net_state.list_withdrawn_addresses())
+                await rebalance_flows(env, network_id, net_state.list_withdrawn_addresses())
 
     async def reset_stuck_connections(self, paths: Collection[PathKey]) -> None:
         """Reset established connections over these paths that are stuck waiting for a reply."""

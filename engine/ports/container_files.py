@@ -25,14 +25,14 @@ class ContainerFiles(Protocol):
     async def remove(self, container_id: str) -> None:
         """Delete the directory and its content, if it exists."""
 
-    async def open_shm(self, container_id: str, size: int) -> Path:
+    async def mount_shm(self, container_id: str, size: int) -> Path:
         """Mount a tmpfs of `size` bytes, to be shared as /dev/shm. Errors: Internal."""
 
-    async def close_shm(self, container_id: str) -> None:
-        """Undo `open_shm`, if mounted."""
+    async def unmount_shm(self, container_id: str) -> None:
+        """Undo `mount_shm`, if mounted."""
 
     def shm(self, container_id: str) -> Path:
-        """Return the mount path of `open_shm`."""
+        """Return the mount path of `mount_shm`."""
 
     async def list_ids(self) -> set[str]:
         """Return the ids of the containers that have a directory."""
@@ -60,7 +60,7 @@ class ContainerFiles(Protocol):
     def host_resolv_conf(self) -> str:
         """Return the host's resolver configuration, "" if it has none."""
 
-    def host_hosts(self) -> str:
+    def read_etc_hosts(self) -> str:
         """Return the host's /etc/hosts, "" if it has none."""
 
     def read_text(self, path: Path) -> str:
@@ -73,12 +73,13 @@ class ContainerFiles(Protocol):
         """Return the path of a static init binary for containers, "" if the host has none."""
 
     def hostname(self) -> str:
-        """Return the host's name."""
+        """Return the hostname of the host."""
 
 
 class Rootfs(Protocol):
-    """Paths are absolute within the container; symlinks resolve as if `root` were /.
+    """Reads and creates files in a container's root filesystem.
 
+    Paths are absolute within the container; symlinks resolve as if `root` were /.
     Created files belong to the containers' root user.
     """
 

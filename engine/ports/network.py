@@ -22,7 +22,7 @@ QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
 
 
 class Repairs(NamedTuple):
-    """The result of checking for changes by other programs. Objects are given by display name.
+    """The result of repairing objects that other programs changed, listed by display name.
 
     failed:  the objects that are still damaged, each with the reason.
     """
@@ -42,7 +42,7 @@ class LinkSpec:
     bridge_namespace:  the path of the overlay namespace that contains the bridge, which forwards by
                        static FDB entries only; "" for a bridge on the host.
     parent, mode:      for macvlan and ipvlan, the parent interface and the mode.
-    plugin:            the plugin that has created a moved interface.
+    plugin:            for the kind "moved", the plugin that created the interface.
     mtu:               0 inherits the parent's MTU.
     addresses:         in CIDR form. IPv6 is disabled on the link if it has no IPv6 address.
     gateways:          the default gateways, without prefix length.
@@ -121,7 +121,7 @@ class Links(Protocol):
         """
 
     async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
-        """Connect to a TCP port on a namespace's loopback; "" is the host's. Errors: OSError."""
+        """Connect to a loopback TCP port in a namespace, or on the host if "". Errors: OSError."""
 
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""
@@ -130,11 +130,11 @@ class Links(Protocol):
         """Remove a link from a namespace, if the link exists. Errors: Internal."""
 
     async def set_route_mtu(
-        self, key: str, link: str, mtus: Mapping[int, int], *, may_raise: bool
+        self, key: str, link: str, mtus: Mapping[int, int], *, may_increase: bool
     ) -> None:
         """Set the MTU of a link's routes, by IP version; 0 means the link's MTU.
 
-        Unless `may_raise` is set, a route's MTU is never increased. Errors: Internal.
+        Unless `may_increase` is set, a route's MTU is never increased. Errors: Internal.
         """
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
@@ -175,7 +175,7 @@ class Links(Protocol):
         ...
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
-        """Return whether a link of the host exists, is up, and is a port of this bridge."""
+        """Return whether a host link exists, is up, and is a port of this bridge."""
         ...
 
     async def set_up(self, host_name: str) -> bool:
@@ -208,13 +208,13 @@ class Links(Protocol):
         ...
 
     async def list_virtual_uplinks(self) -> set[str]:
-        """Return bridges and veths that connect the host to its own networks. Errors: Internal."""
+        """Return the bridges and veths that serve as the host's uplinks. Errors: Internal."""
         ...
 
     async def enable_forwarding(self, *, ipv6: bool, key: str = "") -> None:
         """Enable IP forwarding on the host, or in the namespace `key`.
 
-        Interfaces of the host that accept IPv6 router advertisements continue to do so.
+        Host interfaces that accept IPv6 router advertisements continue to do so.
 
         Errors:  Internal.
         """

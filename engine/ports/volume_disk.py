@@ -1,4 +1,4 @@
-"""Storage of volumes on disk."""
+"""The interface for storing volumes on disk."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ class VolumeDisk(Protocol):
     """
 
     def mountpoint(self, name: str) -> Path:
-        """Return the path of a volume's content, whether it exists or not."""
+        """Return the path of a volume's data directory, whether it exists or not."""
 
     async def has_files(self, name: str) -> bool:
         """Return whether the volume's directory already holds files."""
         ...
 
-    async def list_filled(self) -> list[str]:
+    async def list_non_empty(self) -> list[str]:
         """Return the names of the non-empty volume directories. Errors: Internal."""
         ...
 
@@ -54,7 +54,7 @@ class VolumeDisk(Protocol):
         """Populate a directory that a plugin has mounted, like `copy_up`. Errors: Internal."""
 
     async def usage(self, name: str) -> int:
-        """Return the size of a volume's content."""
+        """Return a volume's disk usage in bytes."""
 
     async def sweep(self) -> None:
         """Delete the leftovers of interrupted removals and copies."""

@@ -18,7 +18,7 @@ from engine.routes.build_query import (
 )
 from engine.routes.envs import BuildKit, Builds, get_user
 from engine.routes.progress import ProgressFeed, stream_progress
-from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, while_connected
+from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, cancel_on_disconnect
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
 from skep.api.types.system import BuildPruneReport
@@ -37,7 +37,9 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
     build_id = query.text("buildid")
     if build_id.startswith(_UPLOAD_PREFIX):
         target_id = build_id.removeprefix(_UPLOAD_PREFIX)
-        await while_connected(request, env.active_builds.put_context(target_id, request.stream()))
+        await cancel_on_disconnect(
+            request, env.active_builds.put_context(target_id, request.stream())
+        )
         return EmptyResponse(200)
     spec = ClassicBuildSpec(
         request=parse_build_request(query, env.images.platform),
@@ -54,7 +56,7 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
     async def run(feed: ProgressFeed) -> None:
         await build_classic(env, server, spec, request.stream(), feed)
 
-    return StreamResponse(await while_connected(request, stream_progress(env.clock, run)))
+    return StreamResponse(await cancel_on_disconnect(request, stream_progress(env.clock, run)))
 
 
 @router.post("/build/prune")

@@ -31,7 +31,13 @@ from engine.routes.guards import get_guard
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.filters import to_prune_filters
-from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body, while_connected
+from skep.api.http.bodies import (
+    EmptyResponse,
+    JsonResponse,
+    StreamResponse,
+    body,
+    cancel_on_disconnect,
+)
 from skep.api.http.query import Arguments, Form, Query
 from skep.api.http.rendering import redact
 from skep.api.http.routing import Router
@@ -195,7 +201,7 @@ async def wait_for_container(ref: str, request: Request, query: Form, env: Conta
     """Wait for an exit: send the headers immediately, and the body once the condition is met."""
     if get_api_version(request) < _WAIT_CONDITION_SINCE:
         # These clients assume that the container has exited once they receive the headers.
-        return JsonResponse(await while_connected(request, wait(env, ref)()))
+        return JsonResponse(await cancel_on_disconnect(request, wait(env, ref)()))
     return StreamResponse(_stream_wait_result(request, wait(env, ref, query.text("condition"))))
 
 

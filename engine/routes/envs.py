@@ -29,16 +29,16 @@ from skep.api.compatibility import CompatibilityLevel
 from skep.api.http.principals import get_access_request, get_operation, get_rights
 from skep.api.http.routing import Depends
 
-_CONTAINER_VERBS: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
+_ACTION_OVERRIDES: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
 """The container action to authorize, for operations whose own action does not apply."""
-_NON_ENTRY_OPERATIONS: Final = frozenset(
+_ENTITLEMENT_EXEMPT: Final = frozenset(
     f"Container{name}"
     for name in (
         *("Inspect", "Top", "Logs", "Changes", "Stats", "Wait", "Resize"),
         *("Stop", "Kill", "Pause", "Unpause", "Rename", "Delete"),
     )
 )
-"""Operations with no access inside a container. All others require the container's entitlements."""
+"""Operations that do not enter a container. For all others, the user needs its entitlements."""
 
 
 def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
@@ -63,9 +63,9 @@ async def _get_containers(request: Request) -> ContainersEnv:
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     operation = get_operation(request.scope)
-    if operation.path.startswith("/containers/{") and operation.name not in _NON_ENTRY_OPERATIONS:
-        ContainerGuard(env, rights).check_entry(request.path_params["ref"])
-    return restrict_containers(env, rights, _CONTAINER_VERBS.get(operation.name, operation.action))
+    if operation.path.startswith("/containers/{") and operation.name not in _ENTITLEMENT_EXEMPT:
+        ContainerGuard(env, rights).check_entitlements(request.path_params["ref"])
+    return restrict_containers(env, rights, _ACTION_OVERRIDES.get(operation.name, operation.action))
 
 
 async def _get_volumes(request: Request) -> VolumesEnv:
@@ -94,7 +94,7 @@ def get_ping_state(request: Request) -> str:
 
 
 def get_user(request: Request) -> str:
-    """Return the client's user name as used in grants; "" for local root or with no policy."""
+    """Return the client's user name as used in grants; "" for local root or if no policy is set."""
     checked = get_access_request(request.scope)
     return "" if checked is None else checked.user
 

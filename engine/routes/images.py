@@ -39,7 +39,7 @@ from skep.api.http.bodies import (
     JsonResponse,
     StreamResponse,
     body,
-    while_connected,
+    cancel_on_disconnect,
 )
 from skep.api.http.principals import get_rights
 from skep.api.http.query import Form, Query
@@ -63,7 +63,7 @@ _IDENTITY_SINCE = (1, 54)
 async def get_images(request: Request, env: Images, query: Query) -> Response:
     """List images."""
     version = get_api_version(request)
-    query = query.without_newer_than(version, {"shared-size": (1, 42), "manifests": (1, 47)})
+    query = query.drop_newer_than(version, {"shared-size": (1, 42), "manifests": (1, 47)})
     shared_size = query.boolean("shared-size")
     filters = query.filters()
     if version < _FILTER_PARAMETER_REMOVED_IN and query.text("filter"):
@@ -89,12 +89,12 @@ async def get_images(request: Request, env: Images, query: Query) -> Response:
 @router.post("/images/create")
 async def create_image(request: Request, env: Images, trust: Trust, query: Query) -> Response:
     """Pull an image, or import one from a tar."""
-    query = query.without_newer_than(get_api_version(request), {"platform": (1, 32)})
+    query = query.drop_newer_than(get_api_version(request), {"platform": (1, 32)})
     if query.text("fromImage"):
         auth = parse_credentials(request.headers.get("x-registry-auth", ""))
         name, tag_, platform = map(query.text, ("fromImage", "tag", "platform"))
         lines = stream_pull(env, name, tag_, platform, auth, trust)
-        return StreamResponse(await while_connected(request, lines))
+        return StreamResponse(await cancel_on_disconnect(request, lines))
     source, spec = query.text("fromSrc"), _parse_import_spec(env, query)
     if source == "-":
         return StreamResponse(await stream_import(env, request.stream(), spec))
@@ -102,7 +102,7 @@ async def create_image(request: Request, env: Images, trust: Trust, query: Query
     async def download(feed: ProgressFeed) -> None:
         feed.report_message((await import_.import_url(env, source, spec, feed)).id)
 
-    return StreamResponse(await while_connected(request, stream_progress(env.clock, download)))
+    return StreamResponse(await cancel_on_disconnect(request, stream_progress(env.clock, download)))
 
 
 async def stream_pull(
@@ -207,7 +207,7 @@ async def save_image(name: str, request: Request, env: Images, query: Query) -> 
 @router.get("/images/{name:path}/json")
 async def get_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Inspect an image."""
-    query = query.without_newer_than(
+    query = query.drop_newer_than(
         get_api_version(request), {"manifests": (1, 48), "platform": (1, 49)}
     )
     platform, manifests = _parse_first_platform(query), query.boolean("manifests")
@@ -221,7 +221,7 @@ async def get_image(name: str, request: Request, env: Images, query: Query) -> J
 @router.get("/images/{name:path}/history")
 async def get_history(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Show an image's history."""
-    query = query.without_newer_than(get_api_version(request), {"platform": (1, 48)})
+    query = query.drop_newer_than(get_api_version(request), {"platform": (1, 48)})
     return JsonResponse(list_history(env, name, _parse_first_platform(query)))
 
 
@@ -251,7 +251,7 @@ async def tag_image(name: str, env: Images, query: Form) -> EmptyResponse:
 async def push_image(name: str, request: Request, env: Images, query: Query) -> StreamResponse:
     """Push an image, or every tag of a repository."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
-    query = query.without_newer_than(get_api_version(request), {"platform": (1, 46)})
+    query = query.drop_newer_than(get_api_version(request), {"platform": (1, 46)})
     lines = stream_push(env, name, query.text("tag"), _parse_first_platform(query), auth)
     return StreamResponse(await lines)
 
@@ -270,7 +270,7 @@ async def stream_push(
 @router.delete("/images/{name:path}")
 async def remove_image(name: str, request: Request, env: Images, query: Query) -> JsonResponse:
     """Remove or untag an image."""
-    query = query.without_newer_than(get_api_version(request), {"platforms": (1, 50)})
+    query = query.drop_newer_than(get_api_version(request), {"platforms": (1, 50)})
     platforms = _parse_platforms(query, "platforms")
     check_image_removal(request, name)
     return JsonResponse(await remove(env, name, force=query.boolean("force"), platforms=platforms))
@@ -285,7 +285,7 @@ def _parse_first_platform(query: Query) -> OciPlatform | None:
 def _parse_archive_platforms(request: Request, query: Query) -> list[OciPlatform]:
     """Return the platforms to save or load. Errors: InvalidArgument."""
     version = get_api_version(request)
-    platforms = _parse_platforms(query.without_newer_than(version, {"platform": (1, 48)}))
+    platforms = _parse_platforms(query.drop_newer_than(version, {"platform": (1, 48)}))
     if len(platforms) > 1 and version < _MULTIPLE_PLATFORMS_SINCE:
         raise InvalidArgument(
             "multiple platform parameters are not supported in this API version; "

@@ -63,12 +63,12 @@ class AppArmor:
         Errors:  InvalidArgument, Internal: a requested profile is not available.
         """
         options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)
-        has_foreign_peers = pid_owner_profile not in {None, DEFAULT_PROFILE}
+        owner_profile_differs = pid_owner_profile not in {None, DEFAULT_PROFILE}
         if not options.apparmor and (
-            has_foreign_peers or has_conflicting_grant(host_config, mounts)
+            owner_profile_differs or has_conflicting_grant(host_config, mounts)
         ):
             return UNCONFINED
-        loaded = await asyncio.to_thread(self._read_loaded)
+        loaded = await asyncio.to_thread(self._read_loaded_profiles)
         profile = choose_profile(options.apparmor, loaded, is_privileged=host_config.Privileged)
         if profile != DEFAULT_PROFILE or await self._load_default(loaded):
             return profile
@@ -83,22 +83,22 @@ class AppArmor:
         return [f"Containers run without an AppArmor profile: {self._failure}"]
 
     async def _load_default(self, loaded: frozenset[str] | None) -> bool:
-        """Return whether the default profile is loaded.
+        """Load the default profile if necessary, and return whether it is loaded.
 
         The first call replaces the profile, which may be outdated. Later calls only load it
         if it is missing: `aa-remove-unknown` unloads profiles that have no file.
         """
         is_loaded = DEFAULT_PROFILE in (loaded or ())
         async with self._lock:
-            is_due = self._failure is None or not is_loaded
-            if is_due and self._clock.now_ns() >= self._retry_at_ns:
+            needs_load = self._failure is None or not is_loaded
+            if needs_load and self._clock.now_ns() >= self._retry_at_ns:
                 self._failure = await asyncio.to_thread(self._run_parser)
                 if self._failure:
                     self._retry_at_ns = self._clock.now_ns() + _RETRY_INTERVAL_NS
                     log.warning("apparmor.load_failed", reason=self._failure)
             return is_loaded or not self._failure
 
-    def _read_loaded(self) -> frozenset[str] | None:
+    def _read_loaded_profiles(self) -> frozenset[str] | None:
         try:
             return parse_loaded_profiles(self._profiles_file.read_text(errors="replace"))
         except OSError:

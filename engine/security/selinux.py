@@ -15,7 +15,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
-from engine.containers.etc_files import etc_paths
+from engine.containers.etc_files import get_etc_paths
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
 from engine.core.runtime.mount_record import MountRecord
@@ -44,29 +44,31 @@ _FIXED_LABEL_ERRORS = frozenset({errno.ENOTSUP, errno.EROFS})
 
 def detect_selinux() -> SELinux | None:
     """Return the host's SELinux module, or None if it has no policy or is not accessible."""
-    has_policy = ":" in _read("/proc/self/attr/current")
+    has_policy = ":" in _read_text("/proc/self/attr/current")
     if not has_policy or not os.access(_CONTEXT_FILE, os.W_OK):
         return None
-    match = re.search(r'^\s*SELINUXTYPE="?([\w.-]+)', _read("/etc/selinux/config"), re.MULTILINE)
+    match = re.search(
+        r'^\s*SELINUXTYPE="?([\w.-]+)', _read_text("/etc/selinux/config"), re.MULTILINE
+    )
     policy = match[1] if match else "targeted"
-    return SELinux(parse_contexts(_read(f"/etc/selinux/{policy}/contexts/lxc_contexts")))
+    return SELinux(parse_contexts(_read_text(f"/etc/selinux/{policy}/contexts/lxc_contexts")))
 
 
 class SELinux:
-    """The SELinux module of the host's kernel. The containers' records hold the levels in use."""
+    """The host kernel's SELinux module. Container records track which MCS levels are in use."""
 
     def __init__(self, defaults: PolicyContexts, context_file: Path = _CONTEXT_FILE) -> None:
         self._defaults = defaults
         self._context_file = context_file
-        # The counter gives distinct levels to concurrent creates, which are not stored yet.
+        # The counter gives distinct levels to concurrent creates, whose records are not stored yet.
         self._last_level = secrets.randbelow(LEVEL_COUNT)
 
     async def assign_labels(self, env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
         """Return the record of a new container with its labels. Errors: InvalidArgument."""
-        used = [other.mount_label for other in env.store.whole.all()]
+        used = [other.mount_label for other in env.store.unfiltered.all()]
         self._last_level, level = find_free_level(self._last_level + 1, used)
         modes = (record.host_config.PidMode, record.host_config.IpcMode)
-        owners = map(env.store.whole.resolve, filter(None, map(joined_container, modes)))
+        owners = map(env.store.unfiltered.resolve, filter(None, map(joined_container, modes)))
         joined = [ContainerLabels(owner.process_label, owner.mount_label) for owner in owners]
         labels = choose_labels(record.host_config, self._defaults, level, joined)
         for label in filter(None, labels):
@@ -86,7 +88,7 @@ class SELinux:
         try:
             await finish_in_thread(_label_layers, env, record, self._defaults.ro_file)
             await finish_in_thread(
-                _label_own_files, env, record, [*etc_paths(env, record).values()]
+                _label_etc_and_shm, env, record, [*get_etc_paths(env, record).values()]
             )
             for mount in record.mounts:
                 await finish_in_thread(_label_mount, env, record, mount, sources[mount.destination])
@@ -115,8 +117,8 @@ def _label_layers(env: ContainersEnv, record: ContainerRecord, label: str) -> No
             _relabel_tree(path, label)
 
 
-def _label_own_files(env: ContainersEnv, record: ContainerRecord, etc_files: list[str]) -> None:
-    # Containers in one network namespace share the files in /etc, but not their level.
+def _label_etc_and_shm(env: ContainersEnv, record: ContainerRecord, etc_files: list[str]) -> None:
+    # Containers in one network namespace share the /etc files, but have different MCS levels.
     is_shared = joined_container(record.host_config.NetworkMode) is not None
     for path in etc_files:
         set_label(path, to_shared(record.mount_label) if is_shared else record.mount_label)
@@ -172,7 +174,7 @@ def _is_protected(env: ContainersEnv, path: str) -> bool:
     return is_system_path(path, roots)
 
 
-def _read(path: str) -> str:
+def _read_text(path: str) -> str:
     try:
         return Path(path).read_text(errors="replace")
     except OSError:
@@ -208,13 +210,15 @@ def _relabel_tree(path: str, label: str) -> None:
     if os.path.isdir(path):
         for _, directories, files, descriptor in os.fwalk(path):
             prefix = f"/proc/self/fd/{descriptor}/"
-            directories[:] = [name for name in directories if _set_if_exists(prefix + name, label)]
+            directories[:] = [
+                name for name in directories if _label_if_exists(prefix + name, label)
+            ]
             for name in files:
-                _set_if_exists(prefix + name, label)
+                _label_if_exists(prefix + name, label)
     set_label(path, label)
 
 
-def _set_if_exists(path: str, label: str) -> bool:
+def _label_if_exists(path: str, label: str) -> bool:
     with suppress(FileNotFoundError):
         return set_label(path, label)
     return False

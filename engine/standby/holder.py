@@ -27,28 +27,28 @@ _GATEWAY_DELAY_S = 1.5
 _MAX_RESTART_DELAY_S = 16.0
 _CHECK_INTERVAL_S = 1.0
 _SEND_TIMEOUT_S = 10.0
-_ERROR_BYTES = 500
+_STDERR_TAIL_BYTES = 500
 _NEVER = float("inf")
 
 
 class _Server:
-    """The server's process. It finishes its queries and exits on EOF on stdin."""
+    """The standby server process. When its stdin closes, it drains its queries and exits."""
 
     def __init__(self) -> None:
         self.command: list[str] = []
         self.error = ""
-        self._pipe = self._stderr = -1
+        self._stdin_writer = self._stderr = -1
         self._restart_delay_s = self._restart_at_s = 0.0
 
     @property
     def is_running(self) -> bool:
-        return self._pipe >= 0
+        return self._stdin_writer >= 0
 
     def may_start(self, now_s: float) -> bool:
         return bool(self.command) and not self.is_running and now_s >= self._restart_at_s
 
     def start(self, snapshot: int, sockets: dict[str, tuple[int, ...]]) -> None:
-        stdin, self._pipe = os.pipe()
+        stdin, self._stdin_writer = os.pipe()
         self._stderr = linux.memfd_create("stderr")
         for descriptor in (snapshot, *(fd for pair in sockets.values() for fd in pair)):
             os.set_inheritable(descriptor, True)  # noqa: FBT003  (it takes no keywords)
@@ -65,10 +65,12 @@ class _Server:
     def check(self, now_s: float) -> None:
         """Keep the tail of the process's stderr, and back off its restart after each exit."""
         if self.is_running:
-            start = max(os.fstat(self._stderr).st_size - _ERROR_BYTES, 0)
-            self.error = os.fsdecode(os.pread(self._stderr, _ERROR_BYTES, start)) or self.error
+            start = max(os.fstat(self._stderr).st_size - _STDERR_TAIL_BYTES, 0)
+            self.error = (
+                os.fsdecode(os.pread(self._stderr, _STDERR_TAIL_BYTES, start)) or self.error
+            )
             poll = select.poll()
-            poll.register(self._pipe, 0)
+            poll.register(self._stdin_writer, 0)
             if poll.poll(0):
                 self.stop()
                 self._restart_at_s = now_s + self._restart_delay_s
@@ -81,8 +83,8 @@ class _Server:
 
     def stop(self) -> None:
         if self.is_running:
-            messages.close_descriptors((self._pipe, self._stderr))
-            self._pipe = self._stderr = -1
+            messages.close_descriptors((self._stdin_writer, self._stderr))
+            self._stdin_writer = self._stderr = -1
 
 
 class _Holder:
@@ -96,7 +98,7 @@ class _Holder:
         self._queries = select.epoll()
         self._server = _Server()
         self._last_pong_s = 0.0
-        self._pong_deadline_s = _NEVER  # the ping deadline; in the past if no daemon is connected
+        self._pong_deadline_s = _NEVER  # in the past if no daemon is connected
         self._next_check_s = 0.0
 
     def run(self) -> None:
@@ -116,9 +118,11 @@ class _Holder:
         if now_s < self._last_pong_s + _PING_INTERVAL_S:
             self._wait(self._last_pong_s + _PING_INTERVAL_S)
             return
-        ping_s = self._last_pong_s + _GATEWAY_PING_INTERVAL_S if self._has_gateway() else _NEVER
+        next_ping_s = (
+            self._last_pong_s + _GATEWAY_PING_INTERVAL_S if self._has_gateway() else _NEVER
+        )
         if (
-            now_s >= ping_s or self._wait(ping_s, for_query=True)
+            now_s >= next_ping_s or self._wait(next_ping_s, for_query=True)
         ) and self._pong_deadline_s == _NEVER:
             self._pong_deadline_s = time.monotonic() + _PONG_TIMEOUT_S
             self._send([messages.PING])
@@ -223,7 +227,7 @@ class _Holder:
 
 
 def main(arguments: list[str]) -> None:
-    """Arguments: the descriptor of a listening socket, and the path and inode of its file."""
+    """Run the holder; `arguments` are a listening socket's descriptor, path and inode."""
     listener = socket.socket(fileno=int(arguments[0]))
     listener.set_inheritable(False)
     os.read(0, 1)  # the daemon first moves this process to the monitors' cgroup

@@ -1,4 +1,4 @@
-"""Start the holder (see `holder.py`), and connect the daemon to it."""
+"""Start and connect to the holder, the process that keeps the resolvers' sockets open."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _SEND_RETRY_S: Final = 0.01
 
 @dataclass(slots=True)
 class Inheritance:
-    """The state that the holder has kept from an earlier daemon.
+    """The state that a new daemon inherits from its predecessor through the holder.
 
     inodes:   the inode of each held namespace, by path.
     sockets:  the resolvers' sockets in the namespaces that have not been replaced.
@@ -46,13 +46,13 @@ def adopt_holder(path: Path) -> tuple[socket.socket, Inheritance] | None:
     try:
         with ExitStack() as undo:
             connection = undo.enter_context(_connect(path))
-            while _receive_inheritance(connection, inheritance, undo):
+            while _receive_state(connection, inheritance, undo):
                 pass
             undo.pop_all()
     except (OSError, msgspec.MsgspecError) as error:
         if not isinstance(error, FileNotFoundError | ConnectionError):
             log.warning("standby.not_adopted", reason=str(error))
-        dismiss_holder(path)
+        unlink_holder_socket(path)
         return None
     connection.setblocking(False)  # noqa: FBT003  (it takes no keywords)
     return connection, inheritance
@@ -60,12 +60,12 @@ def adopt_holder(path: Path) -> tuple[socket.socket, Inheritance] | None:
 
 def start_holder(path: Path, cgroup: str) -> socket.socket:
     """Start a holder, and return the connection to it. Blocks. Errors: OSError."""
-    dismiss_holder(path)
+    unlink_holder_socket(path)
     with ExitStack() as undo, socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         os.fchmod(listener.fileno(), 0o600)  # bind() creates the socket file with this mode
         with _short_socket_path(path) as address:
             listener.bind(address)
-        undo.callback(dismiss_holder, path)
+        undo.callback(unlink_holder_socket, path)
         listener.listen()
         connection = undo.enter_context(_connect(path))
         arguments = str(listener.fileno()), str(path), messages.read_inode(str(path))
@@ -90,8 +90,8 @@ def start_holder(path: Path, cgroup: str) -> socket.socket:
     return connection
 
 
-def dismiss_holder(path: Path) -> None:
-    """Remove the socket file, so that the holder exits as soon as it has no daemon."""
+def unlink_holder_socket(path: Path) -> None:
+    """Remove the socket file, so that the holder exits once no daemon is connected."""
     with suppress(OSError):
         path.unlink()
 
@@ -111,9 +111,7 @@ async def send_message(
         messages.close_descriptors(copies)
 
 
-def _receive_inheritance(
-    connection: socket.socket, inheritance: Inheritance, undo: ExitStack
-) -> bool:
+def _receive_state(connection: socket.socket, inheritance: Inheritance, undo: ExitStack) -> bool:
     """Receive a message; return False if it was the last."""
     words, descriptors = messages.receive(connection)
     try:

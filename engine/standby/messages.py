@@ -1,10 +1,10 @@
-"""The messages between a daemon and the holder, on a SOCK_SEQPACKET socket.
+"""The protocol between the daemon and the process that holds its resolver sockets (the holder).
 
-A message is a verb and its arguments, separated by zero bytes, and may carry descriptors. The two
-sides may be of different releases, so each ignores verbs that it does not know.
+A message is a verb and its NUL-separated arguments, sent on a SOCK_SEQPACKET socket, and may carry
+descriptors. The two processes may run different releases, so each ignores unknown verbs.
 
     hold PATH INODE   both ways: a network namespace, with its resolver's UDP and TCP sockets.
-                      The gateway's namespace has none.
+                      The gateway's namespace has no sockets.
     drop PATH         to the holder
     snapshot          both ways: a memfd with the DNS state (see `snapshot.py`)
     command WORD...   to the holder: the command line of the server
@@ -35,10 +35,10 @@ def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:
     """Return a message's words and descriptors. Errors: OSError, including at EOF."""
     descriptors = array.array("i")
     space = socket.CMSG_SPACE(_MAX_DESCRIPTORS * descriptors.itemsize)
-    data, controls, _, _ = connection.recvmsg(_MAX_BYTES, space, socket.MSG_CMSG_CLOEXEC)
+    data, ancillary, _, _ = connection.recvmsg(_MAX_BYTES, space, socket.MSG_CMSG_CLOEXEC)
     if not data:
         raise ConnectionAbortedError("the connection was closed")
-    for _, _, content in controls:
+    for _, _, content in ancillary:
         descriptors.frombytes(content)
     return os.fsdecode(data).split("\0"), tuple(descriptors)
 

@@ -7,9 +7,13 @@ import sys
 
 
 def main(arguments: list[str]) -> None:
-    """Arguments: the libraries' path, the snapshot's descriptor, and `[UDP:TCP:]NAMESPACE`..."""
+    """Run the standby server.
+
+    `arguments` are the library search path, the snapshot's descriptor, and one
+    `[UDP_FD:TCP_FD:]NAMESPACE` for each network namespace.
+    """
     library_path, snapshot, *namespaces = arguments
     sys.path += library_path.split(os.pathsep)
-    from engine.standby import server  # noqa: PLC0415  (it needs the path)
+    from engine.standby import server  # noqa: PLC0415  (needs the extended sys.path)
 
     server.run(int(snapshot), namespaces)

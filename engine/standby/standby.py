@@ -1,4 +1,4 @@
-"""Keep the holder supplied with the resolvers' sockets and with a snapshot of all names.
+"""Sync resolver sockets and DNS snapshots to the holder, a process that outlives the daemon.
 
 A holder runs while a container or the gateway is on a swarm network, and then covers all the node's
 resolvers. On other nodes, it runs only between a graceful stop of the daemon and its next start.
@@ -38,7 +38,10 @@ _DRAIN_TIMEOUT_S: Final = 1.0
 
 
 class Standby:
-    """Call `adopt` before the sandboxes are restored, and `start` afterwards."""
+    """Manages the holder process and keeps its state up to date.
+
+    Call `adopt` before the sandboxes are restored, and `start` afterwards.
+    """
 
     def __init__(
         self, env: NetworksEnv, servers: DnsServers, gateway_directory: Path, clock: Clock
@@ -52,12 +55,12 @@ class Standby:
         # The holder's namespaces by path, each with its resolver's sockets, if they are known.
         self._held: dict[str, tuple[socket.socket, ...] | None] = {}
         self._is_handshake_done = False
-        self._snapshot_s = 0.0  # the CPU time of the last snapshot
-        self._has_change = asyncio.Event()
+        self._snapshot_cpu_s = 0.0  # the CPU time of the last snapshot
+        self._changed = asyncio.Event()
         self._task: asyncio.Task[Never] | None = None
 
     async def adopt(self) -> None:
-        """Take over the sockets and the swarm's names from the holder, if there is one.
+        """Take over the sockets and the swarm's DNS entries from the holder, if there is one.
 
         No queued query is lost, and names resolve even before the overlay state is restored.
         """
@@ -72,12 +75,12 @@ class Standby:
     def start(self) -> None:
         """Take over from the standby server, and start syncing changes to the holder."""
         self._servers.close_inherited()
-        self._env.store.dns.on_change = self._servers.on_change = self._has_change.set
-        self._has_change.set()
+        self._env.store.dns.on_change = self._servers.on_change = self._changed.set
+        self._changed.set()
         self._task = asyncio.create_task(self._run(), name="standby")
 
     async def close(self) -> None:
-        """Hand the running containers' resolvers to the holder; dismiss it if there are none."""
+        """Hand the running containers' resolvers to the holder; let it exit if there are none."""
         try:
             if self._task is not None:
                 await cancel(self._task)
@@ -91,20 +94,20 @@ class Standby:
     async def _run(self) -> Never:
         failures = 0
         while True:
-            await self._has_change.wait()
-            self._has_change.clear()
+            await self._changed.wait()
+            self._changed.clear()
             try:
                 is_needed = any(map(self._is_on_swarm_network, self._env.store.all_sandboxes()))
                 await self._synchronize(is_needed=is_needed)
             except OSError as error:
                 log.warning("standby.not_started", reason=str(error))
-                self._dismiss()
+                self._stop_holder()
                 failures += 1
                 await self._clock.sleep(_RETRY_BACKOFF.delay_s(failures, 0))
-                self._has_change.set()
+                self._changed.set()
             else:
                 failures = 0
-                pause_s = _PAUSE_FACTOR * self._snapshot_s
+                pause_s = _PAUSE_FACTOR * self._snapshot_cpu_s
                 await self._clock.sleep(min(max(pause_s, _MIN_PAUSE_S), _MAX_PAUSE_S))
 
     def _is_on_swarm_network(self, sandbox: SandboxRecord) -> bool:
@@ -115,7 +118,7 @@ class Standby:
 
     async def _synchronize(self, *, is_needed: bool) -> None:
         if not is_needed:
-            self._dismiss()
+            self._stop_holder()
             return
         if self._connection is None:
             await run_to_completion(self._start_holder())
@@ -152,7 +155,7 @@ class Standby:
                 gateway_directory=str(self._gateway_directory.absolute()),
             )
         )
-        self._snapshot_s = time.thread_time() - started_s
+        self._snapshot_cpu_s = time.thread_time() - started_s
         try:
             await link.send_message(connection, [messages.SNAPSHOT], (descriptor,))
         finally:
@@ -191,11 +194,11 @@ class Standby:
             log.info("standby.lost", reason=str(error))
             asyncio.get_running_loop().remove_reader(connection)
             self._is_handshake_done = False
-            self._has_change.set()
+            self._changed.set()
 
-    def _dismiss(self) -> None:
+    def _stop_holder(self) -> None:
         if self._connection is not None:
-            link.dismiss_holder(self._path)
+            link.unlink_holder_socket(self._path)
             self._disconnect()
 
     def _disconnect(self) -> None:

@@ -1,4 +1,4 @@
-"""Check a local image against a policy, using a stored proof or else its registry's signatures."""
+"""Check a local image against a policy, using a stored signature (proof) or its registry."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ log = structlog.get_logger(__name__)
 _WARNING_TTL_S: Final = 300
 _PLUGIN_TIMEOUT_S: Final = 30
 
-_Key = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
+_CacheKey = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
 """An image's id and names, and the rule's mode and signers."""
 
 
 class ImageChecker:
-    """Verifies images. Concurrent checks of one image share their requests.
+    """Verifies images. Concurrent checks of the same image share their registry requests.
 
-    It holds no image store: each caller passes the view of the requesting user or task.
+    It has no image store of its own: callers pass the images visible to the user or task.
     """
 
     def __init__(self, settings: LiveSettings, clock: Clock, registry: Registry) -> None:
@@ -46,10 +46,10 @@ class ImageChecker:
         self._registry = registry
         self.verifier = Verifier(clock, settings.current.data_root / "sigstore")
         self._searches: dict[
-            tuple[_Key, str, AuthConfig | None], asyncio.Task[StoredProof | str]
+            tuple[_CacheKey, str, AuthConfig | None], asyncio.Task[StoredProof | str]
         ] = {}
         # Cache failures, so that in warn mode each new container does not wait for the registry.
-        self._problems: TtlCache[tuple[_Key, str], str] = TtlCache(_WARNING_TTL_S)
+        self._problems: TtlCache[tuple[_CacheKey, str], str] = TtlCache(_WARNING_TTL_S)
 
     async def check(
         self,
@@ -61,7 +61,7 @@ class ImageChecker:
     ) -> list[str]:
         """Implement `TrustEnforcer.check` for one policy."""
         names, rule = self._select_rule(images, policy, ref, image)
-        if not rule.mode.needs_signature or self._find_accepted(images, image, names, rule):
+        if not rule.mode.needs_signature or self._find_accepted_proof(images, image, names, rule):
             return []
         key = _build_key(image, names, rule), images.event_owner  # each owner gets an event
         problem = self._problems.get(key) if rule.mode is TrustMode.WARN else None
@@ -115,7 +115,7 @@ class ImageChecker:
         names, rule = self._select_rule(images, policy, ref, image)
         if not rule.mode.needs_signature:
             return []
-        accepted = self._find_accepted(images, image, names, rule)
+        accepted = self._find_accepted_proof(images, image, names, rule)
         outcome = accepted or await self._search(images, image, names, rule, auth)
         if isinstance(outcome, StoredProof):
             return [f"Signed by: {outcome.signer}"]
@@ -134,12 +134,12 @@ class ImageChecker:
         names = ImageNames(requested, tuple(map(parse_normalized, local)), namespaces)
         return names, select_rule(policy, names, self._settings.current.registry_mirrors)
 
-    def _find_accepted(
+    def _find_accepted_proof(
         self, images: ImagesEnv, image: ImageRecord, names: ImageNames, rule: RuleMatch
     ) -> StoredProof | None:
         """Return a stored proof that was verified for one of the rule's signers."""
         now_ns = images.clock.now_ns()
-        for proof in select_proofs(images.store.find_proofs(image.id), names):
+        for proof in select_proofs(images.store.find_signatures(image.id), names):
             if rule.accepts(proof.fingerprint, proof.expires_ns, now_ns):
                 return proof
         return None
@@ -185,5 +185,5 @@ class ImageChecker:
         images.events.publish("image", "untrusted", image.id, attributes, images.event_owner)
 
 
-def _build_key(image: ImageRecord, names: ImageNames, rule: RuleMatch) -> _Key:
+def _build_key(image: ImageRecord, names: ImageNames, rule: RuleMatch) -> _CacheKey:
     return image.id, names, rule.mode, tuple(map(compute_fingerprint, rule.signers))

@@ -48,7 +48,7 @@ class TrustEnforcer:
         return bool(self._swarm_document) or self._settings.current.trust_policy is not None
 
     async def load(self) -> None:
-        """Read the swarm's policy, which applies even while no manager responds."""
+        """Load the stored swarm policy, which applies even while no manager is reachable."""
         documents = await self._records.load("trust policy")
         self._swarm_document = self._stored_document = documents.get(_SWARM_KEY, b"")
 
@@ -106,7 +106,7 @@ class TrustEnforcer:
     async def check_plugin(
         self, reference: Reference, digest: str, auth: AuthConfig | None
     ) -> list[str]:
-        """Admit a plugin by its digest in a registry, "" for a local one; return warnings.
+        """Admit a plugin and return warnings; `digest` is "" for a locally created plugin.
 
         Errors:  UntrustedImage.
         """
@@ -128,9 +128,9 @@ class TrustEnforcer:
         return lines
 
     def _list_policies(self) -> list[TrustPolicy]:
-        own = self._settings.current.trust_policy
+        local_policy = self._settings.current.trust_policy
         swarm = _decode_policy(self._swarm_document) if self._swarm_document else None
-        return [policy for policy in (own, swarm) if policy is not None]
+        return [policy for policy in (local_policy, swarm) if policy is not None]
 
 
 def _decode_policy(document: bytes) -> TrustPolicy:

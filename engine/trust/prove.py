@@ -62,15 +62,15 @@ class ProofFinder:
             namespace=self._images.namespace,
         )
         store = self._images.store
-        stored = decode_proofs(store.find_proofs(image.id))
-        await store.put_proofs(image.id, encode_proofs(proof, stored))
+        stored = decode_proofs(store.find_signatures(image.id))
+        await store.put_signatures(image.id, encode_proofs(proof, stored))
         return proof
 
     async def _verify_stored(
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, rejections: list[SkepError]
     ) -> tuple[str, Verified] | None:
         """Return the first stored proof that the rule accepts; add the others to `rejections`."""
-        for stored in select_proofs(self._images.store.find_proofs(image.id), names):
+        for stored in select_proofs(self._images.store.find_signatures(image.id), names):
             try:
                 proof = msgspec.json.decode(stored.proof, type=Proof)
                 verified = await self._verifier.verify_proof(proof, stored.digest, rule.signers)

@@ -20,8 +20,8 @@ async def list_volumes(env: VolumesEnv, filters: Filters) -> VolumeListResponse:
     filters.check(LIST_KEYS)
     dangling = filters.flag("dangling")
     drivers = filters.get("driver", ())
-    has_plugins = not drivers or any(map(is_plugin, drivers))
-    paths, warnings = await _list_plugin_mountpoints(env) if has_plugins else ({}, [])
+    includes_plugins = not drivers or any(map(is_plugin, drivers))
+    paths, warnings = await _list_plugin_mountpoints(env) if includes_plugins else ({}, [])
     volumes = [
         to_api(env, record)
         for record in env.store.all()
@@ -70,7 +70,7 @@ async def discover(env: VolumesEnv, name: str) -> bool:
 
 
 async def has_volume(env: VolumesEnv, name: str) -> bool:
-    """Return whether any driver has a volume. Errors: the plugin's errors."""
+    """Return whether a volume with this name exists in any driver. Errors: the plugin's errors."""
     try:
         await inspect(env, name)
     except NotFound:
@@ -79,7 +79,7 @@ async def has_volume(env: VolumesEnv, name: str) -> bool:
 
 
 def to_api(env: VolumesEnv, record: VolumeRecord, usage: VolumeUsage | None = None) -> Volume:
-    """Render a record, with its usage if given."""
+    """Convert a record to its API object, including `usage` if given."""
     return Volume(
         CreatedAt=record.created,
         Driver=record.driver,

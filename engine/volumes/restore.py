@@ -36,7 +36,7 @@ async def restore(env: VolumesEnv) -> None:
 
 async def adopt_directories(env: VolumesEnv) -> None:
     """After a database loss, recreate the missing records of non-empty volume directories."""
-    for name in await env.disk.list_filled():
+    for name in await env.disk.list_non_empty():
         if env.store.find(name) is None:
             await env.store.put(VolumeRecord(name=name, created=format_created(env.clock.now_ns())))
             log.warning("volume.recovered", volume=name, reason="the database is new")

@@ -34,7 +34,7 @@ class VolumeStore:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     @property
-    def whole(self) -> VolumeStore:
+    def unfiltered(self) -> VolumeStore:
         """The unfiltered store, even in a user's view. Used to track plugin volumes."""
         return self
 

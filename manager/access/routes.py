@@ -22,7 +22,7 @@ from manager.routing.dependencies import Cluster, LocalApi, Query, body, get_clu
 from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder
 from skep.api.audit.search import parse_query
 from skep.api.http import auth_routes
-from skep.api.http.bodies import JsonResponse, while_connected
+from skep.api.http.bodies import JsonResponse, cancel_on_disconnect
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
 from skep.api.http.principals import annotate, get_rights
@@ -127,7 +127,7 @@ async def get_cluster_audit(
         open_stream=request.app.state.open_stream,
     )
     search = audit.search_cluster(env, query, arguments.texts("node"))
-    return JsonResponse(await while_connected(request, search))
+    return JsonResponse(await cancel_on_disconnect(request, search))
 
 
 @router.get("/skep/audit", openapi_extra=describe(AuditPage, query=SEARCH_PARAMETERS))

@@ -52,7 +52,7 @@ _CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
     (SYNC_PROBLEMS, "secret"),
     (CONFIGS, "config"),
 )
-"""Tables that other operations, such as the overview, see only if the user may list them."""
+"""Tables that need list permission even when read by another operation, such as the overview."""
 
 _MAX_INLINE_WRITES: Final = 8
 
@@ -97,13 +97,13 @@ class CheckedStore:
         return lambda tx: self._check(tx, change)
 
 
-def limit_env(env: ClusterEnv, request: Request) -> ClusterEnv:
-    """Return the environment in which a request's route runs."""
+def build_request_env(env: ClusterEnv, request: Request) -> ClusterEnv:
+    """Return a request's environment, with auditing and either access or lockout checks."""
     if (annotations := get_annotations(request.scope)) is not None:
         # Wrap this store first, so that only changes that pass admission are audited.
         env = replace(env, store=AuditedStore(env.store, annotations))
     checked = get_access_request(request.scope)
-    if checked is None or _concerns_stacks(checked.operation):
+    if checked is None or _is_stack_scoped(checked.operation):
         return restrict(env, request)
     return _guard_against_lockout(env, request, checked)
 
@@ -111,8 +111,8 @@ def limit_env(env: ClusterEnv, request: Request) -> ClusterEnv:
 def restrict_env(env: E, rights: Rights, operation: Operation) -> E:
     """Return the environment in which a restricted user's request runs.
 
-    A read sees the stacks in which the user has the operation's right. A write sees all objects,
-    since it must detect name and port conflicts.
+    A read sees only the stacks in which the user may perform the operation. A write sees all
+    objects, since it must detect name and port conflicts.
     """
     store = ScopedStore(env.store, rights, operation)
     return replace(env, store=store, rights=rights)
@@ -132,14 +132,14 @@ class ScopedStore(CheckedStore):
         if operation.method != "GET":
             return view
         stacks = rights.get_stacks(operation.action, operation.resource)
-        narrower = {
+        stacks_by_kind = {
             table.kind: _intersect(stacks, rights.get_stacks("list", kind))
             for table, kind in _CONTENT_TABLES
             if kind != operation.resource
         }
         by_name = rights.scopes.by_name
         scopes = [by_name[name] for name in rights.by_scope]
-        return ScopedView(view.state, stacks, scopes, narrower)
+        return ScopedView(view.state, stacks, scopes, stacks_by_kind)
 
     def _admit(self, tx: Transaction, change: Change[R]) -> R:
         try:
@@ -168,7 +168,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
     if (
         checked.rights is not UNRESTRICTED
         or enforcer.is_exempt(principal)
-        or principal.role  # a limited socket has its role from the service's label
+        or principal.role  # a limited socket gets its role from the service's label
         or Arguments(parse_pairs(checked.query)).strict_boolean("force")
     ):
         return env
@@ -182,13 +182,13 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
 
 
 def restrict(env: E, request: Request) -> E:
-    """Return the environment that limits a request to its user's rights."""
+    """Apply `restrict_env` if the request's user is restricted; otherwise return `env` as is."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     return restrict_env(env, rights, get_operation(request.scope))
 
 
-def _concerns_stacks(operation: Operation) -> bool:
+def _is_stack_scoped(operation: Operation) -> bool:
     """Return False for logins, grants and the like, whose routes apply rules of their own."""
     is_open = operation.reach in (Reach.PUBLIC, Reach.SELF)
     return not is_open and operation.resource not in ("access", "audit")

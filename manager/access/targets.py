@@ -19,25 +19,25 @@ from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.access.unrestricted import UNRESTRICTED
 
 
-def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901 - a case a kind
-    """Return the object that a request's path names. Errors: NotFound, AmbiguousRef."""
+def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901 - one case per kind
+    """Return the object in a request's path, with its owner. Errors: NotFound, AmbiguousRef."""
     ref = request.target
     match request.operation.target_kind:
         case "service":
             service = resolve_service(view.services, ref)
             owned = OwnedObject(get_owner(service), service.id, service.spec.Name)
         case "task":
-            owned = _describe_task(view, resolve_task(view.tasks, ref))
+            owned = _to_owned_task(view, resolve_task(view.tasks, ref))
         case "container":
-            owned = _describe_task(view, require_task(view, ref))
+            owned = _to_owned_task(view, require_task(view, ref))
         case "exec":
-            owned = replace(_describe_task(view, require_exec_task(view, ref)), id="")
+            owned = replace(_to_owned_task(view, require_exec_task(view, ref)), id="")
         case "stack":
             owned = OwnedObject(ref, name=ref)
         case "secret":
-            owned = _find_version(view, SECRETS, request)
+            owned = _find_secret_or_config(view, SECRETS, request)
         case "config":
-            owned = _find_version(view, CONFIGS, request)
+            owned = _find_secret_or_config(view, CONFIGS, request)
         case "network":
             network = resolve(NETWORKS, view.networks, ref)
             owner = get_owner(network) or _find_sharing_stack(request, NETWORKS, network.spec.Name)
@@ -53,20 +53,22 @@ def find_owner(view: View, request: AccessRequest) -> OwnedObject:  # noqa: C901
     return owned
 
 
-def _describe_task(view: View, task: Task) -> OwnedObject:
+def _to_owned_task(view: View, task: Task) -> OwnedObject:
     return OwnedObject(get_owner(view.services.get(task.service_id)), task.id, task.name)
 
 
-def _find_version(view: View, table: Table[Any], request: AccessRequest) -> OwnedObject:
-    """Return a secret or config. The user needs the right on every version of its name."""
+def _find_secret_or_config(view: View, table: Table[Any], request: AccessRequest) -> OwnedObject:
+    """Look up a secret or config. The user needs permission for all of its versions."""
     rows, ref, operation = view.rows(table), request.target, request.operation
     versions = list_versions(rows, ref) if operation.accepts_removed else []
     version = versions[-1] if versions else resolve(table, rows, ref)
     name = get_original_name(version)
     owner = get_owner(version)
     if request.rights is not UNRESTRICTED:
-        others = {get_owner(other) for other in (*list_versions(rows, name), *rows.by(name=name))}
-        for other_owner in others - {owner}:
+        version_owners = {
+            get_owner(other) for other in (*list_versions(rows, name), *rows.by(name=name))
+        }
+        for other_owner in version_owners - {owner}:
             request.rights.require(operation.action, operation.resource, other_owner, ref)
     return OwnedObject(owner or _find_sharing_stack(request, table, name), version.id, name)
 

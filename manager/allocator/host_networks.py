@@ -9,7 +9,7 @@ from ipaddress import ip_network
 import structlog
 from msgspec.structs import replace
 
-from manager.allocator.core.host_networks import find_block, list_node_addresses
+from manager.allocator.core.host_networks import guess_address_block, list_node_addresses
 from manager.state.core.additions import FIELDS
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
@@ -24,7 +24,7 @@ from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_SCHEMA = FIELDS[Node]["host_networks"]
+_MIN_SCHEMA_VERSION = FIELDS[Node]["host_networks"]
 _POLL_INTERVAL_S = 1.0
 _NODES_PER_WRITE = 100
 
@@ -40,17 +40,17 @@ class HostNetworkRecords:
 
     @property
     def node_blocks(self) -> tuple[str, ...]:
-        """The few private address blocks that together contain all nodes' addresses."""
+        """A short list of private CIDR blocks that covers the nodes' private addresses."""
         if self._node_blocks is None:
             blocks = _list_private_blocks(self._store.view().nodes.scan())
             self._node_blocks = summarize_subnets(blocks, MAX_HOST_NETWORKS)
         return self._node_blocks
 
-    def forget_blocks(self) -> None:
+    def invalidate_node_blocks(self) -> None:
         """Invalidate the cached `node_blocks`, after store events were missed."""
         self._node_blocks = None
 
-    def note_changes(self, events: Iterable[StoreEvent]) -> bool:
+    def update_node_blocks(self, events: Iterable[StoreEvent]) -> bool:
         """Update `node_blocks` from store events; return whether it changed."""
         for event in events:
             if isinstance(node := event.object, Node):
@@ -72,7 +72,7 @@ class HostNetworkRecords:
 
     def record(self, tx: Transaction, node_id: str, networks: HostNetworks | None) -> None:
         """Store a node's networks, or buffer them until the cluster's schema supports the field."""
-        if tx.schema < _SCHEMA:
+        if tx.schema < _MIN_SCHEMA_VERSION:
             self._buffered[node_id] = networks
             return
         self._buffered.pop(node_id, None)
@@ -80,9 +80,9 @@ class HostNetworkRecords:
 
     async def store_after_upgrade(self) -> None:
         """Store the networks of nodes that registered before the last manager was upgraded."""
-        while self._store.view().schema < _SCHEMA or self._buffered:
+        while self._store.view().schema < _MIN_SCHEMA_VERSION or self._buffered:
             await self._clock.sleep(_POLL_INTERVAL_S)
-            while self._buffered and self._store.view().schema >= _SCHEMA:
+            while self._buffered and self._store.view().schema >= _MIN_SCHEMA_VERSION:
                 node_ids = [*self._buffered][:_NODES_PER_WRITE]
                 try:
                     await self._store.update(partial(self._store_buffered, node_ids))
@@ -105,5 +105,7 @@ def _store_networks(tx: Transaction, node_id: str, networks: HostNetworks | None
 
 
 def _list_private_blocks(nodes: Iterable[Node]) -> list[str]:
-    blocks = {find_block(address) for node in nodes for address in list_node_addresses(node)}
+    blocks = {
+        guess_address_block(address) for node in nodes for address in list_node_addresses(node)
+    }
     return [block for block in blocks if block and not ip_network(block).is_global]

@@ -14,7 +14,11 @@ from manager.autoscale.core.autoscaler import Autoscaler, Evaluation
 from manager.autoscale.core.count import can_store_decisions, with_decision
 from manager.autoscale.core.reading import Reading
 from manager.autoscale.core.request_rates import Gateways, RequestMeter, find_gateways
-from manager.autoscale.core.resources import collect_usage, iter_task_targets, read_resource
+from manager.autoscale.core.resources import (
+    build_resource_reading,
+    collect_usage,
+    iter_task_targets,
+)
 from manager.autoscale.queries import QueryPoller
 from manager.loops.controller import NEVER, isolate, run_controller
 from manager.orchestrator.core.replicated import get_replicas
@@ -184,7 +188,9 @@ class AutoscaleLoop:
         if targets := [*iter_task_targets(policy, service.spec.TaskTemplate)]:
             now_ns = self._store.now_ns()
             usage = collect_usage(view, service, self._stats, policy.warm_up_s, now_s, now_ns)
-            yield from (read_resource(usage, t, get_replicas(service.spec)) for t in targets)
+            yield from (
+                build_resource_reading(usage, t, get_replicas(service.spec)) for t in targets
+            )
 
 
 def _store_decision(tx: Transaction, evaluated: Service, evaluation: Evaluation) -> None:

@@ -7,7 +7,11 @@ import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from manager.dispatcher.core.reachability import Absence, has_nodes_without_probes, is_within_reach
+from manager.dispatcher.core.reachability import (
+    Absence,
+    has_nodes_without_probes,
+    is_node_reachable,
+)
 from manager.health.core.reports import HealthReports
 from manager.overload.core.lag import LagMeter
 from manager.state.replicated_store import ReplicatedStore
@@ -97,7 +101,7 @@ class AbsentNodes:
             return
         if is_host_up:
             self._on_host_up(node_id)
-        is_reachable = is_within_reach(
+        is_reachable = is_node_reachable(
             self._store.view(),
             node_id,
             self._reports.get_paths_to(node_id),

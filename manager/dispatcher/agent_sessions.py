@@ -16,7 +16,7 @@ from manager.dispatcher.core.session_info import (
     build_cluster_info,
     build_session_info,
 )
-from manager.dispatcher.core.sessions import compute_lost_grace_s
+from manager.dispatcher.core.sessions import compute_grace_period_s
 from manager.dispatcher.failure_detector import FailureDetector, change_nodes
 from manager.health.core.reports import HealthReports, LinkMtus
 from manager.overload.core.cluster_size import (
@@ -326,7 +326,7 @@ class AgentSessions:
         period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / SECOND_NS
         self._table.change_period(max(period_s, get_min_heartbeat_period_s(len(view.nodes))))
         self._reconnect_window_s = get_reconnect_window_s(len(view.nodes))
-        self._table.lost_grace_s = compute_lost_grace_s(self.period_s) + self._reconnect_window_s
+        self._table.lost_grace_s = compute_grace_period_s(self.period_s) + self._reconnect_window_s
 
     async def _watch_store(self) -> None:
         """Notify the sessions of changes."""
@@ -335,12 +335,12 @@ class AgentSessions:
                 with self._store.watch(
                     WatchFilter(NODES), WatchFilter(CLUSTERS), WatchFilter(ACCESS_SETTINGS)
                 ) as changes:
-                    self._host_networks.forget_blocks()
+                    self._host_networks.invalidate_node_blocks()
                     await self._refresh_sessions()
                     async for events in changes:
                         for event in events:
                             self._on_event(event)
-                        have_blocks_changed = self._host_networks.note_changes(events)
+                        have_blocks_changed = self._host_networks.update_node_blocks(events)
                         if have_blocks_changed or self._concerns_all_sessions(events):
                             await self._refresh_sessions()
             except LaggedBehind:

@@ -11,7 +11,7 @@ from manager.dispatcher.core.plugin_values import DriverValues
 from manager.dispatcher.core.statuses import apply_report, check_report
 from manager.loops.controller import run_controller
 from manager.orchestrator.claims.core.binding import record_status
-from manager.orchestrator.core.completion import correct_completion
+from manager.orchestrator.core.completion import reclassify_completion
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS
@@ -169,7 +169,7 @@ def _build_status_change(
         for task_id, report in reports:
             if (task := tasks.get(task_id)) is None:
                 continue
-            status = correct_completion(
+            status = reclassify_completion(
                 task, report, node, connected_ns=connected_ns, now_ns=tx.now_ns
             )
             if (updated := apply_report(task, node_id, status, tx.now_ns)) is not task:

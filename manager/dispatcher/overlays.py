@@ -55,8 +55,8 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import (
-    is_awaited,
     is_down_but_serving,
+    is_expected_to_reconnect,
     is_outdated,
     is_paused,
     is_unreachable,
@@ -70,10 +70,10 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import race, wait_first
 from skep.process.time_slice import TimeSlice
 
-# Allowance for a committed change to reach this loop.
+# How long a committed change may take to reach this loop.
 _QUEUE_DELAY_S = 0.01
 _POLL_S = 0.05
-# If more nodes are absent, as after an election, assume that one of them routes to the task.
+# If more nodes than this are absent, as after an election, assume that one routes to the task.
 _MAX_NODES_TO_CHECK = 16
 # Each woken stream costs a message and a confirmation. A round of 10,000 nodes takes 3 s.
 _WAKES_PER_INTERVAL = 32
@@ -89,7 +89,7 @@ class OverlayLoop:
         self._sessions = sessions
         self._ingress_id = ""
         self._networks = OverlayNetworks()
-        self._has_read_store = False
+        self._has_synced = False
         self._is_reading_events = False
         self._events_read = Notifier()
         self._outboxes: dict[str, Outbox] = {}
@@ -123,8 +123,8 @@ class OverlayLoop:
             node_ids.clear()
         self._linger_until_s.clear()
         for node in view.nodes.scan():
-            self._record_node(node.id, node)
-        self._open_round().is_resync = True
+            self._update_node_state(node.id, node)
+        self._ensure_next_round().is_resync = True
 
     def on_event(self, event: StoreEvent) -> None:
         """Queue a change for the next round."""
@@ -144,14 +144,18 @@ class OverlayLoop:
                 self._enqueue({network.id: DirtySet()})
             case Node() as node:
                 old, new = (node, None) if is_deleted else (event.old, node)
-                self._record_node(node.id, new)
+                self._update_node_state(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
-            case Cluster() as cluster if _has_new_level(cluster, event.old):
-                self._open_round().is_resync = True  # the compatibility level affects retries
+            case Cluster() as cluster if _has_new_compatibility_level(cluster, event.old):
+                self._ensure_next_round().is_resync = (
+                    True  # the compatibility level affects retries
+                )
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
-                self._open_round().node_ids.update(self._outboxes)
+                self._ensure_next_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
-                self._open_round().is_resync = True  # the scopes decide which aliases are hidden
+                self._ensure_next_round().is_resync = (
+                    True  # the scopes decide which aliases are hidden
+                )
         self._enqueue_services(find_affected_services(self._store.view(), event))
 
     async def reconcile(self) -> float:
@@ -247,14 +251,14 @@ class OverlayLoop:
         self._sessions.attach(node_id, session_id, outbox.close)
         self._remove_outbox(node_id)
         self._outboxes[node_id] = outbox
-        self._record_node(node_id, self._store.view().nodes.get(node_id))
+        self._update_node_state(node_id, self._store.view().nodes.get(node_id))
         self._networks.subscribe(node_id, self._store.view())
-        if self._has_read_store:
+        if self._has_synced:
             outbox.add_round(0)  # the node may have missed any round
         return outbox
 
     def _on_stream_closed(self, outbox: Outbox) -> None:
-        """Mark a node as having no stream immediately, since it may have a new session."""
+        """Remove a closed stream's outbox immediately, since its node may have a new session."""
         if self._outboxes.get(outbox.node_id) is outbox:
             self._remove_outbox(outbox.node_id)
 
@@ -263,7 +267,7 @@ class OverlayLoop:
             outbox.close(NoSession())
             self._set_draining(outbox, frozenset())
             self._networks.unsubscribe(node_id)
-            self._record_node(node_id, self._store.view().nodes.get(node_id))
+            self._update_node_state(node_id, self._store.view().nodes.get(node_id))
 
     def _set_draining(self, outbox: Outbox, task_ids: frozenset[str]) -> None:
         if task_ids != outbox.draining:
@@ -271,7 +275,7 @@ class OverlayLoop:
             self._draining_counts -= Counter(outbox.draining)
             outbox.draining = task_ids
 
-    def _record_node(self, node_id: str, node: Node | None) -> None:
+    def _update_node_state(self, node_id: str, node: Node | None) -> None:
         self._awaited_nodes.discard(node_id)
         self._nodes_without_stream.discard(node_id)
         self._serving_down_nodes.discard(node_id)
@@ -286,7 +290,7 @@ class OverlayLoop:
         # A node that is paused because its disk is full still confirms its updates.
         if has_stream and is_paused(node):
             return
-        if is_awaited(node):
+        if is_expected_to_reconnect(node):
             self._awaited_nodes.add(node_id)
         if is_outdated(node):
             absent_s = max(self._store.now_ns() - node.meta.updated_ns, 0) / 1e9
@@ -296,7 +300,7 @@ class OverlayLoop:
 
     def _enqueue(self, dirty: Mapping[str, DirtySet], node_id: str = "") -> None:
         if dirty:
-            next_round = self._open_round()
+            next_round = self._ensure_next_round()
             next_round.add(dirty)
             next_round.node_ids.add(node_id)
 
@@ -304,8 +308,8 @@ class OverlayLoop:
         for service in services:
             self._enqueue(find_dirty_for_service(service, self._ingress_id))
 
-    def _open_round(self) -> _Round:
-        """Return the round that collects changes."""
+    def _ensure_next_round(self) -> _Round:
+        """Return the next round, which collects new changes; create it if necessary."""
         if self._next_round is None:
             self._last_round += 1
             self._next_round = _Round(self._last_round)
@@ -316,7 +320,7 @@ class OverlayLoop:
     async def _run_rounds(self) -> None:
         while True:
             await self._round_due.wait_for(lambda: self._next_round is not None)
-            current, self._next_round = self._open_round(), None
+            current, self._next_round = self._ensure_next_round(), None
             try:
                 await self._wake(await self._refresh(current), current.number)
             finally:
@@ -339,7 +343,7 @@ class OverlayLoop:
                 node_ids.update(readers)
                 await time_slice.yield_if_over()
         if current.is_resync:
-            self._has_read_store = True
+            self._has_synced = True
             current.node_ids.update(self._outboxes)
         for node_id in current.node_ids:
             if node_id in self._outboxes:
@@ -356,7 +360,7 @@ class OverlayLoop:
                 await self._clock.sleep(_WAKE_INTERVAL_S)
 
 
-def _has_new_level(cluster: Cluster, old: Cluster | None) -> bool:
+def _has_new_compatibility_level(cluster: Cluster, old: Cluster | None) -> bool:
     return old is not None and cluster.compatibility_level != old.compatibility_level
 
 

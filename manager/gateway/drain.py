@@ -7,7 +7,7 @@ from typing import Final
 
 from manager.gateway.core.drain import DrainPolicy, compute_drain_policy
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.gateway import streams_marker
+from skep.api.types.gateway import streams_only_id
 from skep.process.clock import Clock
 
 _POLL_S: Final = 0.05
@@ -16,7 +16,8 @@ _POLL_S: Final = 0.05
 class DrainTracker:
     """Tracks the tasks that are draining in this leader's term. A new leader restarts the timers.
 
-    count_gateways: returns how many gateways report a task (or its streams marker) as draining.
+    count_gateways: returns how many gateways report a task as draining. Given the task's
+    `streams_only_id`, it counts the gateways that have only long-lived streams left.
     """
 
     def __init__(
@@ -42,10 +43,10 @@ class DrainTracker:
         }
         started_s = self._started_s_by_task.setdefault(task_id, self._clock.now_s())
         while True:
-            ignored = (
-                0 if policy.waits_for_streams else self._count_gateways(streams_marker(task_id))
+            stream_only_count = (
+                0 if policy.waits_for_streams else self._count_gateways(streams_only_id(task_id))
             )
-            has_requests = not is_settled or self._count_gateways(task_id) > ignored
+            has_requests = not is_settled or self._count_gateways(task_id) > stream_only_count
             if policy.is_finished(self._clock.now_s() - started_s, has_requests=has_requests):
                 self._started_s_by_task.pop(task_id, None)
                 return False

@@ -15,8 +15,8 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 _INTERVAL_S: Final = 0.5
-_PAUSE_PER_STEP_S: Final = 50e-6  # about 25 times the cost of checking one path or node
-_MAX_INLINE_STEPS: Final = 2000
+_DELAY_PER_ITEM_S: Final = 50e-6  # about 25 times the cost of checking one path or node
+_MAX_INLINE_ITEMS: Final = 2000
 
 
 async def track_cut_off_nodes(
@@ -34,19 +34,19 @@ async def track_cut_off_nodes(
             changed.clear()
             view, latest = store.view(), dict(reports.latest)
             path_count = sum(len(report.broken_paths) for report in latest.values())
-            steps = path_count and path_count + len(view.nodes)
-            if steps > _MAX_INLINE_STEPS:
-                present = await asyncio.to_thread(find_cut_off, view, latest)
+            item_count = path_count and path_count + len(view.nodes)
+            if item_count > _MAX_INLINE_ITEMS:
+                cut_off_nodes = await asyncio.to_thread(find_cut_off, view, latest)
             else:
-                present = find_cut_off(view, latest)
+                cut_off_nodes = find_cut_off(view, latest)
             del view  # it would keep an old version of the store in memory
             before = tracker.confirmed
-            tracker.update(present, clock.now_s())
+            tracker.update(cut_off_nodes, clock.now_s())
             if (after := tracker.confirmed) != before:
                 node_ids = sorted(after.node_ids | after.encrypted_node_ids)
                 log.warning("nodes.cut_off", count=len(node_ids), node_ids=node_ids[:10])
             if not path_count and not after:
                 await changed.wait()
-            await clock.sleep(max(_INTERVAL_S, steps * _PAUSE_PER_STEP_S))
+            await clock.sleep(max(_INTERVAL_S, item_count * _DELAY_PER_ITEM_S))
     finally:
         reports.listeners.remove(wake)

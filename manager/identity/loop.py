@@ -12,7 +12,7 @@ from manager.identity.core.keyring import (
     KeyStep,
     activate_key,
     hold_key,
-    iter_steps,
+    iter_timed_batches,
     publish_key,
 )
 from manager.identity.signing import generate_key
@@ -59,7 +59,7 @@ class SigningKeyLoop:
     async def reconcile(self) -> float:
         """Run the key rotation steps that are due; return the seconds until the next check."""
         view = self._store.view()
-        steps = list(iter_steps(view))
+        steps = list(iter_timed_batches(view))
         if not steps:
             return NEVER
         for step in steps:
@@ -74,7 +74,7 @@ class SigningKeyLoop:
             return
 
         def change(tx: Transaction) -> None:
-            if step not in iter_steps(tx):  # a command has changed the keys meanwhile
+            if step not in iter_timed_batches(tx):  # a command has changed the keys meanwhile
                 return
             match step.action:
                 case KeyAction.PUBLISH:

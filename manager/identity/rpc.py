@@ -8,7 +8,7 @@ import msgspec
 
 from manager.caller import caller
 from manager.identity.core.claims import authorize_token, has_leased_secret
-from manager.identity.core.settings import load_settings
+from manager.identity.core.settings import load_vault_settings
 from manager.identity.keys import issue_token
 from manager.state.replicated_store import ReplicatedStore
 from protos.skep.v1.identity_pb2 import IssueTokenRequest, IssueTokenResponse
@@ -41,7 +41,7 @@ class IdentityService:
         task = view.tasks.require(request.task_id)
         is_for_leases = request.audience == VAULT_AUDIENCE and has_leased_secret(view, task)
         try:
-            settings = msgspec.msgpack.encode(load_settings(view)) if is_for_leases else b""
+            settings = msgspec.msgpack.encode(load_vault_settings(view)) if is_for_leases else b""
         except InvalidSpec as error:  # drop the Docker CLI prefix from the task's error
             raise InvalidArgument(error.reason) from error
         return IssueTokenResponse(

@@ -12,7 +12,7 @@ from typing import Final
 
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.identity.core.claims import TokenRequest
-from manager.identity.core.settings import load_settings
+from manager.identity.core.settings import load_vault_settings
 from manager.identity.keys import issue_token
 from manager.state.core.query import View
 from manager.state.objects.signing_key import SigningKey
@@ -41,7 +41,7 @@ async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
         return ""
     token = await issue_token(store, _REQUEST, key)
     try:
-        settings = load_settings(view)
+        settings = load_vault_settings(view)
         async with create_client(settings) as client:
             for role in _list_roles(view, settings):
                 try:

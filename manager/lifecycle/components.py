@@ -63,7 +63,7 @@ class RemovedFromCluster(Conflict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ManagerComponents:
-    """The connected components of one manager. wiring.py creates them; `run` starts them."""
+    """The assembled components of one manager. wiring.py creates them; `run` starts them."""
 
     options: ManagerOptions
     state: StateDirectory
@@ -107,13 +107,13 @@ class ManagerComponents:
                     group.create_task(self.tls.run()),
                     group.create_task(self._follow_access_changes()),
                     group.create_task(self.autolock.run()),
-                    group.create_task(self._keep_unlock_file()),
+                    group.create_task(self._manage_unlock_file()),
                     group.create_task(watch_raft_config(self.store, self.consensus)),
                     group.create_task(run_leader_loops(self.status, self.start_term, self.clock)),
                     group.create_task(collect_after_terms(self.status, self.clock)),
                     group.create_task(self._exit_when_removed()),
                 ]
-                # gRPC serves before the join: the leader sends the log to a new member over it.
+                # Serve gRPC before joining: the leader uses it to send its log to a new member.
                 async with serve_grpc(self.grpc_services, self.options.listen, self.tls, self.load):
                     await wait_first(self._join_or_init_cluster(), stop.wait())
                     if not stop.is_set():
@@ -132,7 +132,7 @@ class ManagerComponents:
     async def _follow_access_changes(self) -> None:
         await follow_access_changes(self.store, self.enforcer, self.consensus.store_commit_index)
 
-    async def _keep_unlock_file(self) -> None:
+    async def _manage_unlock_file(self) -> None:
         if self.auto_unlock is None:
             await finish_in_thread(self.state.remove_unlock_file)
         else:

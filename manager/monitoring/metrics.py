@@ -29,7 +29,7 @@ from skep.pki.certificates import load_certificate
 from skep.pki.errors import BadCertificate
 
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
-_LABELS = ("service",)
+_SERVICE_LABELS = ("service",)
 _SERVICE_GAUGES = {
     "skep_service_tasks_wanted": "Desired tasks of a service.",
     "skep_service_tasks_running": "Tasks that run, on nodes that are not down.",
@@ -61,7 +61,7 @@ def _build_store_gauges(view: View, now_ns: int) -> list[Gauge]:
 
 
 def build_certificate_gauges(view: View) -> list[Gauge]:
-    """Return the expiry and start times of the gateway's certificate for each host name."""
+    """Return gauges for the validity period of the gateway's certificate for each host name."""
     ends, starts = [], []
     for host, served in get_served_certificates(view).items():
         ends.append(((host, served.location), served.bundle.not_after_ns / 1e9))
@@ -81,30 +81,37 @@ def build_service_gauges(view: View) -> list[Gauge]:
     """Return each service's counts of desired, running, failed and restarted tasks."""
     summaries = TaskSummaries(view)
     rows = [
-        ((service.spec.Name,), summaries.compute("gauges", service, _count_tasks))
+        ((service.spec.Name,), summaries.compute("gauges", service, _compute_service_values))
         for service in view.services
         if not service.is_removed
     ]
     return [
-        Gauge(name, text, [(labels, float(counts[column])) for labels, counts in rows], _LABELS)
+        Gauge(
+            name,
+            text,
+            [(labels, float(counts[column])) for labels, counts in rows],
+            _SERVICE_LABELS,
+        )
         for column, (name, text) in enumerate(_SERVICE_GAUGES.items())
     ]
 
 
-def _count_tasks(view: View, service: Service) -> tuple[float, ...]:
+def _compute_service_values(view: View, service: Service) -> tuple[float, ...]:
     """Return a service's values, in the order of `_SERVICE_GAUGES`."""
     tasks = view.tasks.by(service=service.id)
     status = compute_service_status(service, tasks, view.nodes)
     failed_count = sum(task.status.State in _FAILED_STATES for task in tasks)
-    due_ns = [max(task.meta.created_ns, task.start_ns) for task in tasks if _is_waiting(view, task)]
-    present_count = status.RunningTasks + (len(due_ns) if is_updating(service) else 0)
+    waiting_since_ns = [
+        max(task.meta.created_ns, task.start_ns) for task in tasks if _is_waiting(view, task)
+    ]
+    available_count = status.RunningTasks + (len(waiting_since_ns) if is_updating(service) else 0)
     return (
         status.DesiredTasks,
         status.RunningTasks,
         failed_count,
         _count_restarts(tasks),
-        max(status.DesiredTasks - present_count, 0) if service.job is None else 0,
-        min(due_ns, default=0) / 1e9,
+        max(status.DesiredTasks - available_count, 0) if service.job is None else 0,
+        min(waiting_since_ns, default=0) / 1e9,
     )
 
 
@@ -132,7 +139,7 @@ class _ValidityPeriod(NamedTuple):
     start_s: float
     end_s: float
 
-    def compute_used_ratio(self, now_ns: int) -> float:
+    def compute_elapsed_ratio(self, now_ns: int) -> float:
         return (now_ns / 1e9 - self.start_s) / max(self.end_s - self.start_s, 1)
 
 
@@ -158,14 +165,14 @@ def build_down_node_gauge(view: View) -> Gauge:
 
 
 def build_ca_gauges(view: View, now_ns: int) -> list[Gauge]:
-    """Return gauges for the root CA's expiry and the node certificate furthest into its life."""
+    """Return gauges for root CA expiry and the highest elapsed lifetime ratio of a node cert."""
     roots = [
         ((), period.end_s)
         for cluster in view.clusters
         if (period := _read_validity(cluster.root.certificate.encode()))
     ]
     nodes = [
-        ((node.display_name,), period.compute_used_ratio(now_ns))
+        ((node.display_name,), period.compute_elapsed_ratio(now_ns))
         for node in view.nodes.scan()
         if is_up(node) and (period := _read_validity(node.certificate.certificate))
     ]

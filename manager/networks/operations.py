@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from manager.allocator.core.host_networks import find_hidden_networks, list_avoided_subnets
+from manager.allocator.core.host_networks import iter_shadowed_networks, list_avoided_subnets
 from manager.allocator.core.networks import allocate_network, has_ipv4, record_last_allocated
 from manager.allocator.core.vips import is_on_ingress
 from manager.networks.core.validate import check_network_spec
@@ -103,7 +103,7 @@ def add_network(tx: Transaction, network: Network) -> list[str]:
         allocate_network(network, list(tx.networks.scan()), cluster, list_avoided_subnets(nodes))
     )
     tx.clusters.update(record_last_allocated(cluster, created))
-    hidden = find_hidden_networks([created], nodes, cluster.address_pools)
+    hidden = iter_shadowed_networks([created], nodes, cluster.address_pools)
     warnings = [hidden_network.describe() for hidden_network in hidden]
     port = OVERLAY_PORT.find(spec.DriverConfiguration.Options if spec.DriverConfiguration else {})
     if port is not None and port != OVERLAY_PORT.find(created.driver_state.Options):

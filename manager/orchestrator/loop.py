@@ -97,10 +97,10 @@ class OrchestrateLoop:
         # The changes of each large plan that are not committed yet.
         self._backlogs: dict[str, list[_Change]] = {}
         self._changed_node_ids: set[str] = set()
-        # As of their last plans: the services that any node's change may affect, and the services
-        # with tasks on a node that is being drained.
+        # The services that a change to any node may affect, and the services with tasks on a
+        # draining node. Both sets are updated whenever a service is planned.
         self._node_dependent_ids: set[str] = set()
-        self._drained_ids: set[str] = set()
+        self._draining_service_ids: set[str] = set()
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
@@ -252,7 +252,7 @@ class OrchestrateLoop:
         ]
 
     def _track_nodes(self, view: ServiceView) -> None:
-        """Record how a service depends on nodes.
+        """Record which node changes must trigger a service's reconciliation.
 
         A task stays assigned to a down node for as long as no other node can take it.
         """
@@ -263,7 +263,7 @@ class OrchestrateLoop:
             for task, node in nodes
         )
         self._node_dependent_ids.discard(service.id)
-        self._drained_ids.discard(service.id)
+        self._draining_service_ids.discard(service.id)
         if service.is_removed:
             return
         is_replacing = any(
@@ -273,7 +273,7 @@ class OrchestrateLoop:
         if is_waiting or view.should_rebalance or is_global(service):
             self._node_dependent_ids.add(service.id)
         if any(is_moving_tasks(node) for _, node in nodes):
-            self._drained_ids.add(service.id)
+            self._draining_service_ids.add(service.id)
 
     def _enqueue(self, service_ids: Iterable[str]) -> None:
         for service_id in service_ids:
@@ -282,7 +282,7 @@ class OrchestrateLoop:
     def _on_task_event(self, event: StoreEvent, task: Task) -> None:
         service_id = task.service_id
         index = self._indexes.get(service_id)
-        is_quiet = (
+        is_routine_change = (
             index is not None
             and index.record_task_change(event.old, task)
             and not index.is_updating
@@ -294,8 +294,8 @@ class OrchestrateLoop:
                 self._enqueue(self._dependents.find(task.service_name))
             if service_id in self._dependents:
                 self._queue.add(service_id)
-        is_being_drained = service_id in self._drained_ids
-        if is_quiet and not is_being_drained:
+        is_being_drained = service_id in self._draining_service_ids
+        if is_routine_change and not is_being_drained:
             return
         if self._triggers is None or self._triggers.version != self._store.version:
             self._triggers = TaskTriggers(self._store.view())
@@ -319,7 +319,7 @@ class OrchestrateLoop:
                 index.changed.add(get_slot_key(task))
 
     def _enqueue_node_dependent_services(self) -> None:
-        """After changes of nodes, enqueue the services that choose nodes or wait for one."""
+        """If any node has changed, enqueue the services whose plans depend on the set of nodes."""
         node_ids, self._changed_node_ids = self._changed_node_ids, set()
         for service_id in sorted(self._node_dependent_ids) if node_ids else ():
             self._queue.add(service_id)

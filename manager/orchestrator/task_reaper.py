@@ -44,7 +44,7 @@ class ReapLoop:
         self._queue = DelayQueue()
         # The slots to check in each enqueued service, and the services that need a full scan.
         self._slots: dict[str, set[SlotKey]] = {}
-        self._unsearched_ids: set[str] = set()
+        self._full_scan_ids: set[str] = set()
         self._history_limit = 0
 
     async def run(self) -> None:
@@ -57,22 +57,22 @@ class ReapLoop:
         delay_s = get_reconnect_grace_s(len(view.nodes))
         self._history_limit = get_history_limit(view)
         for service_id in view.list_keys(TASKS, "service"):
-            self._unsearched_ids.add(service_id)
+            self._full_scan_ids.add(service_id)
             self._queue.add(service_id, self._clock.now_s() + delay_s)
 
     def on_event(self, event: StoreEvent) -> None:
         """Enqueue the slots that may have tasks to delete."""
         match event.object:
             case Task() as task:
-                # Without a history, a slot's last task is kept only until it has a successor.
-                is_due = (
+                # With a history limit of 0, a new task makes the slot's previous task deletable.
+                needs_check = (
                     _may_be_deletable(event.old, task) if event.old else not self._history_limit
                 )
-                if is_due and task.service_id:
+                if needs_check and task.service_id:
                     self._slots.setdefault(task.service_id, set()).add(get_slot_key(task))
                     self._enqueue(task.service_id)
-            case Service() as service if event.old and _may_retain_fewer(event.old, service):
-                self._unsearched_ids.add(service.id)
+            case Service() as service if event.old and _may_reduce_retention(event.old, service):
+                self._full_scan_ids.add(service.id)
                 self._enqueue(service.id)
             case Cluster() as cluster:
                 if event.old is None or event.old.spec.Orchestration != cluster.spec.Orchestration:
@@ -97,8 +97,8 @@ class ReapLoop:
         """Return the tasks to delete from a batch of a service's enqueued slots."""
         view, keys = self._store.view(), self._slots.pop(service_id, set())
         rows = view.tasks
-        if service_id in self._unsearched_ids:
-            self._unsearched_ids.remove(service_id)
+        if service_id in self._full_scan_ids:
+            self._full_scan_ids.remove(service_id)
             keys.update(
                 get_slot_key(task)
                 for task in rows.by(service=service_id)
@@ -113,15 +113,15 @@ class ReapLoop:
         return reap(ServiceView(service=service, tasks=tasks, history_limit=self._history_limit))
 
     def _retry(self, service_id: str) -> None:
-        self._unsearched_ids.add(service_id)
+        self._full_scan_ids.add(service_id)
         self._queue.add(service_id, self._clock.now_s() + RETRY_S)
 
     def _enqueue(self, service_id: str) -> None:
         self._queue.add(service_id, self._clock.now_s() + _DELAY_S)
 
 
-def _may_retain_fewer(old: Service, service: Service) -> bool:
-    """Return whether a change may release tasks that an update or a restart policy has kept."""
+def _may_reduce_retention(old: Service, service: Service) -> bool:
+    """Return whether tasks retained for an update or a restart policy may now be deletable."""
     return (
         old.update_status != service.update_status
         or old.spec.TaskTemplate.RestartPolicy != service.spec.TaskTemplate.RestartPolicy

@@ -1,4 +1,4 @@
-"""A manager's admission queues, and the loops that measure its lag and announce its overload."""
+"""A manager's admission queues, and the loops that measure lag and report overload."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from skep.process.clock import Clock
 log = structlog.get_logger(__name__)
 
 MAX_REQUESTS: Final = 1000
-"""The limit of HTTP requests in flight, in each lane."""
+"""The maximum number of in-flight HTTP requests per lane (request class)."""
 # Each queue times out before its client: a follower waits 30 s for the leader's response, and
 # an agent of release 0.2 waits 5 s for a session and 10 s for the response to a report.
 _REQUEST_LIMITS: Final = QueueLimits(max_active=64, max_waiting=MAX_REQUESTS, max_wait_s=15)
@@ -29,7 +29,7 @@ _LIST_LIMITS: Final = replace(_REQUEST_LIMITS, max_active=4)
 _REGISTRATION_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=3)
 _REPORT_LIMITS: Final = QueueLimits(max_active=256, max_waiting=10_000, max_wait_s=8)
 _SAMPLE_INTERVAL_S: Final = 0.5
-_INTERVAL_S: Final = 2.0
+_ANNOUNCE_INTERVAL_S: Final = 2.0
 
 
 class LoadMonitor:
@@ -55,7 +55,7 @@ class LoadMonitor:
             while not self.meter.is_overloaded:
                 await self._sample()
             log.warning("manager.overloaded", lag_s=round(self.meter.lag_s, 1))
-            started_s, earlier_refusals, max_lag_s = (
+            started_s, initial_refusals, max_lag_s = (
                 self._clock.now_s(),
                 self._count_refusals(),
                 0.0,
@@ -67,7 +67,7 @@ class LoadMonitor:
                 "manager.recovered",
                 after_s=round(self._clock.now_s() - started_s),
                 max_lag_s=round(max_lag_s, 1),
-                refusals=self._count_refusals() - earlier_refusals,
+                refusals=self._count_refusals() - initial_refusals,
             )
 
     def record_handshake_wait(self, wait_s: float) -> None:
@@ -75,7 +75,7 @@ class LoadMonitor:
         self._handshake_wait_s = max(self._handshake_wait_s, wait_s)
 
     def collect_gauges(self) -> Iterator[Gauge]:
-        """Yield the lag, and the state of the queues."""
+        """Yield gauges for the lag, the overload state and the admission queues."""
         meter = self.meter
         yield Gauge("skep_manager_lag_seconds", "How long work waits.", [((), meter.lag_s)])
         yield Gauge(
@@ -116,11 +116,11 @@ async def announce_overload(
 
     def change(tx: Transaction, *, is_overloaded: bool) -> None:
         node = tx.nodes.get(node_id)
-        if node is not None and (marked := mark_overloaded(node, is_overloaded)) is not node:
-            tx.nodes.update(marked)
+        if node is not None and (updated := mark_overloaded(node, is_overloaded)) is not node:
+            tx.nodes.update(updated)
 
     while True:
-        await clock.sleep(_INTERVAL_S)
+        await clock.sleep(_ANNOUNCE_INTERVAL_S)
         node = store.view().nodes.get(node_id)
         if node is not None and mark_overloaded(node, meter.is_overloaded) is not node:
             await store.update(partial(change, is_overloaded=meter.is_overloaded))

@@ -1,8 +1,8 @@
 """During a burst of writes, delay and merge the appends that no commit is waiting for.
 
-These are commit notices, which are appends without entries, and appends to the followers beyond
-the quorum. With their replies, they make up three quarters of the messages of a write. Raft
-tolerates any delay of a message, so this affects only how soon followers store and apply.
+These are empty appends that only advance the commit index, and appends to followers that the quorum
+does not need. With their replies, they make up three quarters of the messages for each write. Raft
+tolerates arbitrary message delays, so this affects only how soon followers store and apply entries.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ MAX_HELD_BYTES: Final = 64 << 10
 
 
 class AppendBatcher:
-    """Passes messages on to `send`, in order. A held append is flushed before other messages.
+    """Forwards messages to `send` in order. A delayed append is flushed before later messages.
 
-    is_spare: returns whether the followers ahead of a peer suffice for a quorum without it. If one
-              of them stalls, the peer overtakes it once the delayed appends arrive.
+    is_spare: returns whether a quorum can be formed without a peer, from the followers ahead of
+              it. If one of them stalls, the peer overtakes it once the delayed appends arrive.
     """
 
     def __init__(self, send: Callable[[Message], None], is_spare: Callable[[int], bool]) -> None:
@@ -34,11 +34,11 @@ class AppendBatcher:
         self._held: dict[int, Message] = {}
 
     def count_proposal(self, now_s: float) -> None:
-        """Record a proposal."""
+        """Count a proposal for burst detection."""
         self._bursts.count_event(now_s, _PROPOSAL_WEIGHT)
 
     def send(self, message: Message) -> None:
-        """Send a message, or hold it back."""
+        """Send a message now, or delay it if no commit is waiting for it."""
         if (held := self._held.pop(message.to, None)) is not None:
             if _is_continuation(held, message):
                 message = replace(
@@ -48,7 +48,7 @@ class AppendBatcher:
                 self._send(held)  # flush first: a read reply, for example, depends on it
         if self._bursts.is_bursting and self._may_delay(message):
             self._held[message.to] = message
-            self._bursts.call(self._send_held)
+            self._bursts.call(self._flush)
         else:
             self._send(message)
 
@@ -60,7 +60,7 @@ class AppendBatcher:
             entries_size(entries) < MAX_HELD_BYTES and self._is_spare(message.to)
         )
 
-    def _send_held(self) -> None:
+    def _flush(self) -> None:
         while self._held:
             self._send(self._held.popitem()[1])
 

@@ -54,12 +54,12 @@ class PeerReceiver:
         self._clock = clock
         self._announced_addresses: dict[int, str] = {}
         self._last_contact_s: dict[int, float] = {}
-        self._staged: StoredSnapshot | None = None
-        self._is_receiving = False
+        self._staged_snapshot: StoredSnapshot | None = None
+        self._is_receiving_snapshot = False
         self._is_deactivated = False
         self._streams: set[_Stream] = set()
         self.slowly_received_bytes = 0
-        """A progress counter: the bytes received so far in messages that span several ticks."""
+        """A progress counter: the total bytes received in messages that took several ticks."""
 
     def deactivate(self) -> None:
         """Stop participating: another member reported that this one was removed.
@@ -70,7 +70,7 @@ class PeerReceiver:
         self._is_deactivated = True
 
     def accept_stream(self, sender: int, receiver: int, address: str, node_id: str) -> None:
-        """Validate the greeting of a new message stream, and record the sender's address.
+        """Validate a new stream's greeting (its first message), and record the sender's address.
 
         node_id:  from the sender's certificate; "" without one.
         Errors:   WrongMember, MemberRemoved, Forbidden if the Raft id belongs to another node.
@@ -88,7 +88,7 @@ class PeerReceiver:
 
     @contextmanager
     def watch_stream(self, sender: int, count_unread_bytes: Callable[[], int]) -> Iterator[None]:
-        """Treat partially received messages as a sign that the peer is alive, during the block."""
+        """Count partially received messages as contact with the peer while the block runs."""
         stream = _Stream(sender, count_unread_bytes)
         self._streams.add(stream)
         try:
@@ -96,7 +96,7 @@ class PeerReceiver:
         finally:
             self._streams.remove(stream)
 
-    def report_arriving_messages(self) -> None:
+    def report_partial_messages(self) -> None:
         """Report contact with each peer whose partial message has grown since the last call."""
         for stream in self._streams:
             previous_bytes, stream.unread_bytes = stream.unread_bytes, stream.count_unread_bytes()
@@ -132,21 +132,23 @@ class PeerReceiver:
         snapshot = message.snapshot
         if message.sender != sender or message.kind is not MessageKind.SNAPSHOT or snapshot is None:
             raise InvalidArgument("a raft message has the wrong sender, or is on the wrong stream")
-        if self._is_receiving:
+        if self._is_receiving_snapshot:
             raise Conflict("a snapshot is being received already")
-        self._is_receiving = True
+        self._is_receiving_snapshot = True
         try:
             await self._drop_unused_snapshot()
             if snapshot.meta.index > self._applier.last_applied.index:
-                self._staged = await self._stage_snapshot(snapshot.meta, snapshot.data, chunks)
+                self._staged_snapshot = await self._stage_snapshot(
+                    snapshot.meta, snapshot.data, chunks
+                )
             self._last_contact_s[sender] = self._clock.now_s()
             self._step([message])
         finally:
-            self._is_receiving = False
+            self._is_receiving_snapshot = False
 
     def take_staged_snapshot(self, meta: SnapshotMeta) -> StoredSnapshot:
         """Return the staged snapshot once Raft has accepted it; the caller takes ownership."""
-        staged, self._staged = self._staged, None
+        staged, self._staged_snapshot = self._staged_snapshot, None
         assert staged is not None, "Raft accepted a snapshot that was not staged"
         assert staged.meta == meta, "the accepted snapshot is not the received one"
         return staged
@@ -177,7 +179,7 @@ class PeerReceiver:
         }
 
     def had_contact_within(self, raft_id: int, max_age_s: float) -> bool:
-        """Return whether a member's last message is at most `max_age_s` old."""
+        """Return whether a member was heard from in the last `max_age_s` seconds."""
         return self._clock.now_s() - self._last_contact_s.get(raft_id, float("-inf")) <= max_age_s
 
     def _reject_if_removed(self, sender: int) -> None:
@@ -186,8 +188,8 @@ class PeerReceiver:
 
     async def _drop_unused_snapshot(self) -> None:
         """Delete a previously staged snapshot that the Raft core did not accept."""
-        if self._staged is not None and not self._raft.has_ready():
-            staged, self._staged = self._staged, None
+        if self._staged_snapshot is not None and not self._raft.has_ready():
+            staged, self._staged_snapshot = self._staged_snapshot, None
             await self._storage.delete_chunks(staged.handle)
 
     async def _stage_snapshot(

@@ -1,4 +1,4 @@
-"""The status of each manager's Raft member, and recent signs of poor links between managers."""
+"""The Raft status of each manager, and its recent saturated links and leadership losses."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ from manager.raft.members import RaftMember
 from manager.raft.transport.interface import LinkSample
 
 _SATURATED_AFTER_S = 2.0
-_SATURATION_MEMORY_S = 10.0
-_MAX_DEPOSITIONS = 16
+_SATURATION_TTL_S = 10.0
+_MAX_LEADERSHIP_LOSSES = 16
 
 
 @dataclass(frozen=True, slots=True)
 class ConsensusStatus:
-    """One member's view: the Raft core's status, the leader, and the members.
+    """The cluster as one member sees it: the Raft core's status, the leader, and the members.
 
     snapshot_index:  the last entry that the newest snapshot contains.
     leader_round_trip_s:  0 on the leader, or if there is no leader.
-    saturated_peers:      the members whose links are too slow for this member's entries.
+    saturated_peers:      the members whose links cannot keep up with replication.
     deposition_ages_s:    the time since each loss of leadership, excluding transfers.
     """
 
@@ -94,12 +94,12 @@ class StatusSource(Protocol):
 
 
 class LinkHistory:
-    """Tracks saturated links, and the times at which this member was deposed."""
+    """Tracks saturated links, and the times at which this member lost leadership."""
 
     def __init__(self) -> None:
         self._backlog_since_s: dict[int, float] = {}
-        self._saturated_s: dict[int, float] = {}
-        self._depositions_s: deque[float] = deque(maxlen=_MAX_DEPOSITIONS)
+        self._saturated_at_s: dict[int, float] = {}
+        self._leadership_losses_s: deque[float] = deque(maxlen=_MAX_LEADERSHIP_LOSSES)
 
     def record_links(self, links: Mapping[int, LinkSample], now_s: float) -> None:
         """Record a sample of all links, by Raft id."""
@@ -108,23 +108,23 @@ class LinkHistory:
             for peer, link in links.items()
             if link.has_backlog
         }
-        self._saturated_s = {
+        self._saturated_at_s = {
             peer: at_s
-            for peer, at_s in self._saturated_s.items()
-            if now_s - at_s < _SATURATION_MEMORY_S
+            for peer, at_s in self._saturated_at_s.items()
+            if now_s - at_s < _SATURATION_TTL_S
         }
         for peer, since_s in self._backlog_since_s.items():
             if now_s - since_s >= _SATURATED_AFTER_S:
-                self._saturated_s[peer] = now_s
+                self._saturated_at_s[peer] = now_s
 
-    def record_deposition(self, now_s: float) -> None:
-        """Record that this member has lost leadership without handing it over."""
-        self._depositions_s.append(now_s)
+    def record_leadership_loss(self, now_s: float) -> None:
+        """Record that this member has lost leadership, other than by a transfer."""
+        self._leadership_losses_s.append(now_s)
 
     def list_saturated_peers(self) -> tuple[int, ...]:
         """Return the members whose links recently had a backlog for `_SATURATED_AFTER_S`."""
-        return tuple(sorted(self._saturated_s))
+        return tuple(sorted(self._saturated_at_s))
 
-    def list_deposition_ages_s(self, now_s: float) -> tuple[float, ...]:
+    def list_leadership_loss_ages_s(self, now_s: float) -> tuple[float, ...]:
         """Return the time since each of this member's recent losses of leadership."""
-        return tuple(now_s - at_s for at_s in self._depositions_s)
+        return tuple(now_s - at_s for at_s in self._leadership_losses_s)

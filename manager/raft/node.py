@@ -271,7 +271,7 @@ class RaftNode:
             snapshot_index=self._snapshots.current.meta.index,
             leader_round_trip_s=leader_link.round_trip_s if leader_link else 0.0,
             saturated_peers=self._link_history.list_saturated_peers(),
-            deposition_ages_s=self._link_history.list_deposition_ages_s(self._clock.now_s()),
+            deposition_ages_s=self._link_history.list_leadership_loss_ages_s(self._clock.now_s()),
         )
 
     @property
@@ -341,7 +341,7 @@ class RaftNode:
                 self._links = self._transport.sample_links()
                 self._link_history.record_links(self._links, now_s)
                 self._update_timing()
-            self._inbound.report_arriving_messages()
+            self._inbound.report_partial_messages()
             if not self.removed.is_set():  # a removed member starts no elections
                 self._driver.tick()
             self._proposals.tick(now_s)
@@ -432,7 +432,7 @@ class RaftNode:
         timeout_s = self._settings.outcome_timeout_s + self._timing.extension_s
         self._proposals.on_leadership_lost(now_s + timeout_s)
         if not self.membership.is_transferring:
-            self._link_history.record_deposition(now_s)
+            self._link_history.record_leadership_loss(now_s)
 
     def _stop_replicating(self) -> None:
         """Drop queued appends and snapshots, whose delivery would delay the next election."""

@@ -52,40 +52,42 @@ class CutOffExplainer:
 
 
 async def explain_cut_off(env: ManagerEnv) -> str:
-    """Ask the peers for their leader; describe the partition if there is one, else return ""."""
+    """Describe the partition if a peer follows a leader that is unreachable; else return ""."""
     local = env.statuses.local_status()
-    others = {
+    peers = {
         member.raft_id: member
         for member in env.members.list_local()
         if member.raft_id != local.raft_id
     }
-    leader_ids: dict[int, int] = {}
+    leader_by_peer: dict[int, int] = {}
 
     async def ask(member: RaftMember) -> None:
         with suppress(Unavailable, TimeoutError):
             async with asyncio.timeout(_STATUS_TIMEOUT_S):
                 status = await env.statuses.remote_status(member.address)
             if status.term >= local.term:
-                leader_ids[member.raft_id] = status.leader
+                leader_by_peer[member.raft_id] = status.leader
 
-    await asyncio.gather(*map(ask, others.values()))
-    for witness_id, leader_id in leader_ids.items():
-        if leader_id in others and witness_id != leader_id:
-            leader = others[leader_id]
-            if leader_id in leader_ids and env.leadership.leader_address == leader.address:
+    await asyncio.gather(*map(ask, peers.values()))
+    for follower_id, leader_id in leader_by_peer.items():
+        if leader_id in peers and follower_id != leader_id:
+            leader = peers[leader_id]
+            if leader_id in leader_by_peer and env.leadership.leader_address == leader.address:
                 return ""  # the election has just ended
-            return _describe(env, local.node_id, leader, others[witness_id])
+            return _describe_partition(env, local.node_id, leader, peers[follower_id])
     return ""
 
 
-def _describe(env: ManagerEnv, node_id: str, leader: RaftMember, witness: RaftMember) -> str:
-    own_name, leader_name, witness_name = (
+def _describe_partition(
+    env: ManagerEnv, node_id: str, leader: RaftMember, follower: RaftMember
+) -> str:
+    own_name, leader_name, follower_name = (
         get_node_name(env.store, member_id)
-        for member_id in (node_id, leader.node_id, witness.node_id)
+        for member_id in (node_id, leader.node_id, follower.node_id)
     )
     return (
         f"the manager {own_name} is cut off from the leader {leader_name} ({leader.address}), "
-        f"which {witness_name} still follows: use that manager for now, and allow the managers' "
+        f"which {follower_name} still follows: use that manager for now, and allow the managers' "
         f"TCP port between {own_name} and {leader_name} in both directions"
     )
 

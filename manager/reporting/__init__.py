@@ -1,1 +1,1 @@
-"""The types and stores by which features report to monitoring: findings, events, gauges, usage."""
+"""Shared types and stores for monitoring data: findings, events, gauges and resource usage."""

@@ -12,7 +12,7 @@ from skep.api.types.services import ServiceSpec
 from skep.process.printable import sanitize_line
 from skep.process.times import DAY_NS
 
-_RECENT_NS: Final = DAY_NS
+_RECENT_WINDOW_NS: Final = DAY_NS
 _MAX_NAMES: Final = 3
 
 
@@ -39,17 +39,19 @@ class FindingSubject(Struct, frozen=True):
 
 def is_recent(time_ns: int, now_ns: int) -> bool:
     """Return whether a resolved failure is recent enough to still warrant a warning."""
-    return now_ns - time_ns < _RECENT_NS
+    return now_ns - time_ns < _RECENT_WINDOW_NS
 
 
 def join_names(names: Sequence[str]) -> str:
     """Join the first few names, followed by a count of the rest."""
-    others = len(names) - _MAX_NAMES
-    return ", ".join(sorted(names)[:_MAX_NAMES]) + (f" and {others} more" if others > 0 else "")
+    omitted_count = len(names) - _MAX_NAMES
+    return ", ".join(sorted(names)[:_MAX_NAMES]) + (
+        f" and {omitted_count} more" if omitted_count > 0 else ""
+    )
 
 
-def suggest_task_list(spec: ServiceSpec) -> str:
-    """Return the command that shows a service's tasks, or else the service itself."""
-    if spec.TaskTemplate.PluginSpec is not None:  # `docker service ps` finds no plugin service
+def suggest_ps_command(spec: ServiceSpec) -> str:
+    """Return the command that lists a service's tasks, or that inspects a plugin service."""
+    if spec.TaskTemplate.PluginSpec is not None:  # `docker service ps` omits plugin services
         return f"docker service inspect {spec.Name}"
     return f"docker service ps --no-trunc {spec.Name}"

@@ -1,10 +1,10 @@
-"""Time series of usage, packed into one `bytearray` for each object.
+"""Resource usage time series, packed into one `bytearray` per object.
 
     header: newest sample, totals, newest point │ oldest point │ … │ second newest point
 
-A point is the mean usage in one step of time, as four 32-bit floats, or NaNs for a step without
-samples. A series grows by a point each step until it covers an hour. Python objects for the same
-numbers would take eight times the memory.
+Time is divided into fixed intervals (steps). A point is the mean usage in one step, as four 32-bit
+floats, or NaNs if the step has no samples. A series grows by one point per step until it covers an
+hour. Storing the same numbers as Python objects would take eight times as much memory.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ class Totals(Struct, frozen=True, gc=False):
 
 
 class SeriesTable:
-    """Time series with one resolution, by object id."""
+    """A set of time series with the same resolution, keyed by object id."""
 
     def __init__(self, step_s: int) -> None:
         self.step_s = step_s
-        # The newest point is incomplete, so an hour needs one more.
+        # The newest point is incomplete, so a full hour needs one extra point.
         self._max_points = RETENTION_S // step_s + 1
         self._rows: dict[str, bytearray] = {}
 
@@ -76,16 +76,16 @@ class SeriesTable:
             row = self._rows[object_id] = self._advance(row, int(steps), sample)
             mean_cpu = mean_memory = mean_receive = mean_transmit = weight_s = 0.0
         weight_s += window_s
-        share = window_s / weight_s
+        fraction = window_s / weight_s
         _HEADER.pack_into(
             row, 0, time_s, window_s, cpu, memory, receive, transmit,
             cpu_s + cpu * window_s,
             received + receive * window_s,
             transmitted + transmit * window_s,
-            mean_cpu + (cpu - mean_cpu) * share,
-            mean_memory + (memory - mean_memory) * share,
-            mean_receive + (receive - mean_receive) * share,
-            mean_transmit + (transmit - mean_transmit) * share,
+            mean_cpu + (cpu - mean_cpu) * fraction,
+            mean_memory + (memory - mean_memory) * fraction,
+            mean_receive + (receive - mean_receive) * fraction,
+            mean_transmit + (transmit - mean_transmit) * fraction,
             weight_s,
         )  # fmt: skip
 
@@ -141,7 +141,7 @@ class SeriesTable:
         Skipped steps within the sample's window are backfilled with its usage.
         """
         skipped = min(steps - 1, self._max_points)
-        covered = min(skipped, int(sample.window_s // self.step_s))
+        backfilled = min(skipped, int(sample.window_s // self.step_s))
         usage = sample.usage
         point = _POINT.pack(
             usage.cpu_cores,
@@ -149,7 +149,7 @@ class SeriesTable:
             usage.receive_bytes_per_s,
             usage.transmit_bytes_per_s,
         )
-        points = _get_points(row) + _GAP * (skipped - covered) + point * covered
+        points = _get_points(row) + _GAP * (skipped - backfilled) + point * backfilled
         return row[: _HEADER.size] + points[-(self._max_points - 1) * _POINT.size :]
 
 

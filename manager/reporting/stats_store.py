@@ -17,7 +17,7 @@ TASK_STEP_S: Final = 300
 
 MAX_SAMPLES_PER_S: Final = 10_000
 """The maximum cluster-wide sample rate. Each sample costs the leader a few microseconds."""
-_BUSY_PERIOD_FACTOR = 4
+_THROTTLE_FACTOR = 4
 
 # A sample goes stale after three heartbeat or sampling periods, but no sooner than this.
 _MAX_AGE_FLOOR_S = 15.0
@@ -40,7 +40,7 @@ class StatsStore:
     started_s:     when the term began.
     get_period_s:  returns the heartbeat period.
 
-    `sample_period_s` is the mean time between a node's samples, if heartbeats are more frequent.
+    `sample_period_s` is the mean sampling interval; it has no effect below the heartbeat period.
     """
 
     def __init__(self, started_s: float, get_period_s: Callable[[], float] = float) -> None:
@@ -51,7 +51,7 @@ class StatsStore:
         self.problems: dict[str, ReportProblem] = {}
         self.sample_period_s = 0.0
         self._get_period_s = get_period_s
-        self._busy_at_s = -inf
+        self._throttled_at_s = -inf
 
     @property
     def max_age_s(self) -> float:
@@ -70,18 +70,18 @@ class StatsStore:
         return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
 
     def slow_down(self, now_s: float) -> None:
-        """Ask for fewer samples, because the leader has more important work."""
-        self._busy_at_s = now_s
+        """Temporarily reduce the sampling rate because the leader is busy."""
+        self._throttled_at_s = now_s
 
     def update_period(self, task_count: int, now_s: float) -> None:
         """Adapt `sample_period_s` to the size of the cluster."""
         period_s = task_count / MAX_SAMPLES_PER_S
-        # Shorten the period gradually after a busy spell, or recent samples would go stale at once.
-        busy_period_s = _BUSY_PERIOD_FACTOR * period_s - (now_s - self._busy_at_s)
-        self.sample_period_s = max(period_s, busy_period_s)
+        # Shorten the period gradually after throttling, or recent samples would go stale at once.
+        throttled_period_s = _THROTTLE_FACTOR * period_s - (now_s - self._throttled_at_s)
+        self.sample_period_s = max(period_s, throttled_period_s)
 
     def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
-        """Store the report in a node's heartbeat; None means that the heartbeat had none.
+        """Record the usage report from a node's heartbeat; `report` is None if it had none.
 
         A malformed report is ignored as a whole. Samples of tasks that are not assigned to the node
         are skipped: the node may not know yet that a task was removed.

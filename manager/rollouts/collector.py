@@ -40,7 +40,7 @@ class RolloutMetrics(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RolloutCollector:
-    """The rollout metrics that the leader has collected in its term. `series` is by service id."""
+    """Rollout metrics collected in the leader's current term. `series` is keyed by service id."""
 
     reports: GatewayReports
     connections: ConnectionReports
@@ -80,7 +80,7 @@ class RolloutCollector:
             sides = (
                 [] if connection_counts is None else _build_connection_metrics(connection_counts)
             )
-            return RolloutMetrics(sides, [*map(_to_api, results.values())])
+            return RolloutMetrics(sides, [*map(_to_api_check, results.values())])
         connection_check = None if rollout.analysis is None else rollout.analysis.connections
         connection_result = results.get(CONNECTIONS_CHECK)
         if (
@@ -92,7 +92,7 @@ class RolloutCollector:
             del results[CONNECTIONS_CHECK]  # gateways reuse connections, so there are few to count
         return RolloutMetrics(
             _build_request_metrics(analyzer),
-            [*map(_to_api, [*analyzer.results(), *results.values()])],
+            [*map(_to_api_check, [*analyzer.results(), *results.values()])],
         )
 
 
@@ -145,16 +145,16 @@ def _build_side_metrics(
     side: Side,
     target_share: int,
     measured_share: float | None,
-    by_weight: RequestCount,
-    by_match: RequestCount,
+    weighted_count: RequestCount,
+    matched_count: RequestCount,
 ) -> RolloutSide:
-    count = by_weight + by_match
+    count = weighted_count + matched_count
     return RolloutSide(
         Side=side.value,
         WantedShare=target_share,
         MeasuredShare=measured_share,
         Requests=count.requests,
-        ChosenRequests=by_match.requests,
+        ChosenRequests=matched_count.requests,
         Errors=count.errors,
         P50Ms=quantile_ms(count, 0.5),
         P99Ms=quantile_ms(count, 0.99),
@@ -187,7 +187,7 @@ def _compute_percentages(stable: int, canary: int) -> tuple[float | None, float 
     return round(_PERCENT * stable / total, 2), round(_PERCENT * canary / total, 2)
 
 
-def _to_api(result: CheckResult) -> RolloutCheck:
+def _to_api_check(result: CheckResult) -> RolloutCheck:
     return RolloutCheck(
         Name=result.name,
         State=result.state.value,

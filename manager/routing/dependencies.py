@@ -31,7 +31,7 @@ async def get_cluster_env(request: Request) -> ClusterEnv:
     It is an instance of every feature's subclass of `ClusterEnv`: see manager/app.py.
     """
     state = request.app.state
-    env: ClusterEnv = state.limit_env(state.cluster_env, request)
+    env: ClusterEnv = state.build_request_env(state.cluster_env, request)
     return env
 
 

@@ -25,13 +25,13 @@ _INTERVAL_S = 1.0
 
 
 class OneOffLoop:
-    """Holds the leases of one-off tasks, and cleans up after them."""
+    """Tracks the leases of one-off tasks, and stops or deletes the tasks as needed."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock) -> None:
         self._store = store
         self._clock = clock
         self._remaining_s: dict[str, float] = {}
-        self._checked_s = clock.now_s()
+        self._last_check_s = clock.now_s()
 
     async def run(self) -> None:
         """Clean up until cancelled."""
@@ -53,10 +53,10 @@ class OneOffLoop:
         self._remaining_s.setdefault(event.object.id, LEASE_S)
 
     async def reconcile(self) -> float:
-        """Check every task."""
+        """Count down each task's lease, and stop or delete the task if needed."""
         now_s = self._clock.now_s()
         # Cap the elapsed time, because a stalled leader could not accept renewals.
-        elapsed_s, self._checked_s = min(now_s - self._checked_s, 2 * _INTERVAL_S), now_s
+        elapsed_s, self._last_check_s = min(now_s - self._last_check_s, 2 * _INTERVAL_S), now_s
         for task_id in list(self._remaining_s):
             self._remaining_s[task_id] -= elapsed_s
             with isolate("task", task_id):

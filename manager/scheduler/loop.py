@@ -55,7 +55,8 @@ _DECISIONS_PER_COMMIT = 400
 _RETRY_PAUSE_PER_STEP_S = 20e-6
 _MIN_RETRY_PAUSE_S = 0.01
 _MAX_RETRY_PAUSE_S = 10.0
-# Poll for cut-off nodes: broken paths are not in the store, so no event reports their recovery.
+# Poll while any node is cut off from its networks: tunnel health is not in the store, so no event
+# reports a recovery.
 _CUT_OFF_POLL_S = 1.0
 
 
@@ -65,7 +66,7 @@ class ClaimHooks:
 
     may_apply:  whether a task can have a claim at all.
     pin:        returns the pending task pinned to the node that has its data, or to `NO_NODE`.
-    reserve:    claims an assigned task's node; returns None if its data is on another node.
+    reserve:    claims the assigned node for a task; returns None if its data is on another node.
     explain:    rewrites the reason why a task is pending in terms of its data.
     """
 
@@ -121,8 +122,8 @@ class ScheduleLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
         is_deleted = event.action is Action.REMOVE
-        self._may_have_stale_pins |= bool(self._pins) and _may_move_pins(event)
-        if self._pins and _may_change_serving(self._store.view(), event):
+        self._may_have_stale_pins |= bool(self._pins) and _may_invalidate_pins(event)
+        if self._pins and _affects_serving_down_node(self._store.view(), event):
             self._retry_pinned_tasks()
         match event.object:
             case Task() as task:
@@ -138,9 +139,9 @@ class ScheduleLoop:
             case Claim() as claim:
                 self._on_claim_changed(claim)
             case Volume():
-                self._scheduler.note_volume_change()
+                self._scheduler.on_volume_changed()
             case AccessSettings():
-                self._scheduler.forget_requirements()
+                self._scheduler.invalidate_requirements()
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
@@ -260,15 +261,15 @@ class ScheduleLoop:
                 self._scheduler.undo_decision(self._pin(task))
 
 
-def _may_move_pins(event: StoreEvent) -> bool:
-    """Return whether an event can change a task's pin, or end its wait for a previous writer."""
+def _may_invalidate_pins(event: StoreEvent) -> bool:
+    """Return whether an event can repin a task, or end its wait for a volume's previous writer."""
     if isinstance(event.object, Task):
         return event.action is Action.REMOVE or event.object.status.State > TaskState.RUNNING
     return True
 
 
-def _may_change_serving(view: View, event: StoreEvent) -> bool:
-    """Return whether an event involves a node that is down but still serving, or its tasks.
+def _affects_serving_down_node(view: View, event: StoreEvent) -> bool:
+    """Return whether an event involves a down node that still serves traffic, or its tasks.
 
     The pending reasons of pinned tasks mention such nodes, and must then be refreshed.
     """
@@ -280,7 +281,7 @@ def _may_change_serving(view: View, event: StoreEvent) -> bool:
 
 
 def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
-    """Return a scheduler without nodes and tasks, which reads other objects from a store."""
+    """Return an empty scheduler that looks up slots, scopes and volumes through `get_view`."""
 
     def list_slot_tasks(task: Task) -> list[Task]:
         if not task.service_id:
@@ -319,7 +320,7 @@ def build_decisions_change(
             task = tasks.get(decision.task_id)
             if isinstance(decision, Unschedulable):
                 if task is not None and task.status.State is TaskState.PENDING:
-                    _record_reason(tx, task, claims.explain(tx, task, decision.reason))
+                    _set_pending_reason(tx, task, claims.explain(tx, task, decision.reason))
             elif (
                 task is not None
                 and validator.is_still_valid(task, nodes.get(decision.node_id))
@@ -350,7 +351,7 @@ def _is_allowed_by_scope(tx: Transaction, task: Task, node_id: str) -> bool:
     return not constraints or is_met(constraints, tx.nodes.require(node_id))
 
 
-def _record_reason(tx: Transaction, task: Task, reason: str) -> None:
+def _set_pending_reason(tx: Transaction, task: Task, reason: str) -> None:
     if task.status.Err != reason:
         tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
 

@@ -6,11 +6,11 @@
     queries.py                            history, usage and progress
     distribute.py                         updates services to a new version
     kinds.py                              the differences between secrets and configs
-    sources.py  complete_spec.py          the table of sources; fetches a spec's value from one
+    sources.py  complete_spec.py          the registry of sources; fetch a value from a source
     findings.py  metrics.py               `skep status`; gauges
     retention_loop.py                     removes older versions
     core/                                 decisions about versions, their expiry, and reloads
-    generate/  vault/  drivers/           one folder for each source
+    generate/  vault/  drivers/           one package for each source
 
 Invariants:
 - A version's data never changes. A new value is a new object, made current by `make_current`.
@@ -19,11 +19,11 @@ Invariants:
 - No error, event or log line contains a value, a part of it, or its hash.
 
 To add a source (tests/unit/manager/secrets/test_sources.py has a small one):
-1. Create its folder here, with functions that recognize its secrets by their driver's name,
+1. Create its package here, with functions that recognize its secrets by their driver's name,
    validate their settings, and fetch a value. A loop, a client and findings are optional.
-2. Add a row to `SOURCES`, above the row of plugins. Only sources.py may import the folder.
+2. Add an entry to `SOURCES`, before the plugin entry. Only sources.py may import the package.
 
 A loop stores a version with `make_current` and `distribute_version`, and a failure as a
 `SyncProblem`. Events, the history, the tasks' errors and `skep status` then show both. A restricted
-user needs the entitlement for plugins to use the source, unless access/admission/ confines it.
+user needs the plugin entitlement to use the source, unless access/admission/ confines the source.
 """

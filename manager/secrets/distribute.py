@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.gateway.core.ca_labels import check_ca_labels
+from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import check_certificate_secret
 from manager.orchestrator.core.dirty import differs_beyond_versions
 from manager.orchestrator.core.spec_versions import next_spec_version, with_new_spec
@@ -22,7 +22,7 @@ from manager.secrets.core.label_references import check_new_version, find_label_
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.core.variables import check_variable_values
 from manager.state.core.query import Rows
-from manager.state.core.secret_references import secret_and_config_ids, with_versions
+from manager.state.core.secret_references import list_secret_and_config_ids, replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.rollout import Rollout
@@ -81,7 +81,7 @@ def check_gateway_tls_use(tx: Transaction, stored: Secret | Config) -> tuple[lis
 
     Errors:  InvalidArgument.
     """
-    check_ca_labels(tx, stored.spec.Name)
+    check_ca_references(tx, stored.spec.Name)
     return check_certificate_secret(tx, stored) if isinstance(stored, Secret) else ([], [])
 
 
@@ -101,7 +101,9 @@ def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, s
     rollout = active_rollout(tx, service.id)
     if rollout is not None and _has_distinct_sides(tx, service, rollout):
         specs.append(stable_service(tx, service, rollout).spec)
-    return any(id_ in new_ids for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate))
+    return any(
+        id_ in new_ids for spec in specs for id_ in list_secret_and_config_ids(spec.TaskTemplate)
+    )
 
 
 def _has_distinct_sides(tx: Transaction, service: Service, rollout: Rollout) -> bool:
@@ -186,4 +188,4 @@ def _secondary_spec_version(spec_version: int) -> int:
 
 
 def _with_new_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
-    return replace(spec, TaskTemplate=with_versions(spec.TaskTemplate, new_ids))
+    return replace(spec, TaskTemplate=replace_version_ids(spec.TaskTemplate, new_ids))

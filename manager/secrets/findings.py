@@ -13,7 +13,7 @@ from manager.secrets.core.sync_problems import check_synced_secrets
 from manager.secrets.core.usage import iter_certificate_uses
 from manager.secrets.sources import get_renewal_ns, iter_source_checks
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.queries.secret_versions import get_kind_name, get_original_name, is_older_version
@@ -92,6 +92,6 @@ def _find_users(view: View) -> Mapping[str, Sequence[str]]:
     users: dict[str, list[str]] = {}
     for service in view.services.scan():
         specs = task_specs_in_use(view, service)
-        for version_id in {id_ for spec in specs for id_ in secret_and_config_ids(spec)}:
+        for version_id in {id_ for spec in specs for id_ in list_secret_and_config_ids(spec)}:
             users.setdefault(version_id, []).append(service.spec.Name)
     return users

@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from manager.gateway.core.ca_labels import check_ca_labels
+from manager.gateway.core.ca_labels import check_ca_references
 from manager.gateway.core.certificate_admission import list_services_using_certificate
 from manager.routing.env import ClusterEnv
 from manager.secrets.complete_spec import complete_spec, keeps_value
@@ -22,7 +22,7 @@ from manager.secrets.core.versions import create_first_version, make_current, re
 from manager.secrets.distribute import check_gateway_tls_use, distribute_version
 from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec, check_changed_labels
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.listing import NameFilters, select_rows
 from manager.state.objects.config import Config
@@ -132,7 +132,7 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
         ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
         check_unused(tx, kind, stored, list_referring_revisions(tx, ids))
         remove_version(tx, kind.table, stored)
-        check_ca_labels(tx, stored.spec.Name)
+        check_ca_references(tx, stored.spec.Name)
 
     await env.store.update(change)
 
@@ -167,7 +167,8 @@ def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
 
 def _uses_any(tx: Transaction, service: Service, ids: set[str]) -> bool:
     return any(
-        not ids.isdisjoint(secret_and_config_ids(spec)) for spec in task_specs_in_use(tx, service)
+        not ids.isdisjoint(list_secret_and_config_ids(spec))
+        for spec in task_specs_in_use(tx, service)
     )
 
 

@@ -1,4 +1,4 @@
-"""Remove the older versions of secrets or configs that their policy no longer keeps."""
+"""Remove the older versions of secrets or configs according to their retention policy."""
 
 from __future__ import annotations
 
@@ -34,10 +34,11 @@ from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-RELEASE_DELAY_S: Final = 10.0
+REMOVAL_GRACE_S: Final = 10.0
 """The time between the end of a version's last use and its removal.
 
-`docker stack rm` lists the secrets, removes the services, and then fails on a secret that is gone.
+`docker stack rm` lists the secrets and removes the services before it removes the secrets. Without
+this delay, it would fail on a version that is already gone.
 """
 _MAX_REMOVALS: Final = 50
 """Maximum number of versions removed per transaction."""
@@ -51,7 +52,7 @@ class RetentionLoop(Generic[T]):
         self._clock = clock
         self._table: Table[T] = table
         self._queue = DelayQueue()
-        self._needed: dict[str, str] = {}
+        self._surplus_in_use: dict[str, str] = {}
         """Maps the id of each surplus version that is still in use to its original name."""
         self._held_until_s: dict[str, float] = {}
         """The earliest removal time of such a version. Each change to a referrer postpones it."""
@@ -64,7 +65,7 @@ class RetentionLoop(Generic[T]):
 
     def resync(self, view: View) -> None:
         """Enqueue every name that has older versions."""
-        self._queue, self._needed, self._held_until_s = DelayQueue(), {}, {}
+        self._queue, self._surplus_in_use, self._held_until_s = DelayQueue(), {}, {}
         self._enqueue_all(view)
 
     def on_event(self, event: StoreEvent) -> None:
@@ -72,20 +73,20 @@ class RetentionLoop(Generic[T]):
         new, old = event.object, event.old
         if isinstance(new, Secret | Config):
             if event.action is Action.REMOVE:
-                self._needed.pop(new.id, None)
+                self._surplus_in_use.pop(new.id, None)
                 self._held_until_s.pop(new.id, None)
-                self._enqueue(get_original_name(new), RELEASE_DELAY_S)
+                self._enqueue(get_original_name(new), REMOVAL_GRACE_S)
             elif old is None or old.spec != new.spec:
                 self._enqueue(get_original_name(new), 0)
         elif isinstance(new, Cluster):
             name = KEEP_VERSIONS.name
             if old is None or old.spec.Labels.get(name) != new.spec.Labels.get(name):
                 self._enqueue_all(self._store.view())
-        elif self._needed and event.action is not Action.CREATE:
+        elif self._surplus_in_use and event.action is not Action.CREATE:
             for id_ in TABLES[event.kind].indexes["content"].keys(old or new):
-                if id_ in self._needed:
-                    self._held_until_s[id_] = self._clock.now_s() + RELEASE_DELAY_S
-                    self._enqueue(self._needed[id_], RELEASE_DELAY_S)
+                if id_ in self._surplus_in_use:
+                    self._held_until_s[id_] = self._clock.now_s() + REMOVAL_GRACE_S
+                    self._enqueue(self._surplus_in_use[id_], REMOVAL_GRACE_S)
 
     async def reconcile(self) -> float:
         """Apply the policy to the names that are due."""
@@ -98,8 +99,8 @@ class RetentionLoop(Generic[T]):
         view = self._store.view()
         if view.schema < RECORDS_SCHEMA:  # a removal would renumber the remaining versions
             return
-        removable, needed = split_surplus(view, self._table, name)
-        self._needed.update((version.id, name) for version in needed)
+        removable, in_use = split_surplus(view, self._table, name)
+        self._surplus_in_use.update((version.id, name) for version in in_use)
         due_ids = set()
         for version in removable:
             if (delay_s := self._held_until_s.get(version.id, 0) - self._clock.now_s()) > 0:

@@ -49,7 +49,7 @@ async def rotate_secret_or_config(
     *,
     expires: str = "",
 ) -> RotateResponse:
-    """Store a user's data as a new version; without data, ask the secret's source for it.
+    """Store `data` as a new version; if it is None, fetch the value from the secret's source.
 
     Errors:  InvalidArgument, Conflict, those of `_store_version`, and those of the source.
     """
@@ -111,7 +111,7 @@ def _store_version(
 ) -> RotateResponse:
     """Store a new version, and update the services that use an older one. `ref` is any version.
 
-    Unchanged data creates no version, but services that went back to an older version are still
+    Unchanged data creates no version, but services that rolled back to an older version are still
     updated. Empty data always creates a version: each task then fetches its value again.
 
     labels:   the labels of the new version; None keeps the current labels, except an expiry date.
@@ -121,9 +121,9 @@ def _store_version(
     rows = tx.rows(kind.table)
     newest = resolve_newest(kind, rows, ref)
     name = get_original_name(newest)
-    is_same = newest.spec.Name == name and _has_data(newest, data)
+    is_unchanged = newest.spec.Name == name and _has_same_data(newest, data)
     if labels is None:
-        labels = newest.spec.Labels if is_same else inherit_labels(newest.spec.Labels, {})
+        labels = newest.spec.Labels if is_unchanged else inherit_labels(newest.spec.Labels, {})
     new_labels = dict(labels)
     if expires and expires != labels.get(EXPIRES.name):
         new_labels[EXPIRES.name] = EXPIRES.normalize(expires)
@@ -131,12 +131,12 @@ def _store_version(
     new_labels.pop(VERSION_OF_LABEL, None)
     spec = replace(newest.spec, Name=name, Data=data, Labels=new_labels)
     kind.check(spec)
-    if is_same:
+    if is_unchanged:
         current = newest if spec == newest.spec else rows.update(replace(newest, spec=spec))
     else:
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
-    response: RotateResponse = distribute_version(tx, current, author, is_new=not is_same)
+    response: RotateResponse = distribute_version(tx, current, author, is_new=not is_unchanged)
     if has_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
@@ -163,7 +163,7 @@ async def _choose_value(
     return b"" if source.fetch is None else await source.fetch(env, newest), source.cause
 
 
-def _has_data(version: T, data: bytes) -> bool:
+def _has_same_data(version: T, data: bytes) -> bool:
     return bool(data) and hmac.compare_digest(data, version.spec.Data)
 
 
@@ -185,11 +185,11 @@ async def plan_rotation(
         for table, before, after in tx.changes():
             if table is SERVICES and isinstance(before, Service) and isinstance(after, Service):
                 action = _choose_action(before, after)
-                is_later = action is UpdateAction.NEXT_RUN
+                is_deferred = action is UpdateAction.NEXT_RUN
                 updates[after.spec.Name] = PlannedUpdate(
                     Service=after.spec.Name,
                     Action=action,
-                    Tasks=0 if is_later else _count_tasks(tx, after, older_ids),
+                    Tasks=0 if is_deferred else _count_affected_tasks(tx, after, older_ids),
                     Strategy=_get_strategy(tx, after) if after.id in rollout_ids else "",
                 )
         return RotationPlan(
@@ -208,7 +208,7 @@ def _choose_action(before: Service, after: Service) -> UpdateAction:
     return UpdateAction.RESTART if after.job is None else UpdateAction.NEXT_RUN
 
 
-def _count_tasks(tx: Transaction, service: Service, older_ids: set[str]) -> int:
+def _count_affected_tasks(tx: Transaction, service: Service, older_ids: set[str]) -> int:
     """Return the number of tasks that would be replaced or notified."""
     tasks = tx.tasks.by(service=service.id)
     return sum(is_active(t) and not older_ids.isdisjoint(list_notified_ids(t)) for t in tasks)

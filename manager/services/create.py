@@ -14,7 +14,7 @@ from manager.orchestrator.core.spec_versions import keep_count
 from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
-    check_content_rights,
+    authorize_secret_use,
     check_ports,
     check_references,
     list_mount_type_warnings,
@@ -56,7 +56,7 @@ async def create_service(
     warnings = check_service_spec(
         spec, nodes=env.store.view().nodes, level=get_level(env.store.view())
     )
-    check_content_rights(env, spec)
+    authorize_secret_use(env, spec)
     image = await admit_image(env, ImageChange(spec, registry_auth))
     spec = image.pin(spec)
 

@@ -66,7 +66,7 @@ def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
     )
 
 
-def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
+def authorize_secret_use(env: ClusterEnv, spec: ServiceSpec) -> None:
     """Authorize the use of secrets and configs early, so that later errors cannot leak details."""
     if env.rights is not UNRESTRICTED:
         references.check_new_contents(env.store.view(), env.rights, spec)
@@ -75,8 +75,8 @@ def check_content_rights(env: ClusterEnv, spec: ServiceSpec) -> None:
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     """Reject references to missing networks, secrets or configs; both id and name must match.
 
-    Errors:  ReferencesMissing; InvalidSpec, for a label that names a secret, a role or a scope,
-             or for a secret variable.
+    Errors:  ReferencesMissing; InvalidSpec, if a label names an invalid secret, role or scope,
+             or if an environment variable cannot be read from its secret.
     """
     stored = tx.services.find(name=spec.Name)
     check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
@@ -87,7 +87,7 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
     if container is None:
         return
     if container.Secrets or container.Configs:
-        _check_contents_exist(tx, container)
+        _check_secrets_and_configs(tx, container)
     check_variable_values(tx, spec)
     check_variable_templates(tx, spec)
 
@@ -98,7 +98,7 @@ def _check_networks_exist(tx: Transaction, attachments: Iterable[NetworkAttachme
         raise ReferencesMissing("network", missing)
 
 
-def _check_contents_exist(tx: Transaction, container: ContainerSpec) -> None:
+def _check_secrets_and_configs(tx: Transaction, container: ContainerSpec) -> None:
     secrets = [(reference.SecretID, reference.SecretName) for reference in container.Secrets]
     if missing := [
         name for id_, name in secrets if _get_reference_name(tx.secrets.get(id_)) != name
@@ -137,8 +137,8 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
         return
     service = tx.services.get(service_id)
     # Skip the ports that the service already holds: they were checked earlier.
-    held = set() if service is None else set(map(astuple, service.endpoint.Ports))
-    ports = [port for port in ports if astuple(port) not in held]
+    allocated = set() if service is None else set(map(astuple, service.endpoint.Ports))
+    ports = [port for port in ports if astuple(port) not in allocated]
     ingress_ports = {
         get_port_key(port) for port in ports if port.PublishedPort and not _is_host_mode(port)
     }

@@ -25,12 +25,16 @@ from manager.services.update import (
     manual_rollback_status,
 )
 from manager.state.core.query import View
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Revision, Service
 from manager.state.queries.revisions import record_revision, revisions_of
-from manager.state.queries.rollouts import active_rollout, as_revision, with_revision_labels
+from manager.state.queries.rollouts import (
+    active_rollout,
+    merge_revision_labels,
+    service_at_revision,
+)
 from manager.state.queries.secret_versions import find_newest_versions
 from manager.state.refs import resolve_service
 from manager.trust.admission import ImageAdmission, ImageChange, TrustEnv
@@ -92,7 +96,7 @@ async def roll_back_to_revision(
     """Roll a service back to an earlier revision, following its rollback config.
 
     The replica count and the service's labels, other than task labels, are preserved.
-    restores_secrets: whether secrets return to the revision's versions; None for the default.
+    restores_secrets: whether to restore the revision's secret versions; None for the default.
     is_immediate: replace all tasks at once, without delays or draining the old tasks' streams.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
@@ -100,9 +104,13 @@ async def roll_back_to_revision(
 
     def change(tx: Transaction) -> ServiceUpdateResponse:
         service = resolve_service(tx.services, ref)
-        keeps = keeps_secrets(tx, service) if restores_secrets is None else not restores_secrets
+        keeps_current_secrets = (
+            keeps_secrets(tx, service) if restores_secrets is None else not restores_secrets
+        )
         updated = replace(
-            with_revision(tx, service, number, image, use_present_secrets=keeps),
+            with_revision_spec(
+                tx, service, number, image, use_present_secrets=keeps_current_secrets
+            ),
             update_status=manual_rollback_status(tx.now_ns),
         )
         if is_immediate:
@@ -112,20 +120,24 @@ async def roll_back_to_revision(
         rollout = active_rollout(tx, service.id)
         if rollout is not None and service.spec == updated.spec:
             return ServiceUpdateResponse()  # already in progress
-        kept = describe_kept_secrets(tx, _get_revision(tx, service, number).spec, updated.spec)
+        secret_warnings = describe_kept_secrets(
+            tx, _get_revision(tx, service, number).spec, updated.spec
+        )
         updated = tx.services.update(updated)
         record_revision(tx, service, updated, principal.author)
         if rollout is not None:
             supersede_rollout(tx, updated, rollout)
-        return build_rollback_response(tx, service.id, [*kept, *image.record(tx, service.id)])
+        return build_rollback_response(
+            tx, service.id, [*secret_warnings, *image.record(tx, service.id)]
+        )
 
     return await env.store.update(change)
 
 
 async def admit_revision(env: TrustEnv, service: Service, number: int) -> ImageAdmission:
-    """Check the image of a revision. Errors: NoSuchRevision, UntrustedImage."""
+    """Check a revision's image against the trust policy. Errors: NoSuchRevision, UntrustedImage."""
     revision = _get_revision(env.store.view(), service, number)
-    spec = as_revision(service, revision).spec
+    spec = service_at_revision(service, revision).spec
     return await admit_image(env, ImageChange(spec, revision.registry_auth, service))
 
 
@@ -136,7 +148,7 @@ def _get_revision(view: View | Transaction, service: Service, number: int) -> Re
     raise NoSuchRevision(service.spec.Name, number)
 
 
-def with_revision(
+def with_revision_spec(
     tx: Transaction,
     service: Service,
     number: int,
@@ -155,12 +167,12 @@ def with_revision(
     template = image.pin(revision.spec).TaskTemplate
     if use_latest_secrets:
         newest = find_newest_versions(tx, template)
-        template = with_versions(template, {old_id: new.id for old_id, new in newest.items()})
+        template = replace_version_ids(template, {old_id: new.id for old_id, new in newest.items()})
     spec = replace(
         service.spec,
         TaskTemplate=template,
         EndpointSpec=revision.spec.EndpointSpec,
-        Labels=with_revision_labels(service, revision),
+        Labels=merge_revision_labels(service, revision),
     )
     if use_present_secrets:
         spec = with_current_secrets(tx, service, spec)
@@ -183,7 +195,7 @@ async def retry_rollout(env: RolloutsEnv, ref: str, principal: Principal) -> Rol
     """Restart the last aborted rollout from its first step.
 
     Errors:  NoSuchService, NoRollout, NothingToRetry, InvalidSpec, UntrustedImage; any error of
-             `with_revision`.
+             `with_revision_spec`.
     """
 
     def resolve_aborted(tx: Transaction) -> tuple[Service, Rollout]:
@@ -199,7 +211,7 @@ async def retry_rollout(env: RolloutsEnv, ref: str, principal: Principal) -> Rol
         service, rollout = resolve_aborted(tx)
         if rollout.canary != aborted.canary:
             raise StaleRollout("revision", aborted.canary, rollout.canary)
-        updated = with_revision(tx, service, rollout.canary, image, use_latest_secrets=True)
+        updated = with_revision_spec(tx, service, rollout.canary, image, use_latest_secrets=True)
         stored = tx.services.update(updated)
         record_service_change(tx, service, stored, principal.author)
         # The service may since have gained a port or a network that the old revision lacks.

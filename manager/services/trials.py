@@ -39,7 +39,7 @@ async def _authorize_service(
 ) -> None:
     """Authorize a service's new spec in a dry run; `stored` is None for a new service.
 
-    Errors:  PermissionDenied, and those of a missing service or network.
+    Errors:  PermissionDenied, NoSuchService, NoSuchNetwork.
     """
 
     def change(tx: Transaction) -> None:
@@ -59,18 +59,18 @@ def authorize_redacted_update(
     """Restore the redacted values in a spec sent by a user without the `reveal` permission.
 
     A plaintext value counts as a change even if it is the stored one: it could be a guess.
-    Errors:  PermissionDenied, InvalidArgument, and those of a missing network.
+    Errors:  PermissionDenied, InvalidArgument, and any error of `resolve_networks`.
     """
     restored = restore_values(sent, stored.spec)
     resolved = resolve_networks(view, normalize_spec(restored))
-    current = normalize_spec(stored.spec)  # a stack may have stored no update order
+    current = normalize_spec(stored.spec)  # stack deploys may leave the update order unset
     if hide_values(sent) != sent or not only_scales_or_restarts(current, resolved):
         rights.require("update", "service", get_owner(stored), stored.spec.Name)
     return restored
 
 
 async def admit_image(env: TrustEnv, change: ImageChange) -> ImageAdmission:
-    """Check the image of one service. Errors: UntrustedImage, PermissionDenied."""
+    """Verify a service's image against the policy. Errors: UntrustedImage, PermissionDenied."""
     if env.rights is not UNRESTRICTED and has_new_image(change) and get_policy(env.store.view()):
         await _authorize_service(env, change.spec, change.auth, change.service)
     (admission,) = await check_changes(env, [change])

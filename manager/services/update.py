@@ -9,7 +9,11 @@ from msgspec.structs import replace
 
 from manager.allocator.core.ports import list_address_warnings, list_ingress_warnings
 from manager.allocator.core.vips import is_on_ingress
-from manager.autoscale.core.count import is_count_change, resolve_count, without_count
+from manager.autoscale.core.count import (
+    is_replicas_only_change,
+    resolve_replica_count,
+    without_replica_count,
+)
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
 from manager.gateway.core.warnings import (
@@ -41,14 +45,14 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
 from manager.services.references import (
-    check_content_rights,
+    authorize_secret_use,
     check_ports,
     check_references,
     list_mount_type_warnings,
     resolve_networks,
 )
 from manager.services.trials import admit_image, authorize_redacted_update
-from manager.state.core.secret_references import without_versions
+from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES
 from manager.state.core.transaction import Transaction
@@ -119,26 +123,27 @@ async def update_service(
     is_found = len(matches) == 1 and not matches[0].is_removed
     current = matches[0] if is_found else await find_current_service(env, ref)
     auth = _select_registry_auth(current, registry_auth)
-    check_content_rights(env, spec)
+    authorize_secret_use(env, spec)
     image = await admit_image(env, ImageChange(spec, auth, current))
     spec = image.pin(spec)
 
     def change(tx: Transaction) -> list[str]:
         service = resolve_service(tx.services, ref)
-        client_state = next(iter(env.store.states_since(SERVICES, service.id, version)), service)
-        new_spec, count_warnings = resolve_count(
-            service, resolve_networks(tx, spec), sent, client_state.spec
+        client_copy = next(iter(env.store.states_since(SERVICES, service.id, version)), service)
+        new_spec, count_warnings = resolve_replica_count(
+            service, resolve_networks(tx, spec), sent, client_copy.spec
         )
         updated = replace(
             replace(_with_update_resumed(service), spec=new_spec)
-            if _is_repeat_of_rotation(service, new_spec) or is_count_change(service.spec, new_spec)
+            if _only_repeats_rotation(service, new_spec)
+            or is_replicas_only_change(service.spec, new_spec)
             else with_new_spec(service, new_spec, tx.now_ns),
             registry_auth=_select_registry_auth(service, registry_auth),
         )
         job_tasks = tx.tasks.by(service=service.id) if service.job else ()
         updated, run_warnings = run_if_forced(service, updated, job_tasks, tx.now_ns)
-        read_meta = replace(service.meta, version_index=_effective_version(env, service, version))
-        updated = replace(updated, meta=read_meta)
+        base_meta = replace(service.meta, version_index=_effective_version(env, service, version))
+        updated = replace(updated, meta=base_meta)
         collector = env.rollout_collector()
         update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
@@ -189,7 +194,7 @@ def store_update(
         *([] if has_same_tasks(service.spec, stored.spec) else check_overlap(tx, stored)),
         *admit_rollout(tx, stored, previous_rollout),
         *iter_canary_weight_warnings(tx, stored, previous_rollout),
-        *_warn_if_blocked(tx, stored),
+        *_list_blocked_warnings(tx, stored),
         *list_address_warnings(stored.spec, tx.nodes),
         *([] if is_on_ingress(service.spec) else list_ingress_warnings(stored.spec, tx.networks)),
         *(
@@ -209,7 +214,7 @@ def check_replacement(tx: Transaction, service: Service, spec: ServiceSpec) -> l
     return check_certificate(tx, spec, service)
 
 
-def _warn_if_blocked(tx: Transaction, service: Service) -> list[str]:
+def _list_blocked_warnings(tx: Transaction, service: Service) -> list[str]:
     reason = explain_blocked_update(tx, service)
     return [f"the update is blocked: {reason}"] if reason else []
 
@@ -264,30 +269,32 @@ async def roll_back_service(
         record_revision(
             tx, service, tx.services.update(rolled_back, version=base_version), principal.author
         )
-        kept = describe_kept_secrets(tx, service.previous_spec, previous)
-        return build_rollback_response(tx, service.id, [*kept, *image.record(tx, service.id)])
+        secret_warnings = describe_kept_secrets(tx, service.previous_spec, previous)
+        return build_rollback_response(
+            tx, service.id, [*secret_warnings, *image.record(tx, service.id)]
+        )
 
     return await env.store.update(change)
 
 
 def build_rollback_response(
-    tx: Transaction, service_id: str, image_warnings: Sequence[str] = ()
+    tx: Transaction, service_id: str, extra_warnings: Sequence[str] = ()
 ) -> ServiceUpdateResponse:
-    """Return the response to a rollback, with warnings, such as for each rotation it undid."""
+    """Return the response to a rollback, including a warning for each undone secret rotation."""
     service = tx.services.require(service_id)
     warnings = describe_older_versions(tx, service.spec.TaskTemplate)
-    warnings += [*image_warnings, *_warn_if_blocked(tx, service)]
+    warnings += [*extra_warnings, *_list_blocked_warnings(tx, service)]
     return ServiceUpdateResponse(Warnings=warnings) if warnings else ServiceUpdateResponse()
 
 
 def _effective_version(env: RolloutsEnv, service: Service, version: int) -> int:
     def get_user_fields(state: Service) -> object:
-        return without_count(state.spec), state.spec_version
+        return without_replica_count(state.spec), state.spec_version
 
     return effective_version(env.store, SERVICES, service, version, get_user_fields)
 
 
-def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
+def _only_repeats_rotation(service: Service, new_spec: ServiceSpec) -> bool:
     """Return whether an update only repeats the change that a secret rotation has made.
 
     `docker stack deploy` updates a secret and then its services. If that counted as a second
@@ -297,7 +304,7 @@ def _is_repeat_of_rotation(service: Service, new_spec: ServiceSpec) -> bool:
     if previous is None or service.job is not None or new_spec != service.spec:
         return False
     old_template, new_template = previous.TaskTemplate, new_spec.TaskTemplate
-    return old_template != new_template and without_versions(old_template) == without_versions(
+    return old_template != new_template and clear_version_ids(old_template) == clear_version_ids(
         new_template
     )
 

@@ -25,38 +25,40 @@ _MAX_NODES: Final = 5
 
 
 async def list_service_volumes(env: ClusterEnv, ref: str) -> ServiceVolumes:
-    """Return a service's named volumes and their hazards. Errors: NoSuchService, AmbiguousRef."""
+    """Return a service's named volumes and data-loss risks. Errors: NoSuchService, AmbiguousRef."""
     view = env.store.view()
     return await asyncio.to_thread(describe_volumes, view, resolve_service(view.services, ref))
 
 
 def describe_volumes(view: View, service: Service) -> ServiceVolumes:
-    """Return the distinct volumes of a service's first `_MAX_SLOTS` slots, and their hazards."""
-    slots: dict[VolumeMount, int] = {}
+    """Return the distinct volumes of a service's first `_MAX_SLOTS` slots, and their risks."""
+    first_slots: dict[VolumeMount, int] = {}
     for slot in range(1, min(max(get_replicas(service.spec), 1), _MAX_SLOTS) + 1):
         for mount in list_service_mounts(service, slot):
-            slots.setdefault(mount, slot)
+            first_slots.setdefault(mount, slot)
     return ServiceVolumes(
-        Volumes=[_describe_volume(view, service, slot, mount) for mount, slot in slots.items()],
+        Volumes=[
+            _describe_volume(view, service, slot, mount) for mount, slot in first_slots.items()
+        ],
         Hazards=list_service_hazards(view, service),
     )
 
 
 def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount) -> ServiceVolume:
     copies = locate_volume(view, get_owner(service), mount.name, view.tasks.by(service=service.id))
-    user = get_service_user(view, service)
-    claims = [] if user is None else list_followed_claims(view, user.in_slot(slot))
+    volume_user = get_service_user(view, service)
+    claims = [] if volume_user is None else list_followed_claims(view, volume_user.in_slot(slot))
     claim = next((claim for claim in claims if mount.name in claim.sources), None)
-    storages = {copy.storage for copy in copies} or {mount.storage}
+    storage_types = {copy.storage for copy in copies} or {mount.storage}
     if claim is not None:
         placement = VolumePlacement.HOME
-    elif VolumeStorage.SHARED in (mount.storage, *storages):
+    elif VolumeStorage.SHARED in (mount.storage, *storage_types):
         placement = VolumePlacement.REMOTE
-    elif user is None or mount.is_cache or storages == {VolumeStorage.MEMORY}:
+    elif volume_user is None or mount.is_cache or storage_types == {VolumeStorage.MEMORY}:
         placement = VolumePlacement.PER_NODE
     else:
-        will_have_home = has_home(view, service, mount.name, slot)
-        placement = VolumePlacement.HOME if will_have_home else VolumePlacement.NONE
+        will_be_pinned = has_home(view, service, mount.name, slot)
+        placement = VolumePlacement.HOME if will_be_pinned else VolumePlacement.NONE
     return ServiceVolume(
         Name=mount.name,
         Target=mount.target,

@@ -12,13 +12,13 @@ from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
-from manager.stacks.core.hotfix import find_in_progress, with_rotations
+from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
 from manager.stacks.core.members import list_contents, list_networks
-from manager.stacks.core.phases import with_single_attempts
-from manager.stacks.credentials import add_login_hazards, find_rotations, keep_credentials
+from manager.stacks.core.phases import disable_gate_restarts
+from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
 from manager.stacks.homes import check_new_services, prepare_volume_claims
 from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
@@ -35,9 +35,9 @@ from skep.api.types.stacks import StackDefaults, StackDeployRequest
 
 
 def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeployRequest:
-    """Write the objects of a stack's spec, and return the request with the stack's defaults.
+    """Write the objects of a stack's spec, and return the request with defaults applied.
 
-    Objects that the spec lacks are only marked for pruning.
+    Objects that are not in the spec are marked for pruning, but not removed yet.
     """
     spec = request.Spec
     if request.Defaults is StackDefaults.V0_4 and changeset.tx.schema < STACK_DEFAULTS.schema:
@@ -45,16 +45,16 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
     if (request.Replace or request.SkipCanary) and changeset.tx.schema < HOTFIXES.schema:
         raise FeatureUnavailable(HOTFIXES)
     if request.Replace and (running := find_in_progress(changeset.tx, changeset.stack)):
-        changeset.replaced = with_rotations(changeset.tx, running)
+        changeset.replaced = with_rotated_baseline(changeset.tx, running)
     changeset.defaults = request.Defaults or changeset.defaults
     if changeset.defaults is StackDefaults.V0_4:
-        request = replace(request, Spec=with_single_attempts(request.Spec))
+        request = replace(request, Spec=disable_gate_restarts(request.Spec))
     if stopped := prepare_volume_claims(changeset, request.Spec.Services, prunes=request.Prune):
         services = [*request.Spec.Services, *stopped]
         request = replace(request, Spec=replace(request.Spec, Services=services))
     write_objects(changeset, request)
     check_new_services(changeset)
-    add_login_hazards(changeset, request)
+    add_registry_auth_hazards(changeset, request)
     leftover_ids = [] if changeset.replaced is None else changeset.replaced.created_ids
     declared = {
         *(("service", service.Name) for service in spec.Services),
@@ -66,7 +66,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         # Always prune the services and networks of a superseded deploy: they were never released.
         is_leftover = kind in ("service", "network") and object_id in leftover_ids
         if (kind, name) not in declared and (request.Prune or is_leftover):
-            _prune_later(changeset, kind, name, object_id)
+            _mark_for_pruning(changeset, kind, name, object_id)
         elif (kind, name) not in declared and kind == "service":
             changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
     _check_dependencies(changeset)
@@ -76,7 +76,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
 def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
     """Write the objects of a request: the whole stack, or the part for one step of its deploy.
 
-    Only this function runs again in a later step. `apply_spec` prepares the request for it.
+    Later steps call this function directly, with a request that `apply_spec` has prepared.
     """
     spec = request.Spec
     changeset.restores_secrets = request.RestoreSecrets
@@ -109,15 +109,15 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
 
 
 def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
-    """Return a stack to an earlier revision. External secrets keep their newest versions."""
+    """Restore a stack to an earlier revision. External secrets keep their newest versions."""
 
     def write(changeset: Changeset, saved: SavedService) -> None:
         spec = with_current_secrets_and_configs(changeset.tx, saved.spec)
-        present = changeset.tx.services.find(name=spec.Name)
-        if present is not None and changeset.defaults is not StackDefaults.V0_3:
+        current = changeset.tx.services.find(name=spec.Name)
+        if current is not None and changeset.defaults is not StackDefaults.V0_3:
             # Keep the current ForceUpdate: restoring it would needlessly restart, say, a database.
-            count = present.spec.TaskTemplate.ForceUpdate
-            spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=count))
+            force_update = current.spec.TaskTemplate.ForceUpdate
+            spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=force_update))
         restore_service(changeset, replace(saved, spec=spec))
 
     snapshot = keep_credentials(changeset, snapshot)
@@ -140,7 +140,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     }
     for kind, name, object_id in _list_members(changeset):
         if (kind, name) not in kept:
-            _prune_later(changeset, kind, name, object_id)
+            _mark_for_pruning(changeset, kind, name, object_id)
 
 
 def apply_baseline(changeset: Changeset, baseline: StackSnapshot, since_ns: int) -> None:
@@ -149,7 +149,7 @@ def apply_baseline(changeset: Changeset, baseline: StackSnapshot, since_ns: int)
 
     def write(changeset: Changeset, saved: SavedService) -> None:
         template = saved.spec.TaskTemplate
-        spec = replace(saved.spec, TaskTemplate=with_versions(template, rotated))
+        spec = replace(saved.spec, TaskTemplate=replace_version_ids(template, rotated))
         restore_service(changeset, replace(saved, spec=spec))
 
     _restore_dependencies(changeset, baseline, since_ns)
@@ -217,7 +217,7 @@ def _list_members(changeset: Changeset) -> Collection[tuple[str, str, str]]:
     ]
 
 
-def _prune_later(changeset: Changeset, kind: str, name: str, object_id: str) -> None:
+def _mark_for_pruning(changeset: Changeset, kind: str, name: str, object_id: str) -> None:
     changeset.pruned_ids.append(object_id)
     changeset.record(kind, name, "remove")
 

@@ -1,4 +1,4 @@
-"""Collect the changes, warnings and faults that arise while a stack is written."""
+"""Collect the changes, warnings and errors that arise while a stack is written."""
 
 from __future__ import annotations
 
@@ -29,18 +29,19 @@ def describe_fault(kind: str, name: str, error: SkepError) -> str:
 
 @dataclass(slots=True)
 class Changeset:
-    """The writes to one stack in one transaction, which must not commit if there are faults.
+    """The writes to one stack in one transaction, which must not commit if there are `faults`.
 
+    faults:      the error messages of rejected objects.
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
-    adopted:     the new claims on existing volume data.
-    stopped_first: the services that stop in the first step, since a new one takes their data.
+    adopted:     the new claims, which pin existing volumes to the nodes that hold their data.
+    stopped_first: services stopped in the first step, because a new service reuses their volumes.
     admit:       authorizes one object's writes when they are made outside an API request.
     defaults:    the version of the stack's defaults, which is stored in the new revision.
-    restores_secrets:  whether secrets may return to earlier values; None leaves it to `defaults`.
+    restores_secrets:  whether to restore earlier secret values; if None, `defaults` decides.
     replaced:    the in-progress deploy that this one supersedes.
     steps:       the steps of a multi-step deploy.
-    target:      the stack after all steps, if their writes are not in the transaction.
+    target:      the stack's final state, if some writes are deferred to later steps.
     """
 
     tx: Transaction
@@ -73,7 +74,7 @@ class Changeset:
 
     @contextmanager
     def attempt(self, kind: str, name: str) -> Iterator[None]:
-        """Run the writes for one object. If they are refused, undo them and record the fault."""
+        """Run the writes for one object. If they are rejected, undo them and record the error."""
         try:
             with self.tx.savepoint():
                 yield
@@ -104,7 +105,7 @@ class Changeset:
         return sorted(dict.fromkeys(self.hazards), key=lambda hazard: kinds.index(hazard.Kind))
 
     def watch(self, service_id: str) -> None:
-        """Make the deploy wait for a service, as it is stored now."""
+        """Make the deploy wait for a service to converge on its current spec version."""
         service = self.tx.services.require(service_id)
         self.watched.append(WatchedService(service.id, service.spec.Name, service.spec_version))
 

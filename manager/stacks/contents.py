@@ -45,7 +45,7 @@ def get_kind(content: Secret | Config) -> SecretOrConfigKind[Any]:
 
 
 def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec) -> None:
-    """Make a spec the newest version of its name. Errors: InvalidArgument, Conflict."""
+    """Store a spec as a secret's or config's current version. Errors: InvalidArgument, Conflict."""
     rows = changeset.tx.rows(kind.table)
     current = rows.find(name=spec.Name)
     spec = replace(spec, Labels=changeset.with_namespace(spec.Labels))
@@ -66,18 +66,18 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
         if is_same:
             return
         raise Conflict("it exists outside the stack with other content: mark it as external")
-    is_frozen = ROTATE.is_set(spec.Labels) and not ROTATE.read(spec.Labels)
-    if current is not None and not is_same and is_frozen:
+    forbids_rotation = ROTATE.is_set(spec.Labels) and not ROTATE.read(spec.Labels)
+    if current is not None and not is_same and forbids_rotation:
         raise Conflict(f"its content has changed, but its label {ROTATE} forbids that")
     check_older_versions(changeset.tx, spec)
     older = list_older_versions(rows, spec.Name)
     reusable = current if is_same else next((v for v in older if _has_same_content(v, spec)), None)
     version = reusable or kind.factory(new_object_id(), spec)
-    _make_newest(changeset, version, spec.Labels, Cause.STACK_DEPLOY)
+    _set_current_version(changeset, version, spec.Labels, Cause.STACK_DEPLOY)
 
 
 def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) -> None:
-    """Make a saved version the newest again, unless a rotation after `since_ns` has replaced it."""
+    """Make a saved version current again, unless a rotation after `since_ns` has replaced it."""
     tx = changeset.tx
     version = tx.secrets.get(saved.id) or tx.configs.require(saved.id)
     current = tx.rows(get_kind(version).table).find(name=get_original_name(version))
@@ -90,7 +90,7 @@ def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) ->
     ):
         version = current  # keep renewals: the value does not come from the stack file
     if current is None or current is version or get_current_since_ns(current) <= since_ns:
-        _make_newest(changeset, version, saved.labels, Cause.ROLLBACK)
+        _set_current_version(changeset, version, saved.labels, Cause.ROLLBACK)
 
 
 def check_new_contents(changeset: Changeset) -> None:
@@ -117,7 +117,7 @@ def check_new_contents(changeset: Changeset) -> None:
                 changeset.warn(*key, [f"service {service.spec.Name} keeps the old content"])
 
 
-def _make_newest(
+def _set_current_version(
     changeset: Changeset, version: Secret | Config, labels: dict[str, str], cause: Cause
 ) -> None:
     """Make a new or stored version current, with these labels, and record the change."""
@@ -128,8 +128,8 @@ def _make_newest(
     if current is None or current.id != version.id:
         # A rollback keeps a new generated secret: a volume may already depend on its value.
         source = find_source(version.spec)
-        is_kept = current is None and source is not None and not source.is_external
-        if (current is None or version.id not in rows) and not is_kept:
+        survives_rollback = current is None and source is not None and not source.is_external
+        if (current is None or version.id not in rows) and not survives_rollback:
             changeset.created_ids.append(version.id)
         if isinstance(current, Secret) and isinstance(version, Secret):
             add_secret_hazard(changeset, current, version)

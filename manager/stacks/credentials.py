@@ -1,4 +1,4 @@
-"""Keep rotated secrets through a stack's deploys and rollbacks, and warn of changed credentials."""
+"""Preserve rotated secrets across stack deploys and rollbacks; warn about changed credentials."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from manager.secrets.core.variables import (
     list_changed_variables,
     list_reverted_credentials,
 )
-from manager.secrets.core.versions import find_replaced_number
+from manager.secrets.core.versions import find_superseded_version
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.hotfix import is_replaced_by_active_deploy
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
@@ -39,7 +39,7 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec, UpdateState
 from skep.api.types.stacks import DeployState, StackDefaults, StackDeployRequest
 
-_CHANGE_ON_SERVER = "change it in the database too, as with PostgreSQL's ALTER ROLE"
+_DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE"
 
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
@@ -48,12 +48,16 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     Errors:  Conflict if an edited env file still contains a value that has been rotated.
     """
     tx, name = changeset.tx, current.spec.Name
-    is_own_file = spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
-    number = find_replaced_number(tx.secrets, current, spec.Data) if is_own_file else 0
-    if is_own_file and not number and changeset.restores_secrets is not True:
-        _check_variables(changeset, current, spec.Data)
+    is_stack_file_value = (
+        spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
+    )
+    old_number = (
+        find_superseded_version(tx.secrets, current, spec.Data) if is_stack_file_value else 0
+    )
+    if is_stack_file_value and not old_number and changeset.restores_secrets is not True:
+        _reject_stale_variables(changeset, current, spec.Data)
     if (
-        not number
+        not old_number
         or not _should_keep_secrets(changeset)
         or _has_rotation_failed(changeset, current, spec.Data)
     ):
@@ -65,25 +69,25 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     _add_hazard(
         changeset,
         f"secret {name}",
-        f"the file's value is outdated and is not deployed: it is that of version {number}. "
+        f"the file's value is outdated and is not deployed: it is that of version {old_number}. "
         f"The services keep the present value, version {get_number(tx.secrets, current)}",
         "put the present value into the file, or declare the secret `external`. To return to the "
         "outdated value, add --restore-secrets",
     )
-    if current.spec.Driver is not None:  # its labels are the settings of its source
+    if current.spec.Driver is not None:  # its labels configure the driver, so keep them
         return current.spec
     labels = inherit_labels(spec.Labels, current.spec.Labels)
     return replace(current.spec, Labels=labels)
 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
-    """Return a rollback target with the current secrets and registry logins, if they are kept."""
+    """Return a rollback target with the current secrets and registry auth, unless restoring."""
     if not _should_keep_secrets(changeset):
         return snapshot
     return replace(
         snapshot,
         contents=[_keep_secret(changeset, saved) for saved in snapshot.contents],
-        services={name: _keep_login(changeset, s) for name, s in snapshot.services.items()},
+        services={name: _keep_registry_auth(changeset, s) for name, s in snapshot.services.items()},
     )
 
 
@@ -96,25 +100,25 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
 
 
 def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return a revision whose rollback keeps the secrets that it has changed so far."""
-    kept: dict[str, Secret] = {}
+    """Return the revision, with its secret changes so far excluded from any rollback."""
+    current_by_old_id: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
         current = version and tx.secrets.find(name=get_original_name(version))
         if current is not None and current.id != saved.id:
-            kept[saved.id] = current
-    new_ids = {old_id: current.id for old_id, current in kept.items()}
+            current_by_old_id[saved.id] = current
+    new_ids = {old_id: current.id for old_id, current in current_by_old_id.items()}
 
     def keep(saved: SavedService) -> SavedService:
-        template = with_versions(saved.spec.TaskTemplate, new_ids)
+        template = replace_version_ids(saved.spec.TaskTemplate, new_ids)
         return replace(saved, spec=replace(saved.spec, TaskTemplate=template))
 
     baseline = replace(
         revision.baseline,
         services={name: keep(saved) for name, saved in revision.baseline.services.items()},
         contents=[
-            SavedContent(kept[saved.id].id, kept[saved.id].spec.Labels)
-            if saved.id in kept
+            SavedContent(current_by_old_id[saved.id].id, current_by_old_id[saved.id].spec.Labels)
+            if saved.id in current_by_old_id
             else saved
             for saved in revision.baseline.contents
         ],
@@ -124,7 +128,7 @@ def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevi
 
 
 def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
-    """Map a baseline's version ids to the versions that other commands made current later."""
+    """Map a baseline's secret and config ids to the versions that later rotations created."""
     replaced_ns = {  # used to ignore the writes of the deploy's own later steps
         get_original_name(version): saved.replaced_ns
         for saved in baseline.contents
@@ -143,11 +147,13 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
     tx, name = changeset.tx, current.spec.Name
     if current.spec.Data and current.spec.Data == new.spec.Data:
         return
-    present = get_number(tx.secrets, current)
-    if earlier := new.spec.Data and find_replaced_number(tx.secrets, current, new.spec.Data):
+    number = get_number(tx.secrets, current)
+    if earlier_version := new.spec.Data and find_superseded_version(
+        tx.secrets, current, new.spec.Data
+    ):
         message = (
-            f"its rotation is undone: the present value, version {present}, is replaced with the "
-            f"earlier value of version {earlier}, which may be revoked or leaked"
+            f"its rotation is undone: the present value, version {number}, is replaced with the "
+            f"earlier value of version {earlier_version}, which may be revoked or leaked"
         )
         remedy = "add --keep-secrets to keep the present value"
         if changeset.restores_secrets:
@@ -155,19 +161,25 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         elif changeset.defaults is StackDefaults.V0_3 and not _is_deploying(changeset):
             remedy += "; a deploy with --defaults 0.4.0 makes that the stack's default"
         elif _has_rotation_failed(changeset, current, new.spec.Data):
-            message = f"its rotation has failed: it returns to the value of version {earlier}"
+            message = (
+                f"its rotation has failed: it returns to the value of version {earlier_version}"
+            )
     else:
         stateful_services = [
             service.spec.Name
-            for service in _list_users(tx, current)
+            for service in _list_consumers(tx, current)
             if _has_persistent_data(service.spec) and changeset.owns(service.spec.Labels)
         ]
-        holder = f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
+        consumer = (
+            f"the data of {', '.join(stateful_services)}" if stateful_services else "a server"
+        )
         is_env_file = _is_env_file(tx, current) and current.spec.Data and new.spec.Data
         names = list_changed_variables(current.spec.Data, new.spec.Data) if is_env_file else []
-        part = f" (variables: {join_variable_names(names)})" if names else ""
-        message = f"it gets another value{part}, and {holder} may still have the present one"
-        remedy = f"if it is a password, {_CHANGE_ON_SERVER}"
+        variables_note = f" (variables: {join_variable_names(names)})" if names else ""
+        message = (
+            f"it gets another value{variables_note}, and {consumer} may still have the present one"
+        )
+        remedy = f"if it is a password, {_DATABASE_HINT}"
         if changeset.restores_secrets is not False:
             remedy += ". If the deploy fails, the value goes back unless you add --keep-secrets"
     _add_hazard(changeset, f"secret {name}", message, remedy)
@@ -188,11 +200,11 @@ def add_variable_hazards(changeset: Changeset) -> None:
                 f"service {change.Name}",
                 f"{', '.join(names)} changes, but a database reads such a variable only at its "
                 "first start: its data keeps the password that it has",
-                f"{_CHANGE_ON_SERVER}, or leave the variable as it is",
+                f"{_DATABASE_HINT}, or leave the variable as it is",
             )
 
 
-def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None:
+def add_registry_auth_hazards(changeset: Changeset, request: StackDeployRequest) -> None:
     """Add a hazard for each service that lacks valid credentials for its image's registry."""
     for name in request.DeniedServices:
         service = changeset.tx.services.find(name=name)
@@ -216,7 +228,7 @@ def add_login_hazards(changeset: Changeset, request: StackDeployRequest) -> None
         changeset.hazards.append(hazard)
 
 
-def _check_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
+def _reject_stale_variables(changeset: Changeset, current: Secret, data: bytes) -> None:
     """Reject an env file that has both new edits and credentials from before a rotation."""
     tx = changeset.tx
     if data == current.spec.Data or not _is_env_file(tx, current):
@@ -233,7 +245,7 @@ def _check_variables(changeset: Changeset, current: Secret, data: bytes) -> None
 def _is_env_file(tx: Transaction, current: Secret) -> bool:
     return any(
         source.name == current.spec.Name
-        for service in _list_users(tx, current)
+        for service in _list_consumers(tx, current)
         for source in find_env_files(service.spec.TaskTemplate, service.spec.Labels)
     )
 
@@ -283,7 +295,7 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
     return SavedContent(current.id, current.spec.Labels)
 
 
-def _keep_login(changeset: Changeset, saved: SavedService) -> SavedService:
+def _keep_registry_auth(changeset: Changeset, saved: SavedService) -> SavedService:
     service = changeset.tx.services.find(name=saved.spec.Name)
     if service is None or not service.registry_auth or not changeset.owns(service.spec.Labels):
         return saved
@@ -305,20 +317,20 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
             for old_id, newest in find_newest_versions(tx, spec.TaskTemplate).items()
         )
 
-    users = [service for service in _list_users(tx, current) if service.job is None]
-    return changeset.restores_secrets is None and bool(users) and all(map(has_data, users))
+    consumers = [service for service in _list_consumers(tx, current) if service.job is None]
+    return changeset.restores_secrets is None and bool(consumers) and all(map(has_data, consumers))
 
 
-def _list_users(tx: Transaction, current: Secret) -> list[Service]:
+def _list_consumers(tx: Transaction, current: Secret) -> list[Service]:
     """Return the services whose spec has any version of a secret, sorted by name."""
     older = list_older_versions(tx.secrets, current.spec.Name)
     ids = {current.id, *(version.id for version in older)}
-    users = [
+    consumers = [
         service
         for service in list_services_using(tx, ids)
         if any(reference.SecretID in ids for reference in list_secret_references(service.spec))
     ]
-    return sorted(users, key=lambda service: service.spec.Name)
+    return sorted(consumers, key=lambda service: service.spec.Name)
 
 
 def _has_persistent_data(spec: ServiceSpec) -> bool:

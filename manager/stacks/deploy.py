@@ -20,13 +20,13 @@ from manager.secrets.sources import find_source
 from manager.stacks.apply import apply_spec
 from manager.stacks.changeset import Changeset, describe_fault
 from manager.stacks.core.admission import check_deadline, check_stack_spec
-from manager.stacks.core.history import check_notes, find_matching, record_notes
+from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
 from manager.stacks.images import StackImages, check_request_images
-from manager.stacks.phases import divide_into_steps, rehearse_steps
+from manager.stacks.phases import divide_into_steps, simulate_steps
 from manager.stacks.transitions import start_revision
 from manager.state.core.errors import ChangeTooLarge
 from manager.state.core.query import View
@@ -53,12 +53,12 @@ from skep.api.types.stacks import (
 )
 
 _PLAN_ID_LENGTH: Final = 16
-_SUMMARY_NAMES: Final = 5
+_MAX_SUMMARY_NAMES: Final = 5
 _PAST_TENSE: Final = {"create": "created", "update": "updated", "remove": "removed"}
 
 
 class StackRefused(InvalidArgument):
-    """The stack has faults, and nothing was changed. The message has one line for each."""
+    """The stack is invalid, and nothing was changed. The message has one line per error."""
 
     def __init__(self, stack: str, faults: Sequence[str]) -> None:
         super().__init__("\n  ".join([f"stack {stack} was not changed:", *faults]))
@@ -89,7 +89,7 @@ class JobInProgress(Conflict):
 
 
 async def plan_stack(env: RolloutsEnv, request: StackDeployRequest) -> StackPlan:
-    """Return the changes and faults of a deploy, and change nothing. Errors: InvalidArgument."""
+    """Return a deploy's changes and errors, without applying it. Errors: InvalidArgument."""
     request = await _prepare_request(env, request)
     plan = await _plan(env, request, await check_request_images(env, request))
     try:
@@ -109,7 +109,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     check_notes(request.Message, request.Commit, request.CheckoutCommit)
     check_deadline(request.Deadline)
     if env.rights is not UNRESTRICTED:
-        _check_content_rights(env.store.view(), env.rights, stack)
+        _authorize_secret_access(env.store.view(), env.rights, stack)
         await _preauthorize(env, request)
     if not any(secret.Driver for secret in stack.Secrets):
         return request
@@ -128,7 +128,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     return replace(request, Spec=replace(stack, Secrets=secrets))
 
 
-def _check_content_rights(view: View, rights: Rights, stack: StackSpec) -> None:
+def _authorize_secret_access(view: View, rights: Rights, stack: StackSpec) -> None:
     """Deny access to other scopes' secrets and configs: a plan would confirm guessed values.
 
     Errors:  PermissionDenied.
@@ -156,7 +156,7 @@ async def _preauthorize(env: RolloutsEnv, request: StackDeployRequest) -> None:
 
 def _complete_for_dry_run(spec: SecretSpec) -> SecretSpec:
     """Return the result of `complete_spec`, but with a placeholder for a source's value."""
-    with suppress(InvalidSpec):  # the deploy reports it among the stack's faults
+    with suppress(InvalidSpec):  # the deploy reports it with the stack's other errors
         spec = move_options_to_labels(spec)
     source = find_source(spec)
     return spec if source is None or source.fetch is None else replace(spec, Data=b"-")
@@ -195,9 +195,9 @@ async def deploy_stack(
         changeset = Changeset(tx, stack, principal.author, env.rollout_collector())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         with tx.savepoint():
-            written = apply_spec(changeset, images.pin_request(request))
+            applied_request = apply_spec(changeset, images.pin_request(request))
             images.record(changeset)
-            phases = divide_into_steps(changeset, written, baseline)
+            phases = divide_into_steps(changeset, applied_request, baseline)
         plan_id = _compute_plan_id(changeset)
         if request.PlanID not in ("", plan_id):
             raise Conflict(
@@ -226,14 +226,14 @@ def _simulate_deploy(
     changeset = Changeset(tx, stack, "", collector)
     baseline = take_snapshot(tx, stack, uses_stable_side=True)
     with tx.savepoint():
-        written = apply_spec(changeset, images.pin_request(request))
+        applied_request = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
         changes = forecast_changes(changeset)
-        phases = divide_into_steps(changeset, written, baseline)
+        phases = divide_into_steps(changeset, applied_request, baseline)
     plan_id = _compute_plan_id(changeset)
     # Write the revision and all steps too, so that the size limit and authorization cover them.
     revision = start_revision(changeset, baseline, "", request.Deadline)
-    changeset.faults += rehearse_steps(tx, revision)
+    changeset.faults += simulate_steps(tx, revision)
     return StackPlan(
         Stack=stack,
         ID=plan_id,
@@ -249,12 +249,12 @@ def _simulate_deploy(
 def commit_changes(
     changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
 ) -> StackDeployResponse:
-    """Start a changeset's revision, unless nothing changes. Errors: StackRefused."""
+    """Start a revision for a changeset, unless nothing changes. Errors: StackRefused."""
     if changeset.faults:
         raise StackRefused(changeset.stack, changeset.faults)
     warnings = [*dict.fromkeys(changeset.warnings)]
     latest = find_latest(changeset.tx, changeset.stack)
-    is_current = latest is find_matching(changeset.tx, changeset.stack, baseline)
+    is_current = latest is find_matching_revision(changeset.tx, changeset.stack, baseline)
     is_unchanged = is_current and not changeset.changes and not changeset.watched
     if latest is not None and is_unchanged and latest.defaults is changeset.defaults:
         return StackDeployResponse(Revision=latest.number, IsUnchanged=True, Warnings=warnings)
@@ -289,6 +289,10 @@ def _summarize(changes: Sequence[StackChange]) -> str:
     parts = []
     for action, verb in _PAST_TENSE.items():
         names = [change.Name for change in changes if change.Action == action]
-        more = f" and {len(names) - _SUMMARY_NAMES} more" if len(names) > _SUMMARY_NAMES else ""
-        parts += [f"{verb} {', '.join(names[:_SUMMARY_NAMES])}{more}"] if names else []
+        more = (
+            f" and {len(names) - _MAX_SUMMARY_NAMES} more"
+            if len(names) > _MAX_SUMMARY_NAMES
+            else ""
+        )
+        parts += [f"{verb} {', '.join(names[:_MAX_SUMMARY_NAMES])}{more}"] if names else []
     return "; ".join(parts) or "recorded the stack as it was running"

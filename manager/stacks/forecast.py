@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.blocked_update import explain_lack_of_room
+from manager.orchestrator.core.blocked_update import explain_no_capacity
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.immediate import is_immediate
@@ -15,15 +15,15 @@ from manager.orchestrator.core.overlap import (
     explain_conflict,
     explain_no_overlap,
     find_exclusive_source,
+    receives_traffic,
     starts_first_by_default,
-    takes_traffic,
     with_safe_order,
 )
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.orchestrator.drain.core import budget
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.ended import has_ended_server, list_completed_tasks
+from manager.stacks.core.ended import has_exited_server, list_completed_tasks
 from manager.stacks.core.trial import forecast_tasks
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -37,8 +37,8 @@ from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.services import UpdateState
 from skep.api.types.stacks import StackChange, StackDefaults, TaskForecast
 
-_START_FIRST: Final = "`order: start-first` under `deploy.{config}`"
-_IF_SHARED: Final = "only if two tasks may write there at once (never for a database)"
+_START_FIRST_HINT: Final = "`order: start-first` under `deploy.{config}`"
+_SHARED_WRITE_CAVEAT: Final = "only if two tasks may write there at once (never for a database)"
 
 
 def forecast_changes(changeset: Changeset) -> list[StackChange]:
@@ -58,7 +58,7 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
 
 
 def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
-    """Return the forecast for each changed service, and add a fault for tasks without a node."""
+    """Return the forecast for each changed service, and add an error for unschedulable tasks."""
     tx = changeset.tx
     placed: list[Task] = []
     services = [tx.services.require(watched.id) for watched in changeset.watched]
@@ -79,7 +79,7 @@ def list_downtime_hazards(
     """Yield a hazard for each service whose running tasks all stop before a new one starts."""
     tx = changeset.tx
     services = list_services(tx, changeset.stack)
-    needed_ids = {
+    dependency_ids = {
         target.id
         for service in services
         for dependency in parse_dependencies(service.spec)
@@ -89,15 +89,15 @@ def list_downtime_hazards(
         forecast = forecasts.get(service.spec.Name)
         if forecast is None or not forecast.Replaced or service.job is not None:
             continue
-        has_clients = takes_traffic(service.spec) or service.id in needed_ids
+        has_clients = receives_traffic(service.spec) or service.id in dependency_ids
         if not has_clients or active_rollout(tx, service.id) is not None:
             continue
-        if (gap := _explain_downtime(changeset, service, forecast)) is not None:
+        if (why := _explain_downtime(changeset, service, forecast)) is not None:
             yield Hazard(
                 Kind=HazardKind.DOWNTIME.value,
                 Object=f"service {service.spec.Name}",
-                Message=f"requests fail until its new task runs: the old one stops first, {gap[0]}",
-                Remedy=gap[1],
+                Message=f"requests fail until its new task runs: the old one stops first, {why[0]}",
+                Remedy=why[1],
             )
 
 
@@ -111,8 +111,8 @@ def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
         is_up = any(map(is_target, tx.tasks.by(service=service.id)))
         if is_up or not count_wanted_tasks(tx, service):
             continue
-        is_done = list_completed_tasks(tx, service, tx.now_ns)
-        if not is_done or has_ended_server(tx, service, tx.now_ns):
+        completed_tasks = list_completed_tasks(tx, service, tx.now_ns)
+        if not completed_tasks or has_exited_server(tx, service, tx.now_ns):
             yield Hazard(
                 Kind=HazardKind.DOWNTIME.value,
                 Object=f"service {service.spec.Name}",
@@ -130,24 +130,26 @@ def _explain_downtime(
     is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
     overlaps = starts_first_by_default(tx, service)
     policy = get_service_policy(service, is_rollback=is_rollback, overlaps_by_default=overlaps)
-    if not _replaces_all(tx, service, forecast, policy):
+    if not _replaces_all_at_once(tx, service, forecast, policy):
         return None
     if policy.is_start_first:
-        cause = explain_lack_of_room(tx, service) if policy.may_stop_first else ""
+        cause = explain_no_capacity(tx, service) if policy.may_stop_first else ""
         return (f"because it {cause}", "add a node, or make room on one") if cause else None
-    start_first = _START_FIRST.format(config="rollback_config" if is_rollback else "update_config")
+    start_first = _START_FIRST_HINT.format(
+        config="rollback_config" if is_rollback else "update_config"
+    )
     source = find_exclusive_source(tx, service)
     if conflict := explain_conflict(tx, service) or (
         source and f"it writes to the volume {source}"
     ):
-        has_homes = changeset.defaults is StackDefaults.V0_4
+        pins_volumes = changeset.defaults is StackDefaults.V0_4
         remedy = "deploy when a short gap does no harm"
         # Suggest the label only for named volumes: an anonymous volume cannot be labelled.
         names = {mount.Source for mount in list_mounts(service.spec.TaskTemplate)}
-        if conflict.removeprefix("it writes to the volume ") in names and has_homes:
-            remedy += f"; {_IF_SHARED}, give the volume the label skep.volume=shared"
+        if conflict.removeprefix("it writes to the volume ") in names and pins_volumes:
+            remedy += f"; {_SHARED_WRITE_CAVEAT}, give the volume the label skep.volume=shared"
         elif conflict.startswith("it writes") and not source:
-            remedy += f"; {_IF_SHARED}, add {start_first}"
+            remedy += f"; {_SHARED_WRITE_CAVEAT}, add {start_first}"
         elif "host port" in conflict:
             remedy = "publish the port without `mode: host`, or run a task on each of several nodes"
         return f"because {conflict}", remedy
@@ -158,7 +160,7 @@ def _explain_downtime(
     return f"because {reason or 'its rollback order is stop-first'}", remedy
 
 
-def _replaces_all(
+def _replaces_all_at_once(
     tx: Transaction, service: Service, forecast: TaskForecast, policy: UpdateSettings
 ) -> bool:
     """Return whether a single update batch replaces all tasks that currently serve traffic."""

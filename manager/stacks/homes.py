@@ -1,7 +1,7 @@
 """Prepare a deploy's claims: adopt existing volumes, check placement, and report hazards.
 
-A claim binds data to a node, its *home*. *Sharers* are the services that mount the same data, and
-must therefore run on one node.
+A claim pins a volume or bind mount to a node, its *home*. *Sharers* are the services that mount the
+same data, and must therefore run on one node. A *hazard* is a risk that the plan shows to the user.
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.adoption import (
+    join_nodes,
     list_mounting_tasks,
-    list_nodes_in_use,
     list_nodes_with_copy,
-    name_nodes,
+    list_running_node_ids,
     predates_claim_release,
 )
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
 from manager.orchestrator.claims.core.choice import (
     count_tasks,
-    iter_nodes_with_room,
+    iter_nodes_with_capacity,
     list_suitable_nodes,
 )
 from manager.orchestrator.claims.core.hazards import (
@@ -32,7 +32,7 @@ from manager.orchestrator.claims.core.hazards import (
 from manager.orchestrator.claims.core.homes import (
     State,
     VolumeUser,
-    build_user,
+    build_volume_user,
     find_mount_claims,
     has_homes,
     is_on_shared_storage,
@@ -57,8 +57,11 @@ from skep.api.types.stacks import StackDefaults
 
 
 @dataclass(frozen=True, slots=True)
-class _Change:
-    """A stack's services by name, before and after a deploy; None marks a stateless service."""
+class _ServiceChanges:
+    """A stack's services by name, before and after a deploy; None marks a stateless service.
+
+    is_switch: this deploy enables volume pinning, by moving the stack to newer defaults.
+    """
 
     before: dict[str, VolumeUser | None]
     after: dict[str, VolumeUser | None]
@@ -66,7 +69,11 @@ class _Change:
 
     def is_unchanged(self, user: VolumeUser) -> bool:
         old = self.before.get(user.name)
-        return not self.is_switch and old is not None and _placement(old) == _placement(user)
+        return (
+            not self.is_switch
+            and old is not None
+            and _get_placement_key(old) == _get_placement_key(user)
+        )
 
 
 def prepare_volume_claims(
@@ -77,16 +84,18 @@ def prepare_volume_claims(
     Returns the old specs of renamed services, scaled to zero so that they release their data.
     """
     tx, stack = changeset.tx, changeset.stack
-    had_homes, gets_homes = has_homes(tx, stack), changeset.defaults is not StackDefaults.V0_3
+    was_pinned, pins_volumes = has_homes(tx, stack), changeset.defaults is not StackDefaults.V0_3
     stored = {service.spec.Name: service.spec for service in list_services(tx, stack)}
-    declared = {spec.Name: _with_mode(spec) for spec in specs}
-    change = _Change(
-        before={name: build_user(s, stack, has_homes=had_homes) for name, s in stored.items()},
+    declared = {spec.Name: _with_default_mode(spec) for spec in specs}
+    change = _ServiceChanges(
+        before={
+            name: build_volume_user(s, stack, has_homes=was_pinned) for name, s in stored.items()
+        },
         after={
-            name: build_user(spec, stack, has_homes=gets_homes)
+            name: build_volume_user(spec, stack, has_homes=pins_volumes)
             for name, spec in (declared if prunes else stored | declared).items()
         },
-        is_switch=gets_homes and not had_homes,
+        is_switch=pins_volumes and not was_pinned,
     )
     changeset.hazards += _iter_stack_hazards(changeset, change, specs)
     changeset.hazards += iter_hazards(tx, change.before, change.after, declared)
@@ -94,26 +103,26 @@ def prepare_volume_claims(
     seen: set[str] = set()
     for user in filter(None, map(change.after.get, declared)):
         with changeset.attempt("service", user.name):
-            if gets_homes and user.name not in seen:
+            if pins_volumes and user.name not in seen:
                 group = list_sharers(tx, user, planned)
                 seen.update(member.name for member in group)
                 _place_group(changeset, change, group)
-    stopped = [*_iter_handovers(changeset, change, declared.keys(), prunes=prunes)]
+    stopped = [*_iter_renamed_services(changeset, change, declared.keys(), prunes=prunes)]
     changeset.stopped_first = [spec.Name for spec in stopped]
     return stopped
 
 
 def check_new_services(changeset: Changeset) -> None:
     """Reject new services whose rollout strategy cannot work. Call this after the writes."""
-    tx, gets_homes = changeset.tx, changeset.defaults is not StackDefaults.V0_3
+    tx, pins_volumes = changeset.tx, changeset.defaults is not StackDefaults.V0_3
     for service in filter(None, map(tx.services.get, changeset.created_ids)):
         with changeset.attempt("service", service.spec.Name):
-            user = build_user(service.spec, changeset.stack, has_homes=gets_homes)
+            user = build_volume_user(service.spec, changeset.stack, has_homes=pins_volumes)
             changeset.warn("service", service.spec.Name, check_overlap(tx, service, user))
 
 
 def _iter_stack_hazards(
-    changeset: Changeset, change: _Change, specs: Sequence[ServiceSpec]
+    changeset: Changeset, change: _ServiceChanges, specs: Sequence[ServiceSpec]
 ) -> Iterator[Hazard]:
     tx, stack = changeset.tx, changeset.stack
     if changeset.defaults is not StackDefaults.V0_3:
@@ -137,7 +146,9 @@ def _iter_stack_hazards(
         )
 
 
-def _place_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> None:
+def _place_group(
+    changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeUser]
+) -> None:
     """Adopt the existing data of a group of sharers, or check that one node can run them all."""
     tx, first = changeset.tx, group[0]
     members = [user for user in group if user.name in change.after]
@@ -145,7 +156,7 @@ def _place_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUs
         return
     faults = [
         fault
-        for user, mount in _list_new_data(tx, change, members)
+        for user, mount in _iter_new_mounts(tx, change, members)
         if not find_mount_claims(tx, user, mount)
         and not is_on_shared_storage(tx, mount.source)
         and (fault := _adopt(changeset, group, user, mount))
@@ -155,8 +166,8 @@ def _place_group(changeset: Changeset, change: _Change, group: Sequence[VolumeUs
     changeset.faults += [f"service {first.name}: {fault}" for fault in dict.fromkeys(faults)]
 
 
-def _list_new_data(
-    state: State, change: _Change, members: Sequence[VolumeUser]
+def _iter_new_mounts(
+    state: State, change: _ServiceChanges, members: Sequence[VolumeUser]
 ) -> Iterator[tuple[VolumeUser, DataMount]]:
     for member in members:
         old = None if change.is_switch else change.before.get(member.name)
@@ -170,15 +181,15 @@ def _list_new_data(
 def _adopt(
     changeset: Changeset, group: Sequence[VolumeUser], user: VolumeUser, mount: DataMount
 ) -> str:
-    """Bind a mount's existing data to its node; return an error if it is on several nodes."""
+    """Pin a mount's existing data to its node; return an error if it is on several nodes."""
     tx = changeset.tx
     tasks = [] if mount.kind is DataKind.UNNAMED else list_mounting_tasks(tx, user, mount)
     if not mount.is_written:
-        # Read-only data needs a home only if it is a volume that exists on exactly one node.
+        # Pin read-only data only if it is a volume that exists on exactly one node.
         is_single = len(list_nodes_with_copy(tx, user, mount, tasks)) == 1
         if mount.kind is DataKind.FOLDER or not is_single:
             return ""
-    node_ids = in_use = list_nodes_in_use(tx, tasks)
+    node_ids = in_use = list_running_node_ids(tx, tasks)
     if not in_use:
         node_ids = [
             node_id
@@ -192,17 +203,17 @@ def _adopt(
         changeset.adopted.append(store_claim(tx, claim))
     if len(node_ids) <= 1:
         return ""
-    is_folder = mount.kind is DataKind.FOLDER
-    own_copy = (
+    is_bind_mount = mount.kind is DataKind.FOLDER
+    label_hint = (
         "the service the label skep.stateful=false"
-        if is_folder
+        if is_bind_mount
         else "the volume the label skep.volume=cache"
     )
     return (
         f"{describe_data(mount.source)} {'is in use' if in_use else 'exists'} on "
-        f"{name_nodes(tx, node_ids)}: name the node that has the data with `skep claim adopt "
-        f"{user.name if is_folder else mount.source} NODE`; or, if each node may have its own "
-        f"copy, give {own_copy}"
+        f"{join_nodes(tx, node_ids)}: name the node that has the data with `skep claim adopt "
+        f"{user.name if is_bind_mount else mount.source} NODE`; or, if each node may have its own "
+        f"copy, give {label_hint}"
     )
 
 
@@ -212,14 +223,16 @@ def _meets_constraints(changeset: Changeset, group: Sequence[VolumeUser], node_i
     return is_met(parse_constraints(constraints), changeset.tx.nodes.require(node_id))
 
 
-def _explain_unplaceable(changeset: Changeset, change: _Change, group: Sequence[VolumeUser]) -> str:
+def _explain_unplaceable(
+    changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeUser]
+) -> str:
     """Return why a group cannot share a node. A pinned group's capacity is checked by dry run."""
     tx = changeset.tx
     if claims := list_group_claims(tx, group):
         if len({claim.node_id for claim in claims}) > 1:
             return explain_split(tx, claims)
-        # Check constraints here when the stack is switching to homes: the scheduler's dry run does
-        # not see the switch yet, and pins only the services that use the claim directly.
+        # Check constraints here if this deploy enables volume pinning: the scheduler's dry run does
+        # not see that change yet, and pins only the services that use the claim directly.
         node = tx.nodes.get(claims[0].node_id) if change.is_switch else None
         if node is None or _meets_constraints(changeset, group, node.id):
             return ""
@@ -230,14 +243,14 @@ def _explain_unplaceable(changeset: Changeset, change: _Change, group: Sequence[
     if not any(needs_home(tx, user, mount) for user in group for mount in user.mounts):
         return ""
     nodes = list_suitable_nodes(tx, group)
-    if next(iter_nodes_with_room(tx, group, nodes), None) is not None:
+    if next(iter_nodes_with_capacity(tx, group, nodes), None) is not None:
         return ""
-    room = "has room for all, by their reservations, host ports and replicas for each node"
-    return explain_no_common_node(group, room if nodes else "meets all their constraints")
+    capacity_text = "has room for all, by their reservations, host ports and replicas for each node"
+    return explain_no_common_node(group, capacity_text if nodes else "meets all their constraints")
 
 
-def _iter_handovers(
-    changeset: Changeset, change: _Change, declared: Collection[str], *, prunes: bool
+def _iter_renamed_services(
+    changeset: Changeset, change: _ServiceChanges, declared: Collection[str], *, prunes: bool
 ) -> Iterator[ServiceSpec]:
     """Yield a scaled-to-zero spec per renamed service: pruning would free its data too late."""
     new = [user for name in declared if name not in change.before and (user := change.after[name])]
@@ -264,7 +277,7 @@ def _iter_handovers(
             break
 
 
-def _with_mode(spec: ServiceSpec) -> ServiceSpec:
+def _with_default_mode(spec: ServiceSpec) -> ServiceSpec:
     """Return the spec with the default mode (one replica) if it has none."""
     has_mode = spec.Mode != ServiceMode()
     return (
@@ -274,7 +287,7 @@ def _with_mode(spec: ServiceSpec) -> ServiceSpec:
     )
 
 
-def _placement(user: VolumeUser) -> object:
+def _get_placement_key(user: VolumeUser) -> object:
     """Return the parts of a service that decide where it can run."""
     placement = user.spec.TaskTemplate.Placement
     return user.in_slot(1).mounts, user.spec.Mode, placement.Constraints if placement else []

@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.stacks.changeset import Changeset
-from manager.stacks.services import inherit_from
+from manager.stacks.services import inherit_stored_fields
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import SavedService, StackSnapshot
@@ -25,7 +25,7 @@ class StackImages(Struct, frozen=True):
     admissions: Mapping[str, ImageAdmission]
 
     def check_kept(self, tx: Transaction) -> None:
-        """Check that images not re-verified are still unchanged. Errors: ImageChanged."""
+        """Check that images that skipped verification are unchanged. Errors: ImageChanged."""
         for name, admission in self.admissions.items():
             admission.check_kept(tx.services.find(name=name))
 
@@ -40,7 +40,7 @@ class StackImages(Struct, frozen=True):
         return replace(snapshot, services=services)
 
     def record(self, changeset: Changeset) -> None:
-        """Add the faults and warnings, and store the results with the written services."""
+        """Add errors and warnings to the changeset, and store each result on its service."""
         for name, admission in self.admissions.items():
             service = changeset.tx.services.find(name=name)
             if admission.is_refused:
@@ -54,15 +54,15 @@ class StackImages(Struct, frozen=True):
 
 
 async def check_request_images(env: TrustEnv, request: StackDeployRequest) -> StackImages:
-    """Check the images that a deploy would change. A tag keeps the digest that it is pinned to."""
+    """Check the images that a deploy would change. A pinned tag keeps its digest."""
     changes = [
         _to_change(env, SavedService(spec, request.RegistryAuth.get(spec.Name, "")))
         for spec in request.Spec.Services
     ]
-    return await _check(
+    return await _check_images(
         env,
         [
-            replace(c, spec=inherit_from(c.service.spec, c.spec)) if c.service else c
+            replace(c, spec=inherit_stored_fields(c.service.spec, c.spec)) if c.service else c
             for c in changes
         ],
     )
@@ -70,22 +70,28 @@ async def check_request_images(env: TrustEnv, request: StackDeployRequest) -> St
 
 async def check_snapshot_images(env: TrustEnv, snapshot: StackSnapshot) -> StackImages:
     """Check the images that a rollback would change."""
-    return await _check(env, [_to_change(env, saved) for saved in snapshot.services.values()])
+    return await _check_images(
+        env, [_to_change(env, saved) for saved in snapshot.services.values()]
+    )
 
 
 def _to_change(env: TrustEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
-    # Check rights here: an invalid service skips admission, but its image is still verified.
+    # Authorize here: an invalid service skips admission, but its image is still verified.
     if service is None or (
         env.rights is not UNRESTRICTED
         and not env.rights.allows("update", "service", get_owner(service))
     ):
         return ImageChange(saved.spec, saved.registry_auth)
-    is_moved = get_registry(saved.spec.TaskTemplate) != get_registry(service.spec.TaskTemplate)
-    stored_auth = "" if is_moved and env.rights is not UNRESTRICTED else service.registry_auth
+    is_new_registry = get_registry(saved.spec.TaskTemplate) != get_registry(
+        service.spec.TaskTemplate
+    )
+    stored_auth = (
+        "" if is_new_registry and env.rights is not UNRESTRICTED else service.registry_auth
+    )
     return ImageChange(saved.spec, saved.registry_auth or stored_auth, service)
 
 
-async def _check(env: TrustEnv, changes: Sequence[ImageChange]) -> StackImages:
+async def _check_images(env: TrustEnv, changes: Sequence[ImageChange]) -> StackImages:
     names = (change.spec.Name for change in changes)
     return StackImages(dict(zip(names, await check_changes(env, changes), strict=True)))

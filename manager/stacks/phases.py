@@ -19,7 +19,7 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
-from manager.stacks.core.hotfix import list_versions_of
+from manager.stacks.core.hotfix import list_related_version_ids
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
@@ -62,32 +62,35 @@ def divide_into_steps(
     changed = {name: services[name] for name in names}
     graph = build_graph(changeset.stack, [service.spec for service in services.values()])
     if tx.schema < FIELDS[StackRevision]["next_steps"]:
-        return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+        return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     # Also wait for gate jobs that an earlier deploy or another command has left running.
     running = [services[n] for n in sorted(graph.gates - changed.keys()) if changed]
     running = [job for job in running if not meets_condition(tx, job, Condition.COMPLETE)]
     steps = order_steps(graph, [*changed, *(job.spec.Name for job in running)])
     if not baseline.services and (len(steps) == 1 or changeset.defaults is StackDefaults.V0_3):
-        # Write everything at once: no earlier release is at risk, and scripts expect the services.
-        return _describe(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
+        # Write everything at once: no earlier release is at risk, and scripts expect the services
+        # to exist as soon as the deploy returns.
+        return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
     early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
-    shown = [*pulls, *_move_to_first_step(steps, early & changed.keys())]
-    phases = _describe(tx, shown, changed | {job.spec.Name: job for job in running})
+    displayed_steps = [*pulls, *_move_to_first_step(steps, early & changed.keys())]
+    phases = _to_planned_phases(
+        tx, displayed_steps, changed | {job.spec.Name: job for job in running}
+    )
     if pulls or len(steps) > 1:
         steps = _add_writes(changeset, request, steps, changed, early)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
         for job in running:
             changeset.watch(job.id)
-        changeset.steps = [*pulls, *(_with_versions(tx, step) for step in steps)]
+        changeset.steps = [*pulls, *(_with_spec_versions(tx, step) for step in steps)]
     return phases
 
 
 def write_step(
     tx: Transaction, revision: StackRevision, admit: Callable[[], None] = lambda: None
 ) -> tuple[StackRevision, list[str]]:
-    """Apply the current step's writes atomically; return the revision and any faults."""
+    """Apply the current step's writes atomically; return the revision and any errors."""
     step = revision.step
     if step is None or step.writes is None:
         return revision, []
@@ -95,7 +98,7 @@ def write_step(
     before = take_snapshot(tx, revision.stack, uses_stable_side=True)
     with changeset.attempt("phase", step.phase):
         write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
-        _mark_services(tx, revision, step, changeset.watched)
+        _copy_admission_results(tx, revision, step, changeset.watched)
         if changeset.faults:
             tx.undo()
         admit()
@@ -107,12 +110,12 @@ def write_step(
     return with_deployed_secrets(tx, revision) if keeps_secrets else revision, []
 
 
-def rehearse_steps(tx: Transaction, revision: StackRevision) -> list[str]:
-    """Write all steps of a new revision in their order, for a plan; return the first faults."""
+def simulate_steps(tx: Transaction, revision: StackRevision) -> list[str]:
+    """Dry-run a new revision's steps in order; return the errors of the first step that fails."""
     if not revision.has_pending_writes:
         return []
     while revision.next_steps:
-        revision, faults = write_step(tx, revision.in_next_step())
+        revision, faults = write_step(tx, revision.advance_to_next_step())
         if faults:
             return [f"{fault} (before the later phases: use two deploys)" for fault in faults]
     tx.stack_revisions.update(revision)
@@ -143,7 +146,11 @@ def _list_early_services(
     if baseline.services and all(policy.condition is RestartCondition.NONE for policy in policies):
         return set()
     new = changed.keys() - baseline.services.keys() - gates
-    return {name for name in new if graph.list_needed([name]).intersection(changed) <= new - gates}
+    return {
+        name
+        for name in new
+        if graph.collect_dependencies([name]).intersection(changed) <= new - gates
+    }
 
 
 def _move_to_first_step(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
@@ -167,7 +174,11 @@ def _add_writes(
     result = []
     for step in steps:
         services = [changed[name] for name in changed.keys() & {*step.services, *early}]
-        keys = unwritten if step is steps[-1] else unwritten & _list_used(changeset.tx, services)
+        keys = (
+            unwritten
+            if step is steps[-1]
+            else unwritten & _collect_object_keys(changeset.tx, services)
+        )
         checks = {
             name: changed[name].image_checks[-1]
             for kind, name in keys
@@ -178,12 +189,12 @@ def _add_writes(
     return result
 
 
-def _list_used(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
+def _collect_object_keys(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
     """Return these services, with their networks, secrets and configs."""
     keys = set()
     for spec in (service.spec for service in services):
         keys.add(("service", spec.Name))
-        for content in references.iter_contents(tx, spec):
+        for content in references.iter_secrets_and_configs(tx, spec):
             keys.add((get_kind(content).table.kind, get_original_name(content)))
         for attachment in (*spec.TaskTemplate.Networks, *spec.Networks):
             if network := tx.networks.get(attachment.Target):
@@ -216,13 +227,13 @@ def _undo_changes(
     changeset.tx.undo()
     for claim in changeset.adopted:
         store_claim(changeset.tx, claim)
-    rest = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
-    write_objects(rest, _filter_request(request, {("service", name) for name in unchanged}))
-    changeset.faults += rest.faults
-    changeset.watched, changeset.created_ids = rest.watched, []
+    auth_updates = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
+    write_objects(auth_updates, _filter_request(request, {("service", name) for name in unchanged}))
+    changeset.faults += auth_updates.faults
+    changeset.watched, changeset.created_ids = auth_updates.watched, []
 
 
-def _with_versions(tx: Transaction, step: DeployStep) -> DeployStep:
+def _with_spec_versions(tx: Transaction, step: DeployStep) -> DeployStep:
     """Record the current version of each service in a step, to detect concurrent changes."""
     assert step.writes is not None
     stored = {spec.Name: tx.services.find(name=spec.Name) for spec in step.writes.Spec.Services}
@@ -233,7 +244,7 @@ def _with_versions(tx: Transaction, step: DeployStep) -> DeployStep:
     return replace(step, pending=pending)
 
 
-def _describe(
+def _to_planned_phases(
     tx: Transaction, steps: Iterable[DeployStep], changed: dict[str, Service]
 ) -> list[PlannedPhase]:
     jobs = {name for name, s in changed.items() if s.job is not None and count_wanted_tasks(tx, s)}
@@ -268,7 +279,7 @@ def _without_rotated(
     return replace(request, Spec=replace(spec, Secrets=secrets, Configs=configs))
 
 
-def _mark_services(
+def _copy_admission_results(
     tx: Transaction, revision: StackRevision, step: DeployStep, written: Iterable[WatchedService]
 ) -> None:
     """Copy the original request's image checks and confinement to the written services."""
@@ -290,7 +301,7 @@ def _with_changes(
     replaced_ids = {c.id for c in before.contents} - {c.id for c in after.contents}
     replaced_ids.difference_update(revision.pruned_ids)
     # Map these ids to the baseline's versions, which are older if this deploy replaced another.
-    replaced_ids = list_versions_of(tx, baseline.contents, replaced_ids)
+    replaced_ids = list_related_version_ids(tx, baseline.contents, replaced_ids)
     own_names = names.difference(revision.inherited_names)
     old_services = {name: before.services[name] for name in own_names & before.services.keys()}
     new_services = {name: after.services[name] for name in names & after.services.keys()}

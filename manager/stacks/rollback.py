@@ -15,11 +15,11 @@ from manager.stacks.core.ended import iter_rerun_hazards
 from manager.stacks.core.history import (
     ROLLBACK_SUMMARY,
     check_notes,
-    find_matching,
+    find_matching_revision,
     iter_removals,
     list_predecessors,
     record_notes,
-    reword_contents,
+    reword_for_rollback,
 )
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
@@ -47,7 +47,7 @@ from skep.api.types.stacks import (
 async def plan_rollback(
     env: TrustEnv, stack: str, request: StackRollbackRequest
 ) -> StackRollbackPlan:
-    """Return the changes and faults of a rollback. Errors: NotFound, DeployInProgress."""
+    """Return the changes and errors of a rollback. Errors: NotFound, DeployInProgress."""
     check_deadline(request.Deadline)
     simulate = partial(_simulate_rollback, stack=stack, request=request)
     snapshot, plan = await env.store.dry_run(partial(simulate, images=StackImages({})))
@@ -63,7 +63,7 @@ async def plan_rollback(
 async def roll_back_stack(
     env: TrustEnv, stack: str, request: StackRollbackRequest, principal: Principal
 ) -> StackDeployResponse:
-    """Deploy an earlier revision again. Without a number, undo a deploy in progress instead.
+    """Redeploy an earlier revision. If none is specified, abort any deploy in progress instead.
 
     Errors:  NotFound, StackRefused, InvalidArgument, DeployInProgress.
     """
@@ -96,7 +96,7 @@ async def roll_back_stack(
         images.record(changeset)
         summary = f"{ROLLBACK_SUMMARY}{target.number}"
         response = commit_changes(changeset, baseline, summary, request.Deadline)
-        changes = reword_contents(response.Changes, changeset.defaults)
+        changes = reword_for_rollback(response.Changes, changeset.defaults)
         return replace(response, Changes=changes, Hazards=plan.Hazards, Defaults=changeset.defaults)
 
     return await env.store.update(lambda tx: record_notes(tx, stack, change(tx), request))
@@ -111,8 +111,8 @@ def _simulate_rollback(
         return StackSnapshot(), _simulate_abort(tx, stack, request)
     check_idle(tx, stack)
     changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
-    present = take_snapshot(tx, stack, uses_stable_side=True)
-    target = _find_rollback_target(tx, stack, request.Revision, present)
+    current = take_snapshot(tx, stack, uses_stable_side=True)
+    target = _find_rollback_target(tx, stack, request.Revision, current)
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(tx, stack, request)
     images.record(changeset)
@@ -157,7 +157,7 @@ def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
     return StackRollbackPlan(
         Stack=changeset.stack,
         Revision=number,
-        Changes=reword_contents(changes, changeset.defaults),
+        Changes=reword_for_rollback(changes, changeset.defaults),
         Warnings=[*dict.fromkeys(changeset.warnings)],
         Errors=changeset.faults,
         Hazards=changeset.list_hazards(),
@@ -176,14 +176,14 @@ def _abort(tx: Transaction, stack: str, author: str) -> int:
 
 
 def _find_rollback_target(
-    tx: Transaction, stack: str, number: int, present: StackSnapshot
+    tx: Transaction, stack: str, number: int, current: StackSnapshot
 ) -> StackRevision:
     """Return revision `number`, or by default the revision deployed before the latest change."""
     revisions = list_revisions(tx, stack)
     if not revisions:
         raise NotFound(f"stack {stack} has no history: only `skep stack deploy` records one")
     deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
-    is_current = revisions[-1] is find_matching(tx, stack, present)
+    is_current = revisions[-1] is find_matching_revision(tx, stack, current)
     earlier = list_predecessors(deployed) if is_current else deployed
     candidates = [r for r in deployed if r.number == number] if number else earlier
     if not candidates:

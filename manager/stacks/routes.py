@@ -75,7 +75,7 @@ async def get_stack_diff(name: str, env: Env, query: Query, request: Request) ->
 
 @router.post("/stacks/{name}/plan", openapi_extra=describe(StackPlan))
 async def post_stack_plan(name: str, env: Env, deploy: _DeployBody) -> JsonResponse:
-    """Show the changes and faults of a deploy, without changing anything."""
+    """Show the changes and errors of a deploy, without changing anything."""
     _check_name(name, deploy)
     return JsonResponse(await plan_stack(env, deploy))
 
@@ -84,7 +84,7 @@ async def post_stack_plan(name: str, env: Env, deploy: _DeployBody) -> JsonRespo
 async def post_stack_deploy(
     name: str, env: Env, request: Request, deploy: _DeployBody
 ) -> JsonResponse:
-    """Start a deploy: 400 with all faults if there are any, 409 during another deploy."""
+    """Start a deploy: 400 with all errors if the stack is invalid, 409 during another deploy."""
     _check_name(name, deploy)
     response = await deploy_stack(env, deploy, get_principal(request.scope))
     return JsonResponse(response)
@@ -101,7 +101,7 @@ async def post_stack_rollback(
 
 @router.post("/stacks/{name}/rollback/plan", openapi_extra=describe(StackRollbackPlan))
 async def post_stack_rollback_plan(name: str, env: Env, rollback: _RollbackBody) -> JsonResponse:
-    """Show the changes, hazards and faults of a rollback, without changing anything."""
+    """Show the changes, hazards and errors of a rollback, without changing anything."""
     return JsonResponse(await plan_rollback(env, name, rollback))
 
 

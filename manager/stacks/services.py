@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.admission import check_writers
+from manager.orchestrator.claims.core.admission import check_write_hazards
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.overlap import keep_unset_order
 from manager.orchestrator.core.spec_versions import keep_count, with_new_spec
@@ -12,12 +12,12 @@ from manager.orchestrator.core.updater import is_updating
 from manager.rollouts.core.changes import store_rollout, supersede_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.services.core.services import check_service_spec
-from manager.services.core.spec_diff import diff_specs, keep_equivalent_tasks
+from manager.services.core.spec_diff import diff_specs, keep_equivalent_template
 from manager.services.create import add_service
 from manager.services.references import resolve_networks
 from manager.services.update import check_replacement, manual_rollback_status, store_update
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.ended import has_ended_server
+from manager.stacks.core.ended import has_exited_server
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.progress import has_stalled
 from manager.state.core.service_spec import normalize_spec
@@ -61,9 +61,9 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     if service is None:
         _create(changeset, SavedService(spec, saved.registry_auth))
         return
-    spec = keep_count(service, inherit_from(service.spec, resolve_networks(tx, spec)))
-    spec = keep_equivalent_tasks(service.spec, spec)
-    if spec.TaskTemplate == service.spec.TaskTemplate and has_ended_server(tx, service, tx.now_ns):
+    spec = keep_count(service, inherit_stored_fields(service.spec, resolve_networks(tx, spec)))
+    spec = keep_equivalent_template(service.spec, spec)
+    if spec.TaskTemplate == service.spec.TaskTemplate and has_exited_server(tx, service, tx.now_ns):
         forced = replace(spec.TaskTemplate, ForceUpdate=spec.TaskTemplate.ForceUpdate + 1)
         spec = replace(spec, TaskTemplate=forced)
     registry_auth = saved.registry_auth or service.registry_auth
@@ -83,11 +83,11 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
         changeset.collector,
         skips_rollout=changeset.skips_canary,
     )
-    changeset.hazards += check_writers(tx, service, updated)
+    changeset.hazards += check_write_hazards(tx, service, updated)
     rollout = active_rollout(tx, service.id)
-    is_empty = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
+    has_no_replicas = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
     # Complete a rollout without replicas at once, unless the autoscaler will add its first task.
-    if rollout is not None and is_empty and not is_scaled_automatically(spec):
+    if rollout is not None and has_no_replicas and not is_scaled_automatically(spec):
         store_rollout(tx, replace(rollout, state=RolloutState.COMPLETED, reason="no replicas"))
         rollout, warnings = None, []  # the rollout's warnings no longer apply
     changeset.warn("service", spec.Name, warnings)
@@ -99,7 +99,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
 def restore_service(changeset: Changeset, saved: SavedService) -> None:
     """Restore a service's saved spec, following its rollback config, without a canary.
 
-    A job gets its spec, but does not run: an old migration could destroy newer data.
+    A job's spec is restored, but the job is not run: an old migration could destroy newer data.
     Errors:  those of `roll_back_service`.
     """
     tx = changeset.tx
@@ -107,10 +107,10 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     if service is None:
         _create(changeset, saved)
         created = tx.services.require(changeset.created_ids[-1])
-        tx.services.update(_without_new_run(created))
+        tx.services.update(_with_run_skipped(created))
         return
     spec = keep_count(service, resolve_networks(tx, saved.spec))
-    spec = keep_equivalent_tasks(service.spec, spec)
+    spec = keep_equivalent_template(service.spec, spec)
     fields = _diff(tx, service.spec, spec)
     if not fields and (service.job is not None or not has_stalled(tx, service, tx.now_ns)):
         _watch_if_updating(changeset, service)
@@ -126,7 +126,7 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     elif meets_condition(tx, replace(restored, job=service.job), Condition.COMPLETE):
         restored = replace(restored, job=service.job)
     else:
-        restored = _without_new_run(restored)
+        restored = _with_run_skipped(restored)
     rollout = active_rollout(tx, service.id)
     restored = tx.services.update(restored)
     record_revision(tx, service, restored, changeset.author)
@@ -178,7 +178,7 @@ def _create(changeset: Changeset, saved: SavedService) -> None:
     changeset.watch(service_id)
 
 
-def _without_new_run(service: Service) -> Service:
+def _with_run_skipped(service: Service) -> Service:
     """Return the job with its new run skipped (counted as complete), unless it is a cron job."""
     if service.job is None or SCHEDULE.is_set(service.spec.Labels):
         return service
@@ -190,8 +190,8 @@ def _watch_if_updating(changeset: Changeset, service: Service) -> None:
         changeset.watch(service.id)
 
 
-def inherit_from(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
-    """Keep the fields that a stack file lacks: the count of forced updates, and a pinned digest."""
+def inherit_stored_fields(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """Copy the fields that a stack file cannot set from `old`: ForceUpdate and a pinned digest."""
     template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
     before, after = old.TaskTemplate.ContainerSpec, template.ContainerSpec
     tag, is_pinned, _ = ("" if before is None else before.Image).partition("@")
@@ -218,12 +218,12 @@ def _diff(tx: Transaction, old: ServiceSpec, new: ServiceSpec) -> list[FieldChan
     fields = diff_specs(with_network_names(tx, old), with_network_names(tx, new))
     return [
         FieldChange(field.Path.rpartition(".")[0], "(old content)", "(new content)")
-        if _is_content_id(field)
+        if _is_version_id_field(field)
         else field
         for field in fields
-        if not _is_content_id(field) or (field.Old and field.New)
+        if not _is_version_id_field(field) or (field.Old and field.New)
     ]
 
 
-def _is_content_id(field: FieldChange) -> bool:
+def _is_version_id_field(field: FieldChange) -> bool:
     return field.Path.endswith(("].SecretID", "].ConfigID"))

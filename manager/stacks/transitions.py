@@ -8,7 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from manager.access.admission import changes
-from manager.gateway.core.ca_labels import check_ca_labels
+from manager.gateway.core.ca_labels import check_ca_references
 from manager.networks.operations import delete_network
 from manager.secrets.core.versions import remove_version, retire_version
 from manager.secrets.operations import check_unused
@@ -17,14 +17,14 @@ from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
 from manager.stacks.contents import get_kind
 from manager.stacks.core.failed_tasks import is_failure
-from manager.stacks.core.history import add_revision, find_matching, trim_history
-from manager.stacks.core.hotfix import list_written, mark_superseded, take_over
+from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
+from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
 from manager.stacks.core.members import list_contents, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
@@ -41,14 +41,18 @@ _ROLLBACK_AUTHOR = "failed deploy"
 def start_revision(
     changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
 ) -> StackRevision:
-    """Store the revision for a changeset. `baseline` is the stack as it was before.
+    """Store the revision for a changeset. `baseline` is the stack before these changes.
 
     If other commands changed the stack, that state is recorded first, as a rollback target.
     """
     tx, stack = changeset.tx, changeset.stack
     if replaced := changeset.replaced:
         store_revision(tx, replaced, mark_superseded(replaced, changeset.author, tx.now_ns))
-    elif baseline.services and changeset.changes and find_matching(tx, stack, baseline) is None:
+    elif (
+        baseline.services
+        and changeset.changes
+        and find_matching_revision(tx, stack, baseline) is None
+    ):
         drift_revision = StackRevision(
             id="",
             stack=stack,
@@ -82,7 +86,7 @@ def start_revision(
 
 
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
-    """Take the next step of a stack's deploy, if one is due.
+    """Advance a stack's deploy to its next state or step, if it is ready to.
 
     failed_tasks: the failed tasks with their output, if the caller expects a failure; else None.
     """
@@ -113,7 +117,7 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
     if revision.state is DeployState.SUPERSEDED:
         return
     is_deployed = revision.state is DeployState.DEPLOYED
-    if in_use := _clean_up(
+    if in_use := _remove_objects(
         tx, revision, revision.pruned_ids if is_deployed else revision.created_ids
     ):
         note = f"not removed, because they are in use: {', '.join(in_use)}"
@@ -125,15 +129,19 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
 def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Start a step's pulls, or apply its writes. Fail the deploy if they are now rejected."""
     create_pull_tasks(tx, revision, new_object_id)
-    revision, faults = write_step(tx, revision, partial(_admit, tx, revision, is_undo=False))
+    revision, faults = write_step(
+        tx, revision, partial(_authorize_writes, tx, revision, is_undo=False)
+    )
     return fail(revision, "; ".join(faults), tx.now_ns) if faults else revision
 
 
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
-    """Restore as much as possible. New services are removed first, to free ports and hosts."""
+    """Undo a deploy, best-effort. New services are removed first, to free ports and host names."""
     _remove_services(tx, revision, revision.created_ids)
-    changeset = Changeset(tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_admit, tx, revision))
-    names = list_written(revision)
+    changeset = Changeset(
+        tx, revision.stack, _ROLLBACK_AUTHOR, admit=partial(_authorize_writes, tx, revision)
+    )
+    names = list_written_services(revision)
     written = {name: saved for name, saved in revision.baseline.services.items() if name in names}
     baseline = replace(revision.baseline, services=written)
     apply_baseline(changeset, baseline, revision.meta.created_ns)
@@ -161,7 +169,7 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
     )
 
 
-def _admit(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
+def _authorize_writes(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
     """Authorize the writes of a savepoint: ownership may have changed since the request."""
     if revision.entitlements is not None:
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
@@ -173,10 +181,12 @@ def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Colle
             _try_removal(tx, revision, partial(delete_service, tx, service))
 
 
-def _clean_up(tx: Transaction, revision: StackRevision, object_ids: Collection[str]) -> list[str]:
+def _remove_objects(
+    tx: Transaction, revision: StackRevision, object_ids: Collection[str]
+) -> list[str]:
     """Remove these objects and old versions of pruned secrets; return the names still in use.
 
-    A removed secret that a kept revision needs is retained as an older version.
+    A removed secret that a revision still references is retained as an older version.
     """
     _remove_services(tx, revision, object_ids)
     in_use = [
@@ -186,10 +196,12 @@ def _clean_up(tx: Transaction, revision: StackRevision, object_ids: Collection[s
     ]
     services = list_services(tx, revision.stack)
     specs = [spec for s in services for spec in (s.spec, s.previous_spec) if spec is not None]
-    spared_ids = {id_ for spec in specs for id_ in secret_and_config_ids(spec.TaskTemplate)}
+    referenced_ids = {
+        id_ for spec in specs for id_ in list_secret_and_config_ids(spec.TaskTemplate)
+    }
     for content in list_contents(tx, revision.stack):
         is_listed = content.id in object_ids
-        if is_listed or (_is_pruned(tx, content) and content.id not in spared_ids):
+        if is_listed or (_is_pruned(tx, content) and content.id not in referenced_ids):
             is_removed = _try_removal(tx, revision, partial(_remove_content, tx, content))
             in_use += [content.spec.Name] if is_listed and not is_removed else []
     return in_use
@@ -204,7 +216,7 @@ def _try_removal(tx: Transaction, revision: StackRevision, remove: Callable[[], 
     try:
         with tx.savepoint():
             remove()
-            _admit(tx, revision)
+            _authorize_writes(tx, revision)
     except SkepError:
         return False
     return True
@@ -217,4 +229,4 @@ def _remove_content(tx: Transaction, content: Secret | Config) -> None:
         remove_version(tx, kind.table, content)
     elif not is_older_version(content):
         retire_version(tx, kind.table, content)
-    check_ca_labels(tx, content.spec.Name)
+    check_ca_references(tx, content.spec.Name)

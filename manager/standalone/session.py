@@ -15,7 +15,7 @@ import structlog
 from protos.skep.v1.dispatcher_pb2 import ApiValue, HeartbeatRequest, SessionMessage, SessionRequest
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.nodes import NO_ENGINE, EngineDescription, NodeDescription, Platform
-from skep.api.wire_version import version_plugins
+from skep.api.wire_version import build_version_plugins
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 from skep.process.tasks import wait_first
@@ -107,7 +107,7 @@ def _describe_node() -> ApiValue:
         Hostname=socket.gethostname(),
         Platform=Platform(platform.machine(), "linux"),
         Engine=EngineDescription(
-            EngineVersion=installed_version(), Plugins=[*version_plugins(), NO_ENGINE]
+            EngineVersion=installed_version(), Plugins=[*build_version_plugins(), NO_ENGINE]
         ),
     )
     return ApiValue(version=1, msgpack=msgspec.msgpack.encode(description))

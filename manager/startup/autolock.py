@@ -92,7 +92,7 @@ class AutolockWatcher:
         self._clock = clock
         self._auto_unlock = auto_unlock
         self._announce = announce
-        self._shown_digest = ""
+        self._fetched_digest = ""
         self._changed = Notifier()
 
     def is_adopted(self, unlock_key: bytes) -> bool:
@@ -100,13 +100,13 @@ class AutolockWatcher:
         return _digest(unlock_key) == _digest(self._keys.unlock_key)
 
     async def adopt(self, unlock_key: bytes) -> None:
-        """Lock all reachable managers with a key that a client has seen; wait a limited time."""
+        """Lock all reachable managers with a key that a client has fetched, with a timeout."""
         digest = _digest(unlock_key)
         await asyncio.gather(self.adopt_locally(digest), self._announce(digest))
 
     async def adopt_locally(self, digest: str) -> None:
-        """Lock this manager with the key that has this digest; wait a limited time."""
-        self._shown_digest = digest
+        """Lock this manager with the key that has this digest, with a timeout."""
+        self._fetched_digest = digest
         self._changed.notify()
         await wait_first(
             self._changed.wait_for(lambda: _digest(self._keys.unlock_key) == digest),
@@ -125,15 +125,15 @@ class AutolockWatcher:
                     await anext(changes)
 
     async def _reconcile(self) -> None:
-        await self._wait_until_current()
+        await self._wait_until_caught_up()
         key = self._cluster_key()
         if key and not self._keys.is_locked_by(key):
-            await self._wait_until_shown(key)
+            await self._wait_until_fetched(key)
         # If the cluster's key changed during the wait, the next round waits for the new one.
         if key is not None and key == self._cluster_key():
             await self._apply_key(key)
 
-    async def _wait_until_current(self) -> None:
+    async def _wait_until_caught_up(self) -> None:
         """Wait until the local state is up to date.
 
         A manager that is catching up replays all previous unlock keys. If it stopped just after
@@ -168,7 +168,7 @@ class AutolockWatcher:
             await self._consensus.reseal()
             await finish_in_thread(self._keys.delete_keys_before, newest)
 
-    async def _wait_until_shown(self, key: bytes) -> None:
+    async def _wait_until_fetched(self, key: bytes) -> None:
         """Wait until a client has received the key, the key is replaced, or the wait times out."""
 
         async def wait_for_other_key() -> None:
@@ -177,7 +177,7 @@ class AutolockWatcher:
                     await anext(changes)
 
         await wait_first(
-            self._changed.wait_for(lambda: self._shown_digest == _digest(key)),
+            self._changed.wait_for(lambda: self._fetched_digest == _digest(key)),
             wait_for_other_key(),
             self._clock.sleep(_KEY_FETCH_TIMEOUT_S),
         )

@@ -12,7 +12,7 @@ from manager.ca.change import (
     without_signing_key,
 )
 from manager.ca.issue import CaEnv
-from manager.gateway.core.ca_labels import check_changed_cas
+from manager.gateway.core.ca_labels import check_ca_label_changes
 from manager.rollouts.core.changes import refresh_update_states
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
@@ -53,7 +53,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     check_and_log_labels(
         new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels], level=get_level(env.store.view())
     )
-    check_changed_cas(env.store.view(), new_spec.Labels)
+    check_ca_label_changes(env.store.view(), new_spec.Labels)
     ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)
     updated = replace(

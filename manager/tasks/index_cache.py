@@ -14,19 +14,19 @@ from manager.state.interface import Store
 from manager.tasks.core.index import TaskIndex
 from skep.process.time_slice import TimeSlice
 
-_IDLE_S: Final = 120.0
+_IDLE_TIMEOUT_S: Final = 120.0
 _TASKS_PER_STEP: Final = 100
 _STEPS_PER_REPORT: Final = 30
 _FREQUENT_S: Final = 6.0
-# The task counts at which reports build the index. With fewer tasks, direct counting is fast
-# enough; with more, the index uses too much memory.
-_WORTHWHILE_TASKS: Final = range(1_000, 150_000)
+# Status reports build the index only in this range of task counts. With fewer tasks, direct
+# counting is fast enough; with more, the index uses too much memory.
+_TASK_COUNT_RANGE: Final = range(1_000, 150_000)
 
 
 class TaskIndexCache:
     """A manager's `TaskIndex`. Only requests update it, so it costs nothing when idle."""
 
-    def __init__(self, idle_s: float = _IDLE_S) -> None:
+    def __init__(self, idle_s: float = _IDLE_TIMEOUT_S) -> None:
         self.is_built = False
         self._idle_s = idle_s
         self._index: TaskIndex | None = None
@@ -36,7 +36,7 @@ class TaskIndexCache:
 
     @asynccontextmanager
     async def open(self, store: Store) -> AsyncIterator[tuple[View, TaskIndex]]:
-        """Yield the store's view and the index, which matches it until the block ends.
+        """Yield the store's view and an index that is consistent with it until the block ends.
 
         The index holds all scopes: read only the services that the view lists.
         """
@@ -45,14 +45,15 @@ class TaskIndexCache:
             yield view, await self._update(view, count())
 
     async def try_update(self, store: Store) -> bool:
-        """Return whether `open` is cheap now, for a report that also works without the index.
+        """Update the index for a limited time; return whether it is ready, so `open` is cheap.
 
-        A single report is not worth building the index. Frequent reports each build a part of it.
+        For status reports, which also work without the index. A single report does not justify
+        building it; frequent reports build it incrementally.
         """
         now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
         self._last_report_s = now_s
         is_frequent = now_s - previous_s < _FREQUENT_S
-        is_worthwhile = is_frequent and len(store.view().unfiltered.tasks) in _WORTHWHILE_TASKS
+        is_worthwhile = is_frequent and len(store.view().unfiltered.tasks) in _TASK_COUNT_RANGE
         if (self._index is not None or is_worthwhile) and not self._lock.locked():
             async with self._lock:
                 await self._update(store.view(), range(_STEPS_PER_REPORT))
@@ -64,9 +65,9 @@ class TaskIndexCache:
         self._expiry = asyncio.get_running_loop().call_later(self._idle_s, self._free)
         index = self._index = self._index or TaskIndex()
         time_slice = TimeSlice()
-        index.move_to(view)
+        index.switch_view(view)
         for _ in steps:
-            if not index.update_some(_TASKS_PER_STEP):
+            if not index.refresh_stale(_TASKS_PER_STEP):
                 self.is_built = self._index is index
                 return index
             await time_slice.yield_if_over()

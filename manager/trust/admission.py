@@ -52,7 +52,7 @@ class TrustEnv(ClusterEnv):
 
 
 class PolicyChanged(NotDone):
-    """The images were checked under another policy. The request is retried."""
+    """The policy changed after the images were checked. The request is retried."""
 
     def __init__(self) -> None:
         super().__init__("the trust policy changed during the request: try again")
@@ -80,7 +80,7 @@ class ImageAdmission(Struct, frozen=True):
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
     kept:       the image that was not checked, because the service already uses it.
-    reminder:   a warning if the kept image has failed a check, or its signature has expired.
+    reminder:   a warning if the `kept` image has failed a check, or its signature has expired.
     """
 
     policy: TrustPolicy | None
@@ -108,7 +108,7 @@ class ImageAdmission(Struct, frozen=True):
         return with_image(spec, self.check.image)
 
     def check_kept(self, service: Service | None) -> None:
-        """Check that a service still has the kept image. Errors: ImageChanged."""
+        """Check that a service still uses the unchecked image. Errors: ImageChanged."""
         if self.kept and (service is None or get_image(service.spec) != self.kept):
             raise ImageChanged
 
@@ -135,7 +135,7 @@ async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[I
         or ImageAdmission(
             policy,
             kept=get_image(change.spec),
-            reminder=_describe_kept_image(policy, change, mirrors, now_ns),
+            reminder=_describe_unchanged_image(policy, change, mirrors, now_ns),
         )
         for index, change in enumerate(changes)
     ]
@@ -160,7 +160,7 @@ async def check_images(
             await check_user_registry(env, reference)
     deadline_s = asyncio.get_running_loop().time() + TIMEOUT_S
     semaphore = asyncio.Semaphore(_MAX_CONCURRENT_CHECKS)
-    results: dict[tuple[Reference, str], asyncio.Task[SignedImage | str]] = {}
+    verifications: dict[tuple[Reference, str], asyncio.Task[SignedImage | str]] = {}
 
     async def verify(reference: Reference, auth: str, rule: RuleMatch) -> SignedImage | str:
         async with semaphore:
@@ -175,9 +175,9 @@ async def check_images(
         if stored and rule.accepts(stored.fingerprint, stored.expires_ns, env.store.now_ns()):
             return ImageAdmission(policy, image, rule, stored)
         key = reference, change.auth
-        if key not in results:
-            results[key] = group.create_task(verify(*key, rule))
-        result = _to_check(image, reference, rule, await results[key])
+        if key not in verifications:
+            verifications[key] = group.create_task(verify(*key, rule))
+        result = _build_image_check(image, reference, rule, await verifications[key])
         return ImageAdmission(policy, image, rule, result)
 
     async with asyncio.TaskGroup() as group:
@@ -206,7 +206,7 @@ async def try_verify(
 
 
 def has_new_image(change: ImageChange) -> bool:
-    """Return whether a change creates a service, or gives it another image."""
+    """Return whether a change creates a service or replaces its image."""
     return change.service is None or get_image(change.service.spec) != get_image(change.spec)
 
 
@@ -222,7 +222,7 @@ async def run_verifier_standby(
         )
 
 
-def _describe_kept_image(
+def _describe_unchanged_image(
     policy: TrustPolicy, change: ImageChange, mirrors: Sequence[str], now_ns: int
 ) -> str:
     """Return a warning if an unchanged image failed its last check or its signature expired."""
@@ -235,7 +235,7 @@ def _describe_kept_image(
     return describe_expiry(check, now_ns)
 
 
-def _to_check(
+def _build_image_check(
     image: str, reference: Reference, rule: RuleMatch, result: SignedImage | str
 ) -> ImageCheck:
     if isinstance(result, str):

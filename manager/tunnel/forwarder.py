@@ -28,8 +28,8 @@ from skep.api.access.table import find_operation
 from skep.api.cluster_errors import REMEMBERED_EXECS, ExecInterrupted
 from skep.api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
 from skep.api.http.access_middleware import AccessMiddleware
-from skep.api.http.bodies import EncodedJsonResponse, while_connected
-from skep.api.http.principals import delegate_record, get_access_request
+from skep.api.http.bodies import EncodedJsonResponse, cancel_on_disconnect
+from skep.api.http.principals import delegate_audit, get_access_request
 from skep.api.http.rendering import redact
 from skep.api.types.nodes import NodeState
 
@@ -85,7 +85,7 @@ class TunnelForwarder:
                 self._interrupted_execs.append(ref)
 
         with closing(await self._open(request, task, head)) as stream:
-            delegate_record(scope)
+            delegate_audit(scope)
             relay = RequestRelay(request, stream, self._get_node_name(task))
             response = await relay.build_response(
                 await relay.read_response_head(body_follows=head.body_follows),
@@ -139,7 +139,7 @@ class TunnelForwarder:
                 raise Unavailable("it is down")
             if is_unreachable(node):
                 raise Unavailable("it does not answer")
-            return await while_connected(request, self._tunnels.open(task.node_id, head))
+            return await cancel_on_disconnect(request, self._tunnels.open(task.node_id, head))
         except SkepError as error:
             kind = Conflict if isinstance(error, Conflict) else Unavailable
             raise kind(

@@ -19,7 +19,7 @@ from protos.tunnel import StreamBroken, TunnelStream, headers_to_wire
 from skep.api.access.principal import encode_principal
 from skep.api.errors import Internal, Unavailable
 from skep.api.frames import Stream, pack_frame
-from skep.api.http.bodies import StreamResponse, read_body, while_connected
+from skep.api.http.bodies import StreamResponse, cancel_on_disconnect, read_body
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import get_principal
 from skep.api.http.splice import splice
@@ -71,7 +71,7 @@ class RequestRelay:
         """Send the request's body, and return the response's head. Errors: ConnectionLost."""
         uploads = [asyncio.create_task(self._upload())] if body_follows else []
         try:
-            return await while_connected(self._request, self._stream.read_response())
+            return await cancel_on_disconnect(self._request, self._stream.read_response())
         except StreamBroken as error:
             raise ConnectionLost(self._node_name) from error
         finally:

@@ -61,7 +61,7 @@ class VolumeLoop:
         )
 
     async def run(self) -> None:
-        """Serve all volumes until cancelled."""
+        """Reconcile all volumes until cancelled."""
         removals = WatchFilter(NODES, actions=frozenset({Action.REMOVE}))
         async with self._group:
             await run_controller(self, self._store, self._clock, WatchFilter(VOLUMES), removals)
@@ -118,16 +118,16 @@ class _VolumeWorker:
         self._volume_id = volume_id
         self._failures: Counter[CsiCall] = Counter()
         self._retry_s: dict[CsiCall, float] = {}
-        self._open_id, self._expiry_s = "", NEVER
+        self._open_call_id, self._expiry_s = "", NEVER
 
     async def step(self, volume: Volume, limit: asyncio.Semaphore) -> float:
-        """Take the next step; return the delay until another is due."""
+        """Perform the next action that is due; return the delay until the following action."""
         now_s = self._clock.now_s()
         self._observe(volume)
         due_s = {call: self._retry_s.get(call, 0.0) for call in calls.list_calls(volume)}
         nodes = self._store.view().nodes
         if now_s >= self._expiry_s:
-            await self._commit(partial(calls.expire, call_id=self._open_id))
+            await self._commit(partial(calls.expire, call_id=self._open_call_id))
         elif calls.is_deleted(volume) or abandon(volume, nodes, is_confirmed=False) != volume:
             await self._commit(lambda unchanged: unchanged)
         elif due_s and min(due_s.values()) <= now_s:
@@ -142,9 +142,9 @@ class _VolumeWorker:
     def _observe(self, volume: Volume) -> None:
         """Start the expiry timer when this leader first sees an open call."""
         if volume.open_call is None:
-            self._open_id, self._expiry_s = "", NEVER
-        elif volume.open_call.id != self._open_id:
-            self._open_id = volume.open_call.id
+            self._open_call_id, self._expiry_s = "", NEVER
+        elif volume.open_call.id != self._open_call_id:
+            self._open_call_id = volume.open_call.id
             self._expiry_s = self._clock.now_s() + calls.CALL_EXPIRY_S
 
     async def _call(self, driver: str, call: CsiCall) -> str:

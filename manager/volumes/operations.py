@@ -15,7 +15,7 @@ from manager.state.objects.volume import Volume
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.task_state import reject_task
 from manager.state.versions import effective_version
-from manager.volumes.core.placement import describe_use
+from manager.volumes.core.placement import describe_volume_use
 from manager.volumes.core.publications import abandon
 from manager.volumes.core.spec import apply_update, check_name, normalize_spec, resolve_secrets
 from skep.api.cluster_errors import InvalidSpec
@@ -59,7 +59,7 @@ async def create_volume(
 
 
 async def update_volume(store: Store, ref: str, version: int, spec: ClusterVolumeSpec) -> None:
-    """Set a volume's availability. `drain` stops its tasks, and frees it from removed nodes.
+    """Set a volume's availability. `drain` stops its tasks and detaches it from removed nodes.
 
     Errors:  NoSuchVolume, InvalidSpec, StaleVersion.
     """
@@ -81,8 +81,8 @@ async def update_volume(store: Store, ref: str, version: int, spec: ClusterVolum
 async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
     """Have the plugin delete a volume. With `force`, forget the volume and keep its storage.
 
-    Even `force` needs a volume without tasks: a volume recreated with its name would get the same
-    storage.
+    Even `force` fails while tasks use the volume, since a new volume with the same name would get
+    the same storage.
     Errors:  NoSuchVolume, Conflict.
     """
 
@@ -91,8 +91,10 @@ async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
         for publication in volume.publications.values():
             # A detach that has not failed is still in progress, and must not be interrupted.
             if publication.tasks or (force and not publication.error):
-                raise Conflict(f"volume {volume.name} {describe_use(tx, volume, publication)}")
-        if volume.spec.Availability != "drain" and (service := _find_service(tx, volume)):
+                raise Conflict(
+                    f"volume {volume.name} {describe_volume_use(tx, volume, publication)}"
+                )
+        if volume.spec.Availability != "drain" and (service := _find_mounting_service(tx, volume)):
             raise Conflict(
                 f"volume {volume.name} is in use by the service {service}: remove the service, or "
                 "set the volume's availability to drain"
@@ -105,8 +107,8 @@ async def remove_volume(store: Store, ref: str, *, force: bool) -> None:
     await store.update(change)
 
 
-def _find_service(tx: Transaction, volume: Volume) -> str:
-    """Return a service that may mount the volume, even if no task currently holds it."""
+def _find_mounting_service(tx: Transaction, volume: Volume) -> str:
+    """Return the name of a service that may mount the volume, even if no task uses it now."""
     for service in tx.services:
         for mount in () if service.is_removed else list_cluster_mounts(service.spec.TaskTemplate):
             prefix, placeholder, _ = (mount.Source or "").lower().partition("{{")
@@ -128,7 +130,7 @@ def find_volume(state: View | Transaction, ref: str) -> Volume:
 
 
 def to_api(volume: Volume) -> ApiVolume:
-    """Return a volume as list and inspect show it; `Status` has the plugin's errors."""
+    """Convert a volume to its API representation; `Status` contains the plugin's errors."""
     publications = volume.publications.values()
     errors = {volume.error, *(publication.error for publication in publications)} - {""}
     status = {"Errors": sorted(errors), "Removing": volume.is_removed}

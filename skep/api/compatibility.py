@@ -1,8 +1,8 @@
 """Compatibility levels, and the table of changes between releases that can affect scripts.
 
-A cluster has the level of the release that it last ran, until an operator sets another. A change
-with `is_kept` does not apply below its level. The code, `skep upgrade --check` and
-docs/compatibility-levels.md all take the changes from this table.
+An upgraded cluster stays at the level of its previous release until an operator changes the level.
+A change marked `is_kept` is gated: it does not apply below its level. The code,
+`skep upgrade --check` and docs/compatibility-levels.md all take the changes from this table.
 """
 
 from __future__ import annotations
@@ -50,17 +50,17 @@ class BehaviorChange(Struct, frozen=True):
         return f"{self.subject}. Old: {self.before}. New: {self.after}."
 
     def is_newer_than(self, level: CompatibilityLevel) -> bool:
-        """Return whether the change came after the release of a level."""
+        """Return whether the change was introduced after the given level."""
         levels = [*CompatibilityLevel]
         return levels.index(level) < levels.index(self.level)
 
-    def is_withheld_at(self, level: CompatibilityLevel) -> bool:
-        """Return whether a cluster of this level has the old behaviour."""
+    def is_disabled_at(self, level: CompatibilityLevel) -> bool:
+        """Return whether a cluster at the given level keeps the old behaviour."""
         return self.is_kept and self.is_newer_than(level)
 
 
 def get_level_of_release(version: str) -> CompatibilityLevel:
-    """Return the level that matches a release from before compatibility levels."""
+    """Return the level for a release that predates compatibility levels."""
     return CompatibilityLevel.V0_2 if version in ("0.1.0", "0.2.0") else CompatibilityLevel.V0_3
 
 

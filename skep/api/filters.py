@@ -109,7 +109,7 @@ class _AnyExclusionFilters(Filters):
 
 def to_prune_filters(filters: Filters, level: CompatibilityLevel) -> Filters:
     """Return a prune's filters with the meaning that they have at a compatibility level."""
-    if not PRUNE_EXCLUSIONS.is_withheld_at(level):
+    if not PRUNE_EXCLUSIONS.is_disabled_at(level):
         return filters
     return _AnyExclusionFilters(filters, filters._disabled)  # noqa: SLF001 - of this module
 

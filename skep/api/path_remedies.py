@@ -1,4 +1,4 @@
-"""Messages about a broken path between nodes, shared by `skep status` and `skep doctor`."""
+"""Messages about broken network paths between nodes, shared by `skep status` and `skep doctor`."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from typing import Final
 
 from skep.api.types.node_health import BrokenPath, PathFault
 
-PATH_REASONS: Final = {
+REASON_BY_FAULT: Final = {
     PathFault.SILENT: "path-silent",
     PathFault.BLOCKED: "path-blocked",
     PathFault.LOSES_LARGE_PACKETS: "path-mtu",
     PathFault.LOSSY: "path-lossy",
 }
-"""The `Reason` of a finding about each fault."""
+"""Maps each fault to the `Reason` code that its finding reports."""
 
 
 def describe_remedy(path: BrokenPath) -> str:
-    """Return how a path fails, and what to do about it."""
+    """Describe a network path's fault and how to fix it."""
     port = f"UDP port {path.port}"
     if path.is_encrypted:
         port = f"ESP (IP protocol 50), which encrypted networks need beside {port},"

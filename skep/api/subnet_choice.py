@@ -8,7 +8,7 @@ from ipaddress import IPv4Network, IPv6Network, collapse_addresses, ip_network
 
 from skep.api.addresses import PoolsExhausted, find_free_subnet
 
-# VPNs replace the default route by two halves, such as 0.0.0.0/1 and 128.0.0.0/1.
+# VPNs override the default route with very wide routes, such as 0.0.0.0/1 and 128.0.0.0/1.
 _MIN_ROUTE_PREFIX_LENGTH = 8
 
 
@@ -18,10 +18,10 @@ def find_subnet_avoiding(
     avoided: Collection[str],
     after: str = "",
 ) -> str:
-    """Return a free subnet, as `find_free_subnet` does, and outside `avoided` if that is possible.
+    """Return a free subnet, like `find_free_subnet`, preferring subnets outside `avoided`.
 
-    If no subnet is left, the widest networks are overlapped first: most of a route like 10.0.0.0/8
-    is usually unused.
+    If an overlap is unavoidable, the widest networks in `avoided` are ignored first, since most of
+    a route like 10.0.0.0/8 is usually unused.
     Errors:  PoolsExhausted, only if `used_subnets` fill the pools.
     """
     for min_length in sorted(set(map(get_prefix_length, avoided))):
@@ -42,7 +42,7 @@ def is_default_route(destination: str) -> bool:
 
 
 def contains(outer: str, inner: str) -> bool:
-    """Return whether a subnet lies wholly in another."""
+    """Return whether `inner` is a subnet of `outer`."""
     wide, narrow = ip_network(outer), ip_network(inner)
     return wide.prefixlen <= narrow.prefixlen and narrow.network_address in wide
 

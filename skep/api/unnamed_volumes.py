@@ -15,7 +15,7 @@ from typing import Final
 from skep.api.mount_targets import clean_target, is_runtime_target
 from skep.api.types.containers import Mount
 
-MAX_UNNAMED_VOLUMES: Final = 32
+MAX_IMAGE_VOLUMES: Final = 32
 """The maximum number of image-declared volumes that a slot keeps."""
 
 # Not kept across tasks: many images declare these as volumes only to make them writable.
@@ -28,11 +28,11 @@ _SUFFIX: Final = re.compile(r"[A-Za-z0-9_]{0,24}-[0-9a-f]{8}")
 def build_anonymous_volume_name(service_name: str, slot: int, target: str) -> str:
     """Return the name of a slot's volume at a path, such as `shop_db.1.data-bd47413b`."""
     path = clean_target(target)
-    word = re.sub("[^A-Za-z0-9_]", "", posixpath.basename(path))[:24]
-    return f"{service_name}.{slot}.{word}-{sha256(path.encode()).hexdigest()[:8]}"
+    basename = re.sub("[^A-Za-z0-9_]", "", posixpath.basename(path))[:24]
+    return f"{service_name}.{slot}.{basename}-{sha256(path.encode()).hexdigest()[:8]}"
 
 
-def is_unnamed_volume(service_name: str, slot: int, volume: str) -> bool:
+def is_anonymous_volume_name(service_name: str, slot: int, volume: str) -> bool:
     """Return whether a volume's name matches this slot's anonymous volumes."""
     prefix = f"{service_name}.{slot}."
     return volume.startswith(prefix) and bool(_SUFFIX.fullmatch(volume, len(prefix)))
@@ -41,18 +41,19 @@ def is_unnamed_volume(service_name: str, slot: int, volume: str) -> bool:
 def build_image_mounts(
     service_name: str, slot: int, image_volumes: Iterable[str], mounts: Sequence[Mount]
 ) -> list[Mount]:
-    """Return a named mount for each volume of an image that no other mount replaces.
+    """Return a named mount for each image-declared volume that no other mount overrides.
 
-    A path that needs an entitlement stays anonymous, so that the node's admission checks it.
+    A path that needs an entitlement stays anonymous, so that admission control on the node
+    checks it.
     """
-    taken = _SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
-    targets = sorted({*map(clean_target, image_volumes)} - taken)
+    excluded_targets = _SCRATCH_DIRECTORIES | {clean_target(mount.Target) for mount in mounts}
+    targets = sorted({*map(clean_target, image_volumes)} - excluded_targets)
     return [
         Mount(
             Type="volume",
             Source=build_anonymous_volume_name(service_name, slot, target),
             Target=target,
         )
-        for target in targets[:MAX_UNNAMED_VOLUMES]
+        for target in targets[:MAX_IMAGE_VOLUMES]
         if not is_runtime_target(target)
     ]

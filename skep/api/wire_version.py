@@ -49,7 +49,7 @@ def required_version(value: Any) -> int:
     return compute_min_version(value, ADDED_FIELDS)
 
 
-def version_plugins(version: int = VERSION) -> list[PluginDescription]:
+def build_version_plugins(version: int = VERSION) -> list[PluginDescription]:
     """Return the plugin entries that advertise a version; version 1 has none."""
     return [
         PluginDescription(_PLUGIN_TYPE, f"{_PLUGIN_NAME}{number}")
@@ -67,10 +67,10 @@ def compute_min_version(value: Any, additions: Additions) -> int:
     match value:
         case Struct():
             version, added = 1, additions.get(type(value), {})
-            fields = _list_fields(type(value), frozenset(additions), frozenset(added))
-            for name, default, is_container in fields:
+            fields = _list_fields_to_check(type(value), frozenset(additions), frozenset(added))
+            for name, default, may_nest_additions in fields:
                 if (child := getattr(value, name)) != default:
-                    nested = compute_min_version(child, additions) if is_container else 1
+                    nested = compute_min_version(child, additions) if may_nest_additions else 1
                     version = max(version, added.get(name, 1), nested)
             return version
         case dict():
@@ -84,32 +84,36 @@ def compute_min_version(value: Any, additions: Additions) -> int:
 
 
 @cache
-def _list_fields(
-    struct: type[Struct], extended: frozenset[type[Struct]], added: frozenset[str]
+def _list_fields_to_check(
+    struct: type[Struct], extended_types: frozenset[type[Struct]], added: frozenset[str]
 ) -> list[tuple[str, Any, bool]]:
-    """Return the fields to check, as (name, default, whether it may contain an extended Struct).
+    """Return the fields to check, as (name, default, may contain a Struct with added fields).
 
     This runs for every task that is scheduled or sent, and most types contain no added field.
     """
     fields = [
-        (field, _may_contain(field.type, extended, set())) for field in structs.fields(struct)
+        (field, _may_contain(field.type, extended_types, set())) for field in structs.fields(struct)
     ]
     return [
-        (field.name, _get_default(field), is_container)
-        for field, is_container in fields
-        if is_container or field.name in added
+        (field.name, _get_default(field), may_nest_additions)
+        for field, may_nest_additions in fields
+        if may_nest_additions or field.name in added
     ]
 
 
-def _may_contain(annotation: Any, extended: frozenset[type[Struct]], seen: set[type]) -> bool:
-    if annotation is Any or annotation in extended:
+def _may_contain(annotation: Any, extended_types: frozenset[type[Struct]], seen: set[type]) -> bool:
+    if annotation is Any or annotation in extended_types:
         return True
     if not (isinstance(annotation, type) and issubclass(annotation, Struct)):
-        return any(_may_contain(argument, extended, seen) for argument in get_args(annotation))
+        return any(
+            _may_contain(argument, extended_types, seen) for argument in get_args(annotation)
+        )
     if annotation in seen:
         return False
     seen.add(annotation)
-    return any(_may_contain(field.type, extended, seen) for field in structs.fields(annotation))
+    return any(
+        _may_contain(field.type, extended_types, seen) for field in structs.fields(annotation)
+    )
 
 
 def _get_default(field: structs.FieldInfo) -> Any:

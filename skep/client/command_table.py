@@ -186,17 +186,17 @@ ENTRIES: Mapping[str, Entry] = {
     entry.name: entry for entries in SECTIONS.values() for entry in entries
 }
 # The API commands that existed in 0.2.0, which did not support Docker contexts.
-COMMANDS_OF_0_2: Set[str] = {
+V0_2_COMMANDS: Set[str] = {
     *(name for name in ENTRIES if name.startswith(("rollout ", "service "))),
     *("secret rotate", "config rotate", "doctor", "network doctor", "backup"),
     *("cluster status", "cluster label", "cluster backup", "cluster restore"),
 }
 ROOT = Entry("", "", "run containers and swarms, and operate them from any machine")
-_INSTALLATION = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
+_INSTALL_DIR = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
 
 
 def list_children(group: Entry) -> dict[str, Entry]:
-    """Return the commands and groups directly below a group, by their last word."""
+    """Return a group's direct subcommands and subgroups, keyed by their last word."""
     return {
         name.rpartition(" ")[2]: entry
         for name, entry in ENTRIES.items()
@@ -205,7 +205,7 @@ def list_children(group: Entry) -> dict[str, Entry]:
 
 
 def load_command(entry: Entry) -> Command:
-    """Import a command. Errors: Unsupported if it needs Linux, and this is another system."""
+    """Import a command. Errors: Unsupported for a Linux-only command on other systems."""
     module_name, _, attribute = entry.target.partition(":")
     if entry.needs_linux:
         module = import_node_module(module_name, "this command")
@@ -223,6 +223,6 @@ def import_node_module(name: str, feature: str) -> ModuleType:
             "see `skep help`"
         )
     # Put Skep first on sys.path: the user's project could shadow `agent`, `engine` or `manager`.
-    if sys.path[0] != _INSTALLATION:
-        sys.path.insert(0, _INSTALLATION)
+    if sys.path[0] != _INSTALL_DIR:
+        sys.path.insert(0, _INSTALL_DIR)
     return importlib.import_module(name)

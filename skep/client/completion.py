@@ -82,9 +82,9 @@ def _list_candidates(before: Sequence[str], current: str) -> Candidates:
 
 def _complete_help(words: Sequence[str], current: str) -> Candidates:
     if LABELS_TOPIC in words[:1]:
-        from skep.client.label_help import complete_name  # noqa: PLC0415 - slow to import
+        from skep.client.label_help import complete_label_name  # noqa: PLC0415 - slow to import
 
-        return complete_name(current)
+        return complete_label_name(current)
     entry, _, remaining = find_command(words)
     topics = {} if words else {LABELS_TOPIC: "explain the skep.* labels"}
     return {} if entry.target or remaining else _list_commands(entry) | topics

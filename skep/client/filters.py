@@ -1,4 +1,4 @@
-"""The flag --filter, as in `docker`."""
+"""The Docker-style --filter flag."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def add_filter_flag(parser: argparse.ArgumentParser, help_text: str) -> None:
 
 
 def group_filters(filters: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
-    """Return the values by key, for the API's parameter `filters`."""
+    """Group the values by key, for the API's `filters` parameter."""
     grouped: dict[str, list[str]] = {}
     for key, value in filters:
         grouped.setdefault(key, []).append(value)

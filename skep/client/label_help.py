@@ -1,4 +1,4 @@
-"""Describe the label definitions for help, completion, editors and the reference."""
+"""Describe labels for help output, shell completion, editors and the reference docs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from skep.client.command import UsageError
 
 
 def select_labels(word: str) -> tuple[Label[Any] | None, list[Label[Any]]]:
-    """Return the label that a word names, and the others whose names start with the word.
+    """Return the label named `word`, if any, and the other labels with that prefix.
 
     The `skep.` prefix is optional. If no name matches, search the labels' help texts instead.
     Errors: UsageError if no label matches.
@@ -40,7 +40,7 @@ def _mentions(label: Label[Any], word: str) -> bool:
 
 
 def group_by_topic(labels: Iterable[Label[Any]]) -> dict[Topic, list[Label[Any]]]:
-    """Return the labels of each feature, in definition order."""
+    """Group labels by topic, in definition order."""
     groups: dict[Topic, list[Label[Any]]] = {}
     for label in labels:
         groups.setdefault(label.topic, []).append(label)
@@ -48,7 +48,7 @@ def group_by_topic(labels: Iterable[Label[Any]]) -> dict[Topic, list[Label[Any]]
 
 
 def format_title(topic: Topic) -> str:
-    """Return a feature's name as a heading."""
+    """Return a topic's name as a heading."""
     return topic.name[0].upper() + topic.name[1:]
 
 
@@ -67,8 +67,8 @@ def describe_label(label: Label[Any]) -> dict[str, str]:
     return {title: text for title, text in properties.items() if text}
 
 
-def complete_name(current: str) -> dict[str, str]:
-    """Return the names of all labels with their help, without `skep.` if the user leaves it out."""
+def complete_label_name(current: str) -> dict[str, str]:
+    """Map each label name to its help text, omitting the `skep.` prefix if `current` does."""
     has_prefix = PREFIX.startswith(current[: len(PREFIX)])
     return {
         label.prefix if has_prefix else label.prefix.removeprefix(PREFIX): label.help

@@ -10,7 +10,7 @@ from skep.api.compatibility import DOCKER_CONTEXT, NEWEST_LEVEL, CompatibilityLe
 from skep.api.data_root import DEFAULT_DATA_ROOT
 from skep.api.errors import SkepError
 from skep.client.command_table import import_node_module
-from skep.client.connection.api_client import ApiClient, limit_requests
+from skep.client.connection.api_client import ApiClient, limit_request_timeout
 from skep.client.connection.node import fetch_node_level
 from skep.client.core.endpoint import DEFAULT_SOCKET, Endpoint
 from skep.client.output.terminal import is_terminal, print_warning
@@ -20,7 +20,7 @@ _TIMEOUT_S = 5.0
 
 def prefer_local_node(args: argparse.Namespace, socket: str = DEFAULT_SOCKET) -> None:
     """Set `args.host` to this machine's daemon, if its compatibility level requires that."""
-    if not DOCKER_CONTEXT.is_withheld_at(_find_local_level(socket)):
+    if not DOCKER_CONTEXT.is_disabled_at(_find_local_level(socket)):
         return
     args.host = f"unix://{socket}"
     if is_terminal(sys.stderr):
@@ -34,7 +34,7 @@ def _find_local_level(socket: str) -> CompatibilityLevel:
     if sys.platform != "linux":
         return NEWEST_LEVEL
     try:
-        with limit_requests(_TIMEOUT_S):
+        with limit_request_timeout(_TIMEOUT_S):
             return fetch_node_level(ApiClient(Endpoint("unix", path=socket)))
     except SkepError:
         # A cron job must not target another cluster just because the local daemon is down.

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from skep.api.errors import SkepError, strip_rpc_prefix
 from skep.client.command import Command, UsageError
 from skep.client.command_line import CommandParser, find_command
-from skep.client.command_table import COMMANDS_OF_0_2, ROOT, Entry, load_command
+from skep.client.command_table import ROOT, V0_2_COMMANDS, Entry, load_command
 from skep.client.connection.resolve import uses_current_context
 from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_error
@@ -69,7 +69,7 @@ def _run_command(entry: Entry, command: Command, words: Sequence[str]) -> int:
     if command.parses_own_arguments:
         return command.run(argparse.Namespace(arguments=words))
     args = CommandParser(entry, command).parse_words(words)
-    if entry.name in COMMANDS_OF_0_2 and uses_current_context(args):
+    if entry.name in V0_2_COMMANDS and uses_current_context(args):
         from skep.client.local_node import prefer_local_node  # noqa: PLC0415 - rarely needed
 
         prefer_local_node(args)

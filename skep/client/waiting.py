@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 
 from skep.api.errors import SkepError, Unavailable
-from skep.client.connection.api_client import ErrorResponse, limit_requests
+from skep.client.connection.api_client import ErrorResponse, limit_request_timeout
 from skep.client.exit_codes import ExitCode
 from skep.client.output.progress import Progress
 from skep.process.times import parse_duration_ns
@@ -64,7 +64,7 @@ def _poll_until_done(
         is_unreachable = False
         remaining_s = (timeout_s or float("inf")) - (time.monotonic() - started_s)
         try:
-            with limit_requests(max(remaining_s, _MIN_REQUEST_TIMEOUT_S)):
+            with limit_request_timeout(max(remaining_s, _MIN_REQUEST_TIMEOUT_S)):
                 if (exit_code := poll(progress)) is not None:
                     return exit_code
             last_response_s = time.monotonic()

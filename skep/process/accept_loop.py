@@ -1,4 +1,4 @@
-"""Accept all waiting connections of a listening socket in each iteration of the event loop."""
+"""Accept a listening socket's pending connections in batches, one per event loop iteration."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ _RETRY_S: Final = 0.5
 
 
 class AcceptLoop:
-    """Passes each new connection to `on_connection`, until `close`.
+    """Passes each new connection to `on_connection` until `close` is called.
 
-    uvloop's server accepts one connection in each iteration. In a busy process a burst would then
-    wait in the kernel's backlog, where nothing can refuse a request or prefer an urgent one.
+    uvloop's server accepts only one connection per iteration. In a busy process, a burst would then
+    wait in the kernel's backlog, where requests can be neither rejected nor prioritized.
 
     on_error:  receives the error of a failed `accept`, usually file descriptor exhaustion.
     """

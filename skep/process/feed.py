@@ -1,7 +1,7 @@
-"""A stream of values that holds no task and no coroutine while it is idle.
+"""A stream of values that needs no task or coroutine while it is idle.
 
-A leader has four open streams for each agent. As async generators in tasks, they took a quarter of
-an agent's memory.
+The leader keeps four streams open per agent. Implemented as async generators in tasks, they
+accounted for a quarter of the leader's per-agent memory.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Feed(ABC, Generic[T]):
 
     @abstractmethod
     def release(self) -> None:
-        """Unregister the feed from its producer, because the reader has left."""
+        """Unregister the feed from its producer, once the reader is done."""
 
     @property
     def is_closed(self) -> bool:

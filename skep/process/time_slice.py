@@ -15,8 +15,8 @@ from functools import lru_cache
 from itertools import islice
 from typing import TypeVar
 
-_LENGTH_S = 0.01
-# Event loop iterations to let pass between slices. Idle iterations take only microseconds.
+_SLICE_DURATION_S = 0.01
+# Number of event loop iterations between slices. Idle iterations take only microseconds.
 _GAP_ITERATIONS = 8
 # After waiting this long, a task runs out of turn, so that slow loop iterations cannot starve it.
 _MAX_WAIT_S = 0.03
@@ -28,13 +28,13 @@ _BATCH_SIZE = 250
 
 
 class TimeSlice:
-    """Limits how long a piece of work blocks the event loop.
+    """Limits how long a computation blocks the event loop.
 
     A slice is measured in elapsed time, so a slow or throttled process does less work in each.
     """
 
     def __init__(
-        self, length_s: float = _LENGTH_S, now_s: Callable[[], float] = time.monotonic
+        self, length_s: float = _SLICE_DURATION_S, now_s: Callable[[], float] = time.monotonic
     ) -> None:
         self._length_s = length_s
         self._now_s = now_s
@@ -58,15 +58,15 @@ class TimeSlice:
 async def wait_for_turn() -> None:
     """Wait until earlier callers have had their slices, and other callbacks have run."""
     tickets, ticket = _get_tickets(asyncio.get_running_loop()), object()
-    wait, remaining_count = TimeSlice(_MAX_WAIT_S), _GAP_ITERATIONS
+    max_wait, iterations_left = TimeSlice(_MAX_WAIT_S), _GAP_ITERATIONS
     tickets.append(ticket)
     try:
-        while remaining_count:
+        while iterations_left:
             await asyncio.sleep(0)
-            if wait.is_over():
+            if max_wait.is_over():
                 return
             if tickets[0] is ticket:
-                remaining_count -= 1
+                iterations_left -= 1
     finally:
         tickets.remove(ticket)
 

@@ -10,7 +10,7 @@ _REVISION_FILE = Path(__file__).with_name("revision")  # written by distribution
 
 # The name `skep` on PyPI belongs to an unrelated project.
 DISTRIBUTION = "skep-engine"
-# A copy of the version in pyproject.toml: reading the package's metadata takes 1.5 MB and 25 ms.
+# A copy of the version in pyproject.toml: reading the package's metadata costs 1.5 MB and 25 ms.
 _VERSION = "0.4.0"
 
 
@@ -25,28 +25,28 @@ def revision(git_dir: Path = _GIT_DIR) -> str:
     `git_dir` is a repository's directory, or the `.git` file of a linked worktree.
     """
     git_dir = find_git_dir(git_dir)
-    if _read(git_dir / "HEAD"):
+    if _read_or_empty(git_dir / "HEAD"):
         return read_head(git_dir)[:7]
-    return (_read(_REVISION_FILE) or _read_installed_commit())[:7]
+    return (_read_or_empty(_REVISION_FILE) or _read_installed_commit())[:7]
 
 
 def find_git_dir(dot_git: Path) -> Path:
-    """Return a checkout's Git directory, which the `.git` file of a linked worktree names."""
-    gitdir_line = _read(dot_git)
+    """Return a checkout's Git directory, following the `.git` file of a linked worktree."""
+    gitdir_line = _read_or_empty(dot_git)
     return dot_git.parent / gitdir_line.removeprefix("gitdir: ") if gitdir_line else dot_git
 
 
 def read_head(git_dir: Path) -> str:
     """Return the commit that is checked out, "" if there is none."""
-    head = _read(git_dir / "HEAD")
+    head = _read_or_empty(git_dir / "HEAD")
     if head.startswith("ref: "):
-        common_dir = git_dir / (_read(git_dir / "commondir") or ".")
+        common_dir = git_dir / (_read_or_empty(git_dir / "commondir") or ".")
         head = _resolve_ref(common_dir, head.removeprefix("ref: "))
     return head
 
 
 def _read_installed_commit() -> str:
-    """Return the commit that pip or uv installed from a repository (PEP 610), "" for none."""
+    """Return the commit recorded by a VCS install with pip or uv (PEP 610), or "" if none."""
     from importlib.metadata import PackageNotFoundError, distribution  # noqa: PLC0415 - it is large
 
     try:
@@ -58,11 +58,15 @@ def _read_installed_commit() -> str:
 
 def _resolve_ref(git_dir: Path, ref: str) -> str:
     """Return a branch's commit, from its loose ref or from packed-refs."""
-    packed_refs = (line.split(" ", 1) for line in _read(git_dir / "packed-refs").splitlines())
-    return _read(git_dir / ref) or next((pair[0] for pair in packed_refs if pair[1:] == [ref]), "")
+    packed_refs = (
+        line.split(" ", 1) for line in _read_or_empty(git_dir / "packed-refs").splitlines()
+    )
+    return _read_or_empty(git_dir / ref) or next(
+        (pair[0] for pair in packed_refs if pair[1:] == [ref]), ""
+    )
 
 
-def _read(path: Path) -> str:
+def _read_or_empty(path: Path) -> str:
     try:
         return path.read_text(encoding="utf-8", errors="replace").strip()
     except OSError:

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 _MAX_ERROR_BODY_BYTES = 64 << 10
 _MAX_REDIRECTS = 5
 _CHALLENGES_TTL_S = 300
-_FOUND: Set[int] = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
+_SUCCESS_STATUSES: Set[int] = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
 _REDIRECTS_FOR_ANY_METHOD = {HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT}
 _REDIRECTS_FOR_READS = {HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.FOUND, HTTPStatus.SEE_OTHER}
 
@@ -95,7 +95,7 @@ class RegistryRequests:
         failure: SkepError | None = None
         scope = f"repository:{reference.path}:pull"
         for endpoint in await self.hosts.get_endpoints(reference.domain):
-            expected = _FOUND if endpoint.is_mirror else _FOUND | absent
+            expected = _SUCCESS_STATUSES if endpoint.is_mirror else _SUCCESS_STATUSES | absent
             request = RegistryRequest("GET", path, scope, expected, headers)
             try:
                 response = await self._read(endpoint, reference, request, auth)
@@ -144,14 +144,14 @@ class RegistryRequests:
             with translate_errors(url):
                 if response.status not in request.expected:
                     body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
-                    await self._check_sender(endpoint, url, response, body)
+                    await self._check_from_registry(endpoint, url, response, body)
                     raise with_retry_after(push_error(response.status, url, body), response)
                 yield response
         finally:
             response.release() if response.content.at_eof() else response.close()
 
     async def _select_push_endpoint(self, domain: str) -> RegistryEndpoint:
-        """Return the registry's first endpoint that responds at all."""
+        """Return the registry's first reachable endpoint."""
         failure: SkepError | None = None
         for endpoint in await self.hosts.get_endpoints(domain, mirrors=False):
             try:
@@ -177,22 +177,22 @@ class RegistryRequests:
         response = await self._send(endpoint, url, request, None if endpoint.is_mirror else auth)
         # A registry may give a blob any media type, but only a proxy answers other paths with HTML.
         is_html = response.content_type == "text/html" and not request.target.startswith("blobs/")
-        if response.status in _FOUND and not is_html:
+        if response.status in _SUCCESS_STATUSES and not is_html:
             return response
         try:
             with translate_errors(url):
                 body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)
         finally:
             response.close()
-        await self._check_sender(endpoint, url, response, body)
+        await self._check_from_registry(endpoint, url, response, body)
         if response.status in request.expected:
             return response
         raise with_retry_after(registry_error(reference, response.status, url, body), response)
 
-    async def _check_sender(
+    async def _check_from_registry(
         self, endpoint: RegistryEndpoint, url: str, response: aiohttp.ClientResponse, body: bytes
     ) -> None:
-        """Reject a response from any other server. Errors: RegistryBusy, RegistryUnreachable.
+        """Reject a response not sent by the registry. Errors: RegistryBusy, RegistryUnreachable.
 
         Some registries do not use the specification's JSON error format. Such an error is
         attributed to the registry if a ping of `/v2/` reaches the registry.
@@ -202,7 +202,7 @@ class RegistryRequests:
         ):  # an outage, regardless of the sender
             return
         received = OutboundResponse(response.status, response.headers, body)
-        is_from_registry = response.status not in _FOUND and (
+        is_from_registry = response.status not in _SUCCESS_STATUSES and (
             has_error_code(body)
             or VERSION_HEADER in response.headers
             or await self._is_registry_reachable(endpoint)
@@ -217,7 +217,7 @@ class RegistryRequests:
 
     async def _is_registry_reachable(self, endpoint: RegistryEndpoint) -> bool:
         url = f"{endpoint.url}/v2/"
-        probe = RegistryRequest("GET", url, "", _FOUND)
+        probe = RegistryRequest("GET", url, "", _SUCCESS_STATUSES)
         async with await self._follow_redirects(endpoint, url, probe, None) as response:
             with translate_errors(url):
                 body = await read_body_prefix(response, _MAX_ERROR_BODY_BYTES)

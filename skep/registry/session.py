@@ -71,7 +71,7 @@ class RegistrySession:
         tls_context = await self._certificates.context_for(
             urlsplit(url).netloc, verify=not skip_verify
         )
-        with translate_errors(url), record_wait(_get_host(url)):
+        with translate_errors(url), track_pending_io(_get_host(url)):
             return await self._session.request(
                 method,
                 exact_url(url),
@@ -93,7 +93,7 @@ class RegistrySession:
             loop = asyncio.get_running_loop()
             name = urlsplit(f"//{host}").hostname
             try:
-                with record_wait(host, is_answered=False):
+                with track_pending_io(host, is_answered=False):
                     async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
                         infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError):
@@ -151,7 +151,7 @@ def _get_host(url: str) -> str:
 
 def iter_body(response: aiohttp.ClientResponse) -> AsyncIterator[bytes]:
     """Yield the chunks of a body as they arrive."""
-    return record_chunks(_get_host(str(response.url)), response.content.iter_any())
+    return track_chunks(_get_host(str(response.url)), response.content.iter_any())
 
 
 async def read_limited(response: aiohttp.ClientResponse, limit: int, description: str) -> bytes:
@@ -185,7 +185,7 @@ class RegistryActivity:
     answer_count: int = 0
 
     def create_context(self) -> Context:
-        """Return the context for a task whose requests are recorded here."""
+        """Return a `contextvars` context in which requests are recorded in this object."""
         context = copy_context()
         context.run(_activity.set, self)
         return context
@@ -195,8 +195,8 @@ _activity: ContextVar[RegistryActivity | None] = ContextVar("registry_activity",
 
 
 @contextmanager
-def record_wait(host: str, *, is_answered: bool = True) -> Iterator[None]:
-    """Mark a host as awaited during the block. With `is_answered`, success counts as progress."""
+def track_pending_io(host: str, *, is_answered: bool = True) -> Iterator[None]:
+    """Record the block as pending I/O on `host`. If `is_answered`, success counts as progress."""
     if (activity := _activity.get()) is None:
         yield
         return
@@ -208,11 +208,11 @@ def record_wait(host: str, *, is_answered: bool = True) -> Iterator[None]:
         activity.awaited_hosts.remove(host)
 
 
-async def record_chunks(host: str, chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
-    """Yield the chunks of a body. The caller's processing time does not count as waiting."""
+async def track_chunks(host: str, chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+    """Yield a body's chunks, recording each read, but not the caller's work, as pending I/O."""
     iterator = aiter(chunks)
     while True:
-        with record_wait(host):
+        with track_pending_io(host):
             chunk = await anext(iterator, None)
         if chunk is None:
             return

@@ -3,11 +3,11 @@
     manifests/sha256-HEX.sig ------------------------------> blobs   (cosign's tag format)
     referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
 
-Both lists of referrers are read: a registry that gained the API later has older signatures only
-in the tag. The lists are fetched concurrently, because a list that a mirror lacks is requested
-from Docker Hub, which may never respond.
+Both the referrers API and its fallback tag are read: a registry that added the API later has older
+signatures only in the tag. The listings are fetched concurrently, because a listing that a mirror
+lacks is requested from Docker Hub, which may never respond.
 
-Referrers that are listed as other artifacts are read only if no signature was accepted, since
+Referrers with a non-signature artifact type are read only if no signature was accepted, since
 Docker Hub counts each manifest as a pull.
 """
 
@@ -39,7 +39,7 @@ from skep.signatures.core.proof import Proof, SignatureFormat, describe_layer
 from skep.signatures.repository import Document, Repository
 
 _MAX_PARALLEL_REQUESTS = 8
-_SIGNATURES_TIME_SHARE = 0.25
+_LISTING_TIMEOUT_FRACTION = 0.25
 _ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
 
 
@@ -61,25 +61,25 @@ class SignatureSearch:
         self._proofs: list[Proof] = []
         self._has_update = asyncio.Event()
         self._others: list[Descriptor] = []
-        self._are_proofs_rejected = asyncio.Event()
+        self._needs_more_proofs = asyncio.Event()
         self._is_done = False
 
     async def run(self, timeout_s: float) -> None:
         """Collect signatures until the search completes or times out."""
         try:
             async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
-                lists = group.create_task(
+                listings = group.create_task(
                     _run_all(
                         self._search_signature_tag(),
                         self._search_referrers_tag(),
-                        self._search_api(),
+                        self._search_referrers_api(),
                     )
                 )
-                # A list that hangs must not keep the other lists' referrers from being read.
-                await asyncio.wait([lists], timeout=timeout_s * _SIGNATURES_TIME_SHARE)
-                await self._fetch_others()
-                await lists
-                await self._fetch_others()
+                # One hung listing must not block the referrers that the other listings found.
+                await asyncio.wait([listings], timeout=timeout_s * _LISTING_TIMEOUT_FRACTION)
+                await self._fetch_deferred_referrers()
+                await listings
+                await self._fetch_deferred_referrers()
         except TimeoutError:
             self.failure = self.failure or VerificationUnavailable(
                 f"the registry did not deliver the signatures within {timeout_s:g} s"
@@ -88,9 +88,9 @@ class SignatureSearch:
         self._has_update.set()
 
     async def take_proofs(self) -> list[Proof]:
-        """Wait for signatures, and return each only once; return [] when `run` has ended."""
+        """Wait for new signatures and return them; return [] once `run` has ended."""
         while not self._proofs and not self._is_done:
-            self._are_proofs_rejected.set()  # the caller asks for more only after rejecting all
+            self._needs_more_proofs.set()  # the caller asks for more only after rejecting all
             self._has_update.clear()
             await self._has_update.wait()
         proofs, self._proofs = self._proofs, []
@@ -116,7 +116,7 @@ class SignatureSearch:
                 index = artifacts.parse_document(document.body, ImageIndex)
                 await self._fetch_referrers(index.manifests)
 
-    async def _search_api(self) -> None:
+    async def _search_referrers_api(self) -> None:
         referrers: list[Descriptor] = []
         await self._list_from_api(referrers)
         await self._fetch_referrers(referrers)
@@ -140,12 +140,12 @@ class SignatureSearch:
         self._others += filter(artifacts.is_other_artifact, unseen)
         await _run_all(*map(self._fetch_referrer, filterfalse(artifacts.is_other_artifact, unseen)))
 
-    async def _fetch_others(self) -> None:
+    async def _fetch_deferred_referrers(self) -> None:
         """Fetch referrers of other artifact types, since some clients mislabel signatures."""
         if self._others:
-            await self._are_proofs_rejected.wait()
-            others, self._others = self._others, []
-            await _run_all(*map(self._fetch_referrer, others))
+            await self._needs_more_proofs.wait()
+            deferred, self._others = self._others, []
+            await _run_all(*map(self._fetch_referrer, deferred))
 
     async def _fetch_referrer(self, referrer: Descriptor) -> None:
         with self._record_problems(describe_layer("referrer", referrer.digest)):
@@ -165,7 +165,7 @@ class SignatureSearch:
         content = await self._read_content("blobs", layer, "*/*")
         proof = Proof(format=signature_format, content=content, annotations=annotations)
         self._proofs.append(proof)
-        self._are_proofs_rejected.clear()
+        self._needs_more_proofs.clear()
         self._has_update.set()
         return True
 

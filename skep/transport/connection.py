@@ -1,4 +1,4 @@
-"""An HTTP/2 connection on a TLS socket: reading, writing, and the detection of a dead peer.
+"""An HTTP/2 connection on a TLS socket: reading, writing and dead peer detection.
 
 OpenSSL reads and writes the socket itself and frees its buffers in between, so an idle connection
 holds none. The TLS transports of asyncio and uvloop keep 256 KiB for each connection.
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from skep.transport.call import Call
 
 _RECORD_BYTES: Final = 16 << 10  # the largest TLS record, so no data stays buffered in OpenSSL
-_READ_TURN_S: Final = 0.002
+_READ_SLICE_S: Final = 0.002
 # Calls block well before the output reaches this size. Only replies to a peer that sends without
 # reading can exceed it.
 _UNSENT_LIMIT_BYTES: Final = 8 << 20
@@ -43,9 +43,9 @@ CallT = TypeVar("CallT", bound="Call")
 
 
 class Connection(ABC, Generic[CallT]):
-    """Moves bytes between a socket and an `Http2Connection`, and notifies the calls that changed.
+    """Moves bytes between a socket and an `Http2Connection`, and notifies the affected calls.
 
-    A silent peer gets a ping. If it stays silent for the timeout, the connection is closed.
+    An idle peer is sent a keepalive ping. If the ping times out, the connection is closed.
     """
 
     __slots__ = (
@@ -78,13 +78,13 @@ class Connection(ABC, Generic[CallT]):
 
     @abstractmethod
     def get_ping_interval_s(self) -> float:
-        """Return how long the peer may be silent before it gets a ping."""
+        """Return how long the peer may be idle before a keepalive ping is sent."""
 
     @abstractmethod
     def get_ping_timeout_s(self) -> float:
         """Return how long the peer has to answer a ping."""
 
-    def may_stay_silent(self, silence_s: float) -> bool:
+    def should_skip_ping(self, silence_s: float) -> bool:
         """Return whether to skip the keepalive ping that is due."""
         del silence_s
         return False
@@ -167,14 +167,14 @@ class Connection(ABC, Generic[CallT]):
 
     def _read(self) -> None:
         """Process records until the socket seems empty, or the read time slice is used up."""
-        turn_end_s = time.monotonic() + _READ_TURN_S
+        slice_end_s = time.monotonic() + _READ_SLICE_S
         self._is_reading = True
         try:
             while data := self.socket.read(_RECORD_BYTES):
                 self._last_read_s, self._ping_sent_s = time.monotonic(), None
                 for call in self.http2.receive(data, self._last_read_s):
                     call.on_change()
-                if self._last_read_s > turn_end_s or self._is_drained():
+                if self._last_read_s > slice_end_s or self._is_drained():
                     break
             else:
                 self.close("the peer closed the connection")
@@ -183,7 +183,7 @@ class Connection(ABC, Generic[CallT]):
         except OSError as error:
             self.close(describe_os_error(error))
         except Http2Error as error:
-            self.on_violation(error)
+            self.on_protocol_error(error)
         finally:
             self._is_reading = False
         if self.is_closed:
@@ -199,7 +199,7 @@ class Connection(ABC, Generic[CallT]):
         """Return whether no input is pending. Checking this is much cheaper than a read."""
         return self.is_closed or not has_unread_input(self.socket)
 
-    def on_violation(self, error: Http2Error) -> None:
+    def on_protocol_error(self, error: Http2Error) -> None:
         """Send a GOAWAY with the protocol error, and close the connection."""
         for call in self.http2.take_changed():
             call.on_change()
@@ -216,7 +216,7 @@ class Connection(ABC, Generic[CallT]):
         now_s = time.monotonic()
         if self._ping_sent_s is None:
             delay_s = self._last_read_s + self.get_ping_interval_s() - now_s
-            if delay_s <= 0 and self.may_stay_silent(now_s - self._last_read_s):
+            if delay_s <= 0 and self.should_skip_ping(now_s - self._last_read_s):
                 delay_s = self.get_ping_interval_s()
             elif delay_s <= 0:
                 self.http2.ping()

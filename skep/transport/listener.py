@@ -38,7 +38,7 @@ _WILDCARD_HOSTS: Final = ("", "0.0.0.0", "::")  # noqa: S104 - only used for com
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Return the host and the port of host:port. Errors: OSError."""
+    """Split host:port into host and port. Errors: OSError."""
     host, _, port = address.rpartition(":")
     if not port.isdecimal() or len(port) > 5 or int(port) > 65_535:
         raise OSError("the address has no valid port")
@@ -49,11 +49,11 @@ async def bind(address: str) -> list[socket.socket]:
     """Listen on each address of host:port; a wildcard covers IPv4 and IPv6. Errors: OSError."""
     host, port = split_address(address)
     if host in _WILDCARD_HOSTS:
-        is_dual = socket.has_dualstack_ipv6()
-        family = socket.AF_INET6 if is_dual else socket.AF_INET
+        is_dual_stack = socket.has_dualstack_ipv6()
+        family = socket.AF_INET6 if is_dual_stack else socket.AF_INET
         return [
             socket.create_server(
-                ("", port), family=family, backlog=_BACKLOG, dualstack_ipv6=is_dual
+                ("", port), family=family, backlog=_BACKLOG, dualstack_ipv6=is_dual_stack
             )
         ]
     resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
@@ -80,11 +80,11 @@ class _Handshake:
 
 
 class TlsListener:
-    """Hands the connections of listening sockets to `on_connection` after their handshakes.
+    """Accepts connections and passes each to `on_connection` after its TLS handshake.
 
     get_context:        returns the TLS configuration for a new handshake.
-    count_connections:  returns how many connections are still open after `on_connection`.
-    on_wait:            receives, in each turn, the seconds that the oldest handshake has waited.
+    count_connections:  returns the number of established connections that are still open.
+    on_wait:            called on each turn with the oldest handshake's queueing delay in seconds.
     """
 
     def __init__(
@@ -174,12 +174,12 @@ class TlsListener:
             self._on_wait(measure_input_wait_s(next(iter(ready)).socket))
         time_slice = TimeSlice()
         while ready := self._ready_priority or self._ready:
-            self._step(ready.popitem()[0])
+            self._advance_handshake(ready.popitem()[0])
             if time_slice.is_over():
                 self._schedule_turn()
                 return
 
-    def _step(self, handshake: _Handshake) -> None:
+    def _advance_handshake(self, handshake: _Handshake) -> None:
         if not is_established(handshake.socket):
             self._drop(handshake)
             return
@@ -232,7 +232,7 @@ def _read_file_limit() -> int:
 
 
 def _is_urgent(tcp_socket: socket.socket) -> bool:
-    """Return whether a ClientHello asks for priority. A false claim only skips the queue."""
+    """Return whether a ClientHello asks for priority. A client that lies only jumps the queue."""
     try:
         return URGENT_PROTOCOL.encode() in tcp_socket.recv(_PEEK_BYTES, socket.MSG_PEEK)
     except OSError:

@@ -1,4 +1,4 @@
-"""The methods of gRPC services, from protobuf's descriptors."""
+"""Look up the methods of gRPC services in the protobuf descriptor pool."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class RpcMethod:
 
 @cache
 def find_methods(service: str) -> Mapping[str, RpcMethod]:
-    """Return the methods of a service such as `skep.v1.Raft`, whose `_pb2` module is imported."""
+    """Return the methods of a service such as `skep.v1.Raft`. Import its `_pb2` module first."""
     methods = {}
     for method in descriptor_pool.Default().FindServiceByName(service).methods:
         request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)

@@ -48,8 +48,8 @@ log = structlog.get_logger(__name__)
 _PING_INTERVAL_S: Final = 1.0
 _PING_TIMEOUT_S: Final = 1.2
 _MAX_PINGS_PER_S: Final = 200
-_IDLE_PING_S: Final = 90.0
-_CLEAN_UP_TIMEOUT_S: Final = 2.0
+_IDLE_PING_INTERVAL_S: Final = 90.0
+_CLEANUP_TIMEOUT_S: Final = 2.0
 
 T = TypeVar("T")
 Handler = Callable[[Any, "ServerCall"], Any]
@@ -60,7 +60,7 @@ class RpcServer:
 
     get_context:  returns the TLS configuration for a new connection.
     authorize:    runs in a call's context before the request is read; a SkepError refuses the call.
-    on_handshake_wait:  receives the seconds that TLS handshakes have waited for this server.
+    on_handshake_wait:  called with the queueing delay of TLS handshakes, in seconds.
     """
 
     def __init__(
@@ -109,7 +109,7 @@ class RpcServer:
             await self._stop(grace_s)
 
     def supervise(self, task: asyncio.Task[None]) -> None:
-        """Keep a call's task until it is done, so that the server can wait for it."""
+        """Track a call's task until it is done, so that shutdown can wait for it."""
         self._tasks.add(task)
         task.add_done_callback(self._on_task_done)
 
@@ -131,7 +131,7 @@ class RpcServer:
             for connection in list(self.connections):
                 connection.flush()
                 connection.close("the server stops")
-        await self._wait_idle(_CLEAN_UP_TIMEOUT_S)
+        await self._wait_idle(_CLEANUP_TIMEOUT_S)
 
     async def _wait_idle(self, timeout_s: float) -> None:
         with suppress(TimeoutError):
@@ -162,24 +162,26 @@ class ServerConnection(Connection["ServerCall"]):
             self.http2.may_peer_stall = True
 
     def get_ping_interval_s(self) -> float:
-        """Return an interval that limits the rate of pings over all connections."""
+        """Return an interval that limits the total ping rate across all connections."""
         return max(_PING_INTERVAL_S, len(self.server.connections) / _MAX_PINGS_PER_S)
 
     def get_ping_timeout_s(self) -> float:
-        """Return the server's timeout."""
+        """Return how long the server waits for a ping to be acknowledged."""
         return _PING_TIMEOUT_S
 
-    def may_stay_silent(self, silence_s: float) -> bool:
+    def should_skip_ping(self, silence_s: float) -> bool:
         """Skip most pings on an idle connection, since a follower may hold one for every node."""
-        return self.http2.has_settings and not self.http2.streams and silence_s < _IDLE_PING_S
+        return (
+            self.http2.has_settings and not self.http2.streams and silence_s < _IDLE_PING_INTERVAL_S
+        )
 
     def on_received(self) -> None:
         """Do nothing: each call handles its own frames."""
 
-    def on_violation(self, error: Http2Error) -> None:
+    def on_protocol_error(self, error: Http2Error) -> None:
         """Log the violation, and close the connection."""
         log.warning("rpc.protocol_violated", peer=self.peer_host, reason=str(error))
-        super().on_violation(error)
+        super().on_protocol_error(error)
 
     def on_closed(self, reason: str) -> None:
         """Remove the connection from the server."""
@@ -192,7 +194,7 @@ class ServerConnection(Connection["ServerCall"]):
 
 @dataclass(frozen=True, slots=True)
 class FeedResponse(Generic[T]):
-    """A handler's result that keeps the call open, and sends each value of a feed as messages."""
+    """A handler result that keeps the call open and streams a feed's values as messages."""
 
     feed: Feed[T]
     encode: Callable[[T], Iterable[Any]]

@@ -23,7 +23,7 @@ from skep.api.labels.table.secrets import CHANGE_MODE
 from skep.api.types.assignments import AssignedSecret, AssignedTask
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.secrets import FileTarget, SecretReference
-from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState, TaskStatus
+from skep.api.types.tasks import LEASE_EXPIRING, TaskSpec, TaskState, TaskStatus
 from skep.vault.core.settings import VaultSettings
 from tests.support.postgres_server import PostgresServer, run_postgres
 from tests.support.vault_server import VaultServer, run_vault
@@ -248,7 +248,7 @@ async def test_task_that_cannot_switch_asks_for_a_successor_only_while_vault_wor
         node.vault.write("sys/leases/revoke", lease_id=node.leases[0].lease_id, sync=True)
 
         node.harness.clock.advance(DUE_S)
-        await node.until(lambda: node.status.Message == LEASE_ENDING)
+        await node.until(lambda: node.status.Message == LEASE_EXPIRING)
         node.vault.seal()
         await node.until(lambda: node.status.Message == "started")
 
@@ -393,7 +393,7 @@ async def test_renewal_that_succeeds_after_refusals_withdraws_the_request_for_a_
         denial = 'path "sys/leases/renew" { capabilities = ["deny"] }'
         node.vault.write("sys/policies/acl/skep-task", policy=f"{policy}\n{denial}")
         node.harness.clock.advance(DUE_S)
-        await node.until(lambda: node.status.Message == LEASE_ENDING)
+        await node.until(lambda: node.status.Message == LEASE_EXPIRING)
 
         node.vault.write("sys/policies/acl/skep-task", policy=policy)
 
@@ -413,11 +413,11 @@ async def test_value_that_is_read_again_disturbs_the_task_only_if_it_has_changed
         await node.start(paths=("kv/db",), interval="10s", ServiceLabels=labels)
         await node.until(lambda: node.leases[0].number > 2)
         assert node.harness.container.signals == []
-        assert not any(r["t"].Message == LEASE_ENDING for r in node.harness.manager.reports if r)
+        assert not any(r["t"].Message == LEASE_EXPIRING for r in node.harness.manager.reports if r)
 
         node.vault.write("kv/db", username="second")
 
         if labels:
             await node.until(lambda: node.user == "second" and node.harness.container.signals)
         else:
-            await node.until(lambda: node.status.Message == LEASE_ENDING)
+            await node.until(lambda: node.status.Message == LEASE_EXPIRING)

@@ -380,8 +380,11 @@ async def test_server_beyond_a_router_is_direct_only_if_it_accepts(
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
 
-        assert route.find_proxy(f"http://{HIDDEN_HOST}:{closed.getsockname()[1]}") == proxy.url
-    assert route.find_proxy(server.url) == ""
+        assert (
+            route.get_proxy_if_needed(f"http://{HIDDEN_HOST}:{closed.getsockname()[1]}")
+            == proxy.url
+        )
+    assert route.get_proxy_if_needed(server.url) == ""
 
 
 @pytest.mark.parametrize("scheme", ["http"])

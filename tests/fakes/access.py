@@ -61,7 +61,7 @@ class FakeAuditLog:
     def begin(self, request: AccessRequest) -> None:
         pass
 
-    async def record_opening(self, request: AccessRequest) -> None:
+    async def record_stream_start(self, request: AccessRequest) -> None:
         pass
 
     async def record(

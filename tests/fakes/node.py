@@ -310,10 +310,10 @@ class _Files:
     async def list_ids(self) -> set[str]:
         return self._machine.keys("files")
 
-    async def open_shm(self, container_id: str, size: int) -> Path:
+    async def mount_shm(self, container_id: str, size: int) -> Path:
         return self.shm(container_id)
 
-    async def close_shm(self, container_id: str) -> None:
+    async def unmount_shm(self, container_id: str) -> None:
         return
 
     def shm(self, container_id: str) -> Path:
@@ -334,7 +334,7 @@ class _Files:
     def host_resolv_conf(self) -> str:
         return self.written.get("/etc/resolv.conf", "nameserver 9.9.9.9\n")
 
-    def host_hosts(self) -> str:
+    def read_etc_hosts(self) -> str:
         return "127.0.0.1 localhost\n"
 
     def read_text(self, path: Path) -> str:
@@ -419,7 +419,7 @@ class _Links:
     async def set_default_routes(self, key: str, routes: object) -> None:
         self._machine.step("routes")
 
-    async def set_route_mtu(self, key: str, link: str, mtus: object, *, may_raise: bool) -> None:
+    async def set_route_mtu(self, key: str, link: str, mtus: object, *, may_increase: bool) -> None:
         self.route_mtus[key] = mtus
 
     async def route_by_source(self, key: str, routes: object) -> None:

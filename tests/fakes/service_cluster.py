@@ -45,7 +45,7 @@ from skep.api.types.assignments import AssignedTask
 from skep.api.types.nodes import EngineDescription, NodeDescription
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import ReloadStatus, TaskState, TaskStatus
-from skep.api.wire_version import version_plugins
+from skep.api.wire_version import build_version_plugins
 from skep.process.times import to_api_time
 from tests.fakes.clock import FakeClock
 from tests.fakes.metrics_provider import FakeMetricsProvider
@@ -76,7 +76,8 @@ class SimulatedAgent:
     async def connect(self) -> None:
         """Register, and listen from then on."""
         description = NodeDescription(
-            Hostname=f"host-{self.node_id}", Engine=EngineDescription(Plugins=version_plugins())
+            Hostname=f"host-{self.node_id}",
+            Engine=EngineDescription(Plugins=build_version_plugins()),
         )
         arrival = Registration(description=description, address="10.0.1.1")
         self.session_id = await self.cluster.sessions.register(self.node_id, arrival)

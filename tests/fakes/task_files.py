@@ -37,7 +37,7 @@ class FakeTaskFiles:
             self._generations[task_id] += 1
             self.placed[task_id] = [*files]
 
-    async def find_unnotified(self, task_id: str) -> int | None:
+    async def find_pending_generation(self, task_id: str) -> int | None:
         """Return the current generation, unless it was marked."""
         generation = self._generations[task_id]
         return None if generation == self._notified[task_id] else generation

@@ -27,7 +27,7 @@ class FakeVolumeDisk:
         """Return whether the volume is listed in `foreign`."""
         return name in self.foreign
 
-    async def list_filled(self) -> list[str]:
+    async def list_non_empty(self) -> list[str]:
         """Return the volumes in `foreign`."""
         return sorted(self.foreign)
 

@@ -146,7 +146,7 @@ class Harness:
             DialOrder(order.manager_id, order.address)
             async for order in self.broker.listen("w1", session_id, can_dial=can_dial)
         )
-        loops = (anext(dialer.take_dial_orders(orders)), dialer.run())
+        loops = (anext(dialer.handle_dial_orders(orders)), dialer.run())
         self.stack.push_async_callback(cancel, *map(asyncio.ensure_future, loops))
         await until(lambda: self.broker.is_listening("w1"))
         return dialer
@@ -250,7 +250,7 @@ async def test_exec_whose_tunnel_was_cut_has_no_exit_code_at_any_manager(harness
     dialer = await harness.start_node()
     reader, _ = await harness.start_exec()
 
-    dialer.keep_only(["m2"])
+    dialer.prune_tunnels(["m2"])
 
     assert b"was lost" in await reader.read()
     for client in (harness.client, await harness.serve_api("second")):

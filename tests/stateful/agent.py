@@ -15,8 +15,14 @@ from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedT
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
 from skep.api.types.resources import ResourceObject
-from skep.api.types.tasks import LEASE_ENDING, ContainerStatus, ReloadStatus, TaskState, TaskStatus
-from skep.api.wire_version import VERSION, version_plugins
+from skep.api.types.tasks import (
+    LEASE_EXPIRING,
+    ContainerStatus,
+    ReloadStatus,
+    TaskState,
+    TaskStatus,
+)
+from skep.api.wire_version import VERSION, build_version_plugins
 from skep.process.tasks import wait_first
 from tests.stateful.disk import Disk
 from tests.stateful.leader import Leader
@@ -48,7 +54,7 @@ class Container:
     timer: asyncio.TimerHandle | None = None
 
     def to_status(self) -> TaskStatus:
-        message = LEASE_ENDING if self.is_lease_ending and self.state is S.RUNNING else ""
+        message = LEASE_EXPIRING if self.is_lease_ending and self.state is S.RUNNING else ""
         return TaskStatus(
             State=self.state,
             Message=message,
@@ -123,7 +129,7 @@ class Agent:
                 Hostname=f"host-{self.node_id}",
                 Resources=self.resources,
                 CSIInfo=self.csi_info,
-                Engine=EngineDescription(Plugins=version_plugins(self.wire_version)),
+                Engine=EngineDescription(Plugins=build_version_plugins(self.wire_version)),
             )
             registration = Registration(
                 description=description, address=f"10.9.0.{self.node_id[1:]}"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from agent.core.task_to_container import TemplateNodeInfo, expand_container_spec
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_UNNAMED_LABEL
-from skep.api.unnamed_volumes import build_image_mounts, is_unnamed_volume
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL
+from skep.api.unnamed_volumes import build_image_mounts, is_anonymous_volume_name
 
 IMAGE_WITH_VOLUME = "postgres"
 """Images with this name declare the volume /var/lib/data."""
@@ -27,7 +27,7 @@ class Disk:
         if mounts:
             node = TemplateNodeInfo(task.NodeID, task.NodeID, "linux", "amd64")
             mounts = expand_container_spec(task, node).Mounts
-        if KEEPS_UNNAMED_LABEL in labels and container.Image.startswith(IMAGE_WITH_VOLUME):
+        if KEEPS_ANONYMOUS_LABEL in labels and container.Image.startswith(IMAGE_WITH_VOLUME):
             paths = ["/var/lib/data"]
             mounts = [*mounts, *build_image_mounts(task.ServiceName, task.Slot, paths, mounts)]
         volumes = {m.Source: not m.ReadOnly for m in mounts if m.Source and m.Type != "cluster"}
@@ -35,4 +35,6 @@ class Disk:
             if name in volumes and name not in self.volumes:
                 raise ClaimedVolumeMissing(name, name)
         self.volumes |= volumes.keys()
-        return volumes, [v for v in volumes if is_unnamed_volume(task.ServiceName, task.Slot, v)]
+        return volumes, [
+            v for v in volumes if is_anonymous_volume_name(task.ServiceName, task.Slot, v)
+        ]

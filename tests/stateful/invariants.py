@@ -11,7 +11,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import GATE
 from skep.api.labels.secret_variables import parse_variables
-from skep.api.types.tasks import LEASE_ENDING, TaskSpec, TaskState
+from skep.api.types.tasks import LEASE_EXPIRING, TaskSpec, TaskState
 from tests.stateful.cluster import NODES, Cluster
 from tests.stateful.specs import CONTENTS, content_ids, content_versions, to_variable_name
 
@@ -75,7 +75,7 @@ def check_variables_follow_templates(cluster: Cluster) -> None:
 
 def check_ending_leases_are_replaced(cluster: Cluster) -> None:
     """At rest, no task waits for a successor because of its lease."""
-    assert [task.name for task in cluster.view.tasks if task.status.Message == LEASE_ENDING] == []
+    assert [task.name for task in cluster.view.tasks if task.status.Message == LEASE_EXPIRING] == []
 
 
 def check_drains(cluster: Cluster) -> None:

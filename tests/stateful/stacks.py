@@ -10,7 +10,7 @@ from manager.secrets.kinds import SECRET
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.stacks.deploy import deploy_stack
 from manager.stacks.rollback import roll_back_stack
-from manager.state.core.secret_references import without_versions
+from manager.state.core.secret_references import clear_version_ids
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from skep.api.access.principal import SYSTEM
@@ -201,7 +201,7 @@ class StackModel:
         for service in self.services:
             own = service.spec.TaskTemplate
             stable = invariants.stable_template(view, service) or own
-            is_rotation = without_versions(stable) == without_versions(own)
+            is_rotation = clear_version_ids(stable) == clear_version_ids(own)
             templates[service.spec.Name] = own if is_rotation else stable
         return {
             name: (invariants.image_of(template), content_values(view, template).get(_KEY))

@@ -1,7 +1,7 @@
 """Deliver leased values to their task, and replace the leases before they expire.
 
-If a task reloads its secrets, its files are switched to the new values. For any other task, and
-for environment variables, the node asks the managers to replace the task.
+If a task supports secret reloading, its files are switched to the new values. Otherwise, and for
+secrets in environment variables, the node asks the managers to replace the task.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from msgspec.structs import replace
 
 from agent.secrets.leases.core.lease import Lease, Phase, find_newest
-from agent.secrets.leases.core.requests import LeaseRequest, list_requests
+from agent.secrets.leases.core.requests import LeaseRequest, build_lease_requests
 from agent.secrets.leases.task_leases import TaskLeases
 from agent.secrets.notices import TEMPORARY_ERRORS
 from skep.api.container_templates import TemplateContext, build_expander
@@ -38,7 +38,9 @@ async def resolve(
 
     Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
     """
-    requests = list_requests(secrets, build_expander(context, Budget(is_stored=True), OPTIONAL))
+    requests = build_lease_requests(
+        secrets, build_expander(context, Budget(is_stored=True), OPTIONAL)
+    )
     for request in requests:
         while find_newest(leases.in_use, request) is None:
             await _wait_for_lease(leases, request)
@@ -53,7 +55,9 @@ async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> N
     """Replace leases that became due while the task waited to start. Errors: as `resolve`."""
     now_s = leases.env.clock.now_s()
     # A task should not start with credentials whose renewal Vault refuses.
-    if due := [lease for lease in leases.in_use if _get_due_s(lease) <= now_s or lease.is_refused]:
+    if due := [
+        lease for lease in leases.in_use if _get_replace_time_s(lease) <= now_s or lease.is_refused
+    ]:
         for lease in due:
             if _needs_successor(leases, lease):
                 await _wait_for_lease(leases, lease.request)
@@ -65,13 +69,13 @@ async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> N
 async def follow(leases: TaskLeases, task: AssignedTask, switch_files: WriteFiles | None) -> None:
     """Keep a running task supplied with valid credentials, until cancelled.
 
-    switch_files:  returns once the task is notified; None if the task does not reload its secrets.
+    switch_files:  updates the files and notifies the task; None if it does not reload its secrets.
     """
-    variable_ids = list_variable_ids(task.Spec, task.ServiceLabels)
+    env_secret_ids = list_variable_ids(task.Spec, task.ServiceLabels)
 
     def may_switch(lease: Lease) -> bool:
-        is_variable = any(secret.id in variable_ids for secret in lease.request.secrets)
-        return switch_files is not None and not is_variable
+        is_env_secret = any(secret.id in env_secret_ids for secret in lease.request.secrets)
+        return switch_files is not None and not is_env_secret
 
     async with asyncio.TaskGroup() as group:
         if switch_files is not None:
@@ -92,30 +96,30 @@ async def _switch_when_due(
     leases: TaskLeases, may_switch: Callable[[Lease], bool], switch_files: WriteFiles
 ) -> None:
     """Replace due leases, one at a time per request, so that a failing path blocks no others."""
-    busy: set[LeaseRequest] = set()
+    in_progress: set[LeaseRequest] = set()
 
     def is_candidate(lease: Lease) -> bool:
-        return may_switch(lease) and lease.request not in busy
+        return may_switch(lease) and lease.request not in in_progress
 
     async def switch(lease: Lease) -> None:
-        if has_changed := await _fetch_changes(leases, lease):
+        if has_changed := await _refresh_lease(leases, lease):
             await leases.notices.retry("cannot switch to new credentials", switch_files)
         leases.retire([lease], has_grace=has_changed)
-        busy.remove(lease.request)
+        in_progress.remove(lease.request)
 
     async with asyncio.TaskGroup() as group:
         while True:
             lease, *_ = await _wait_until_due(leases, is_candidate)
-            busy.add(lease.request)
+            in_progress.add(lease.request)
             group.create_task(switch(lease))
 
 
-async def _fetch_changes(leases: TaskLeases, lease: Lease) -> bool:
+async def _refresh_lease(leases: TaskLeases, lease: Lease) -> bool:
     """Acquire a replacement lease; return whether the task's files need updating."""
     prefix = f"{lease.request.subject}: cannot get new credentials"
     await leases.notices.retry(prefix, partial(_acquire_successor, leases, lease))
     newest = find_newest(leases.in_use, lease.request)
-    is_same = lease.may_repeat and newest is not None and newest.values == lease.values
+    is_same = lease.may_repeat_values and newest is not None and newest.values == lease.values
     return not is_same or any(other.phase is Phase.REPLACED for other in leases.in_use)
 
 
@@ -126,61 +130,65 @@ async def _acquire_successor(leases: TaskLeases, lease: Lease) -> None:
 
 
 async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
-    """Ask for a new task while a lease is due. A late successful renewal withdraws the request."""
+    """Request a new task while a lease is expiring; withdraw the request if a renewal succeeds."""
 
     async def request_if_changed(lease: Lease) -> None:
-        if lease.may_repeat and lease.phase is Phase.ACTIVE:
-            if not await _fetch_changes(leases, lease):
+        if lease.may_repeat_values and lease.phase is Phase.ACTIVE:
+            if not await _refresh_lease(leases, lease):
                 leases.retire([lease])
                 return
             newest = find_newest(leases.in_use, lease.request)
             if newest is not None and newest.number != lease.number:
                 leases.retire([newest])  # the replacement task acquires its own lease
-        await _request_while_login_works(leases, lease.request)
+        await _request_task_if_login_works(leases, lease.request)
 
     async def wait_for_other_leases(numbers: list[int]) -> None:
         while [lease.number for lease in _list_due(leases, is_fixed)] == numbers:
             later = (lease for lease in leases.in_use if lease.number not in numbers)
-            await leases.wait_for_change(map(_get_due_s, filter(is_fixed, later)))
+            await leases.wait_for_change(map(_get_replace_time_s, filter(is_fixed, later)))
 
     while True:
         due = await _wait_until_due(leases, is_fixed)
         # Prefer a lease that certainly needs a new task: re-reading another may fail indefinitely.
-        lease = min(due, key=lambda lease: lease.may_repeat)
+        lease = min(due, key=lambda lease: lease.may_repeat_values)
         await wait_first(request_if_changed(lease), wait_for_other_leases([d.number for d in due]))
         if not _list_due(leases, is_fixed):
-            leases.notices.set_lease_ending(False)
+            leases.notices.set_lease_expiring(False)
 
 
-async def _request_while_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
+async def _request_task_if_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
     """Request a new task only while Vault login works: the managers may stop this task first."""
 
     async def probe() -> None:
         try:
             await leases.take(request, should_read=False)
         except SkepError:
-            leases.notices.set_lease_ending(False)
+            leases.notices.set_lease_expiring(False)
             raise
 
     while True:
         await leases.notices.retry(f"{request.subject}: cannot get new credentials", probe)
-        leases.notices.set_lease_ending(True)
+        leases.notices.set_lease_expiring(True)
         await leases.env.clock.sleep(_PROBE_INTERVAL_S)
 
 
 async def _wait_until_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[Lease]:
     """Wait until some of the selected leases must be replaced; return them."""
     while not (due := _list_due(leases, is_selected)):
-        await leases.wait_for_change(map(_get_due_s, filter(is_selected, leases.in_use)))
+        await leases.wait_for_change(map(_get_replace_time_s, filter(is_selected, leases.in_use)))
     return due
 
 
 def _list_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[Lease]:
     now_s = leases.env.clock.now_s()
-    return [lease for lease in leases.in_use if is_selected(lease) and _get_due_s(lease) <= now_s]
+    return [
+        lease
+        for lease in leases.in_use
+        if is_selected(lease) and _get_replace_time_s(lease) <= now_s
+    ]
 
 
-def _get_due_s(lease: Lease) -> float:
+def _get_replace_time_s(lease: Lease) -> float:
     return 0 if lease.phase is Phase.REPLACED else lease.ending_s
 
 

@@ -34,7 +34,7 @@ _REVOKE_TIMEOUT_S: Final = 5.0
 
 
 class TaskLeases:
-    """The leases of one task. `run` must be running.
+    """The leases of one task. The caller must keep `run` running in the background.
 
     stored:  the leases saved by the previous daemon. Any that are still pending are revoked.
     """
@@ -99,7 +99,7 @@ class TaskLeases:
             raise Conflict("the task has ended")
         task = self.env.spawn(self._take(request, should_read))
         self._requests.add(task)
-        task.add_done_callback(self._on_request_done)
+        task.add_done_callback(self._on_acquisition_done)
         if (error := await asyncio.shield(task)) is not None:
             raise error
 
@@ -138,7 +138,7 @@ class TaskLeases:
                     await self.env.files.remove(entry)
                 self._saved = leases
 
-    def _on_request_done(self, task: asyncio.Task[SkepError | None]) -> None:
+    def _on_acquisition_done(self, task: asyncio.Task[SkepError | None]) -> None:
         self._requests.remove(task)
         self._changed.notify()
 
@@ -227,7 +227,7 @@ class TaskLeases:
 
 
 def decode_leases(data: bytes | None) -> list[Lease]:
-    """Return the leases in a task's entry. Unreadable ones are left to expire."""
+    """Decode a task's stored leases. If the data is corrupt, the leases are left to expire."""
     try:
         return [] if data is None else msgspec.msgpack.decode(data, type=list[Lease])
     except msgspec.MsgspecError as error:
@@ -236,7 +236,7 @@ def decode_leases(data: bytes | None) -> list[Lease]:
 
 
 class VaultPool:
-    """Keeps a client for each address. A lease stays with the Vault that granted it."""
+    """Caches a client per Vault server, as a lease must be renewed where it was granted."""
 
     def __init__(self) -> None:
         self._clients: dict[tuple[str, bytes, str], VaultClient] = {}

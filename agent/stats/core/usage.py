@@ -15,7 +15,7 @@ _MIN_WINDOW_S = 1.0
 
 # Parse the cgroup and procfs files that usage is computed from.
 #
-# The functions raise ValueError for text in another format.
+# The parsers raise ValueError for malformed input.
 
 CGROUP_V1_FILES: Final = ("cpuacct.usage", "memory.usage_in_bytes", "memory.stat")
 CGROUP_V2_FILES: Final = ("cpu.stat", "memory.current", "memory.stat")
@@ -27,7 +27,7 @@ _INTERNAL_PREFIXES = ("veth", "br-", "skep", "docker", "vx", "dm-")
 
 
 def parse_cgroup(files: Mapping[str, str]) -> tuple[float, int]:
-    """Return the CPU seconds and the working set, from the files of cgroup v1 or v2 by name.
+    """Return the CPU seconds and the working set, given cgroup v1 or v2 file contents by name.
 
     As in `docker stats`, the working set is the memory usage without inactive file pages, and 0 if
     the kernel has no memory controller.
@@ -136,7 +136,7 @@ def _find_baseline(
 
 
 def _compute_sample(before: UsageCounters, after: UsageCounters) -> UsageSample | None:
-    """Return the usage between two times; None if they are too close.
+    """Return the usage between two readings; None if the sampling window is too short.
 
     A counter that decreased has the rate 0: it was reset, or an interface was removed.
     """

@@ -18,8 +18,10 @@ class PublishedPath(Struct, frozen=True):
     is_block: bool
 
 
-def with_published_paths(container: TaskContainer, paths: Iterable[PublishedPath]) -> TaskContainer:
-    """Return the container with binds and devices; `paths` follows its cluster mounts in order."""
+def rewrite_cluster_mounts(
+    container: TaskContainer, paths: Iterable[PublishedPath]
+) -> TaskContainer:
+    """Replace each cluster mount with a bind mount or device; `paths` is in the same order."""
     config = container.request.HostConfig or HostConfig()
     cluster_mounts = [mount for mount in config.Mounts or () if mount.Type == "cluster"]
     mounts = [mount for mount in config.Mounts or () if mount.Type != "cluster"]

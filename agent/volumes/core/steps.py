@@ -2,7 +2,8 @@
 
     absent ── record on disk, stage, publish ──► mounted ── unpublish, unstage, forget ──► absent
 
-A record means "may be mounted". Both steps are idempotent, and are repeated after a restart.
+A record on disk means that the volume may be mounted. Both steps are idempotent, and are repeated
+after a restart.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from msgspec import Struct
 
 from skep.api.types.cluster_volumes import AssignedVolume, PublishState, VolumeReport
 
-NO_TASK: Final = ""  # the task id of a plain container, such as one with --volumes-from
+NO_TASK: Final = ""  # the task id of a standalone container, e.g. with --volumes-from
 STILL_MOUNTED: Final = "a running container on the node still mounts the volume"
 
 
@@ -30,7 +31,7 @@ class VolumeMountState(Struct, frozen=True, kw_only=True):
     """The local mount state of a publication.
 
     ready_task_ids: the tasks for which the plugin has confirmed the mount. Each new task needs its
-                    own confirmation, because a plugin's restart can end its mounts.
+                    own confirmation, because a plugin may lose its mounts when it restarts.
     """
 
     may_be_mounted: bool = False
@@ -59,8 +60,8 @@ def build_report(
     """
     released_ids = [task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)]
     error = state.error
-    # Withhold the release while a plain container uses a one-writer volume: the next writer waits
-    # only for the release, not for an unmount.
+    # Report no task as released while a standalone container uses a single-writer volume: the next
+    # writer waits only for the release, not for an unmount.
     if released_ids and volume.AccessMode.Sharing == "onewriter" and may_run(NO_TASK):
         released_ids, error = [], STILL_MOUNTED
     report = VolumeReport(
@@ -71,5 +72,5 @@ def build_report(
         and not state.may_be_mounted,
         Err=error,
     )
-    is_new = report.ReleasedTaskIDs or report.IsUnmounted or report.Err != volume.NodeErr
-    return report if is_new else None
+    has_changes = report.ReleasedTaskIDs or report.IsUnmounted or report.Err != volume.NodeErr
+    return report if has_changes else None

@@ -6,14 +6,14 @@ from bench.fuzz.target import Shape, Target
 from manager.services.core.services import check_service_spec
 from manager.state.core.storable import SPEC_LIMIT_BYTES
 from manager.upgrades.core.features import WriteRequest, find_missing_feature
-from skep.api.labels.check import COUNT_LIMIT
+from skep.api.labels.check import MAX_LABEL_COUNT
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ReplicatedJob, ServiceMode, ServiceSpec
 from skep.api.types.tasks import TaskSpec
 
 
 def _check(data: bytes) -> None:
-    lines = data.decode(errors="replace").split("\n", 2 * COUNT_LIMIT)
+    lines = data.decode(errors="replace").split("\n", 2 * MAX_LABEL_COUNT)
     spec = ServiceSpec(
         Name="a",
         Labels={key: value for key, _, value in (line.partition("=") for line in lines)},

@@ -1,1 +1,1 @@
-"""The allow-lists of the fields of containers and execs."""
+"""Allow-lists for the fields of container and exec requests."""

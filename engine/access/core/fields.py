@@ -1,4 +1,4 @@
-"""The entitlements that the fields of containers and execs need.
+"""The entitlement required for each field of a container or exec request.
 
 A field without a rule is for administrators only. `CHECKED_AT_ADMISSION` marks references to other
 objects, which `engine.access.admission` checks once they are resolved.
@@ -40,7 +40,7 @@ _HARDENING_OPTIONS: Final = frozenset(
 )
 
 
-def _require_for_host(mode: str, field: str) -> list[Requirement]:
+def _require_if_host_mode(mode: str, field: str) -> list[Requirement]:
     return require_if(mode == "host", f"{field} host", Entitlement.HOST_NAMESPACES)
 
 
@@ -82,7 +82,7 @@ HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
     **_rows(
         "LogConfig MaskedPaths ReadonlyPaths PortBindings Sysctls Ulimits", CHECKED_AT_ADMISSION
     ),
-    **_rows("NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_for_host),
+    **_rows("NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_if_host_mode),
     **_rows("Annotations Runtime", Entitlement.SECURITY_OPTIONS),
     **_rows("Cgroup StorageOpt", None),
     "SecurityOpt": _list_security_requirements,
@@ -141,9 +141,9 @@ def list_host_requirements(host_config: HostConfig, defaults: HostConfig) -> lis
         ),
     ]
     for name in ("MaskedPaths", "ReadonlyPaths"):
-        is_weaker = set(getattr(defaults, name)) - set(getattr(host_config, name) or ())
+        dropped_paths = set(getattr(defaults, name)) - set(getattr(host_config, name) or ())
         requirements += require_if(
-            is_weaker and not host_config.Privileged,
+            dropped_paths and not host_config.Privileged,
             f"HostConfig.{name}",
             Entitlement.SECURITY_OPTIONS,
         )
@@ -153,7 +153,7 @@ def list_host_requirements(host_config: HostConfig, defaults: HostConfig) -> lis
 def list_resolved_mount_requirements(
     mount: MountRecord, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the requirements of a mount, except those of a volume that already exists."""
+    """Return a mount's requirements; an existing volume's own options are checked separately."""
     field = f"the mount {mount.destination}"
     requirements = list_target_requirements(mount.destination, "a mount")
     match mount.kind:

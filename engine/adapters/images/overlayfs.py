@@ -335,7 +335,7 @@ class OverlaySnapshotter:
         try:
             stage_rootfs(staging, links, marker_files, self._owner)
             if _DOCKERENV in marker_files:  # a container's rootfs, not a build step's
-                rootfs_directory.adapt_new_rootfs(staging, container_id)
+                rootfs_directory.add_overlay2_layout(staging, container_id)
             if durable:
                 fsync_paths(staging / "layers", staging)
             staging.rename(self._roots / container_id)
@@ -409,7 +409,7 @@ class OverlaySnapshotter:
         try:
             rootfs_directory.create_overlay2_symlinks(self._roots)
             for container_id in container_ids:
-                rootfs_directory.adapt_existing_rootfs(self._roots / container_id)
+                rootfs_directory.backfill_overlay2_layout(self._roots / container_id)
         except OSError as error:  # the daemon must start on a full disk too
             log.warning("storage.docker_paths_missing", reason=str(error))
 

@@ -1,4 +1,4 @@
-"""Create the directory of a rootfs, and emulate Docker's overlay2 paths to it."""
+"""Create a rootfs directory, and make it reachable through Docker's overlay2 layout."""
 
 from __future__ import annotations
 
@@ -69,14 +69,14 @@ def create_overlay2_symlinks(roots: Path) -> None:
         (roots.parent / "overlay2").symlink_to(roots.name)
 
 
-def adapt_new_rootfs(directory: Path, container_id: str) -> None:
+def add_overlay2_layout(directory: Path, container_id: str) -> None:
     """Add `diff` and `mount-id` to a rootfs that is still being staged."""
     (directory / "upper").rename(directory / "diff")
     (directory / "upper").symlink_to("diff")
     (directory / "mount-id").write_text(container_id)
 
 
-def adapt_existing_rootfs(directory: Path) -> None:
+def backfill_overlay2_layout(directory: Path) -> None:
     """Add `diff` and `mount-id` to an existing rootfs; it may be mounted, so nothing is renamed."""
     with suppress(FileExistsError):
         (directory / "diff").symlink_to("upper")

@@ -136,7 +136,7 @@ class DiskLogCursor:
         is_continued = False
         for index in range(len(self._segments) - 1, -1, -1):
             segment = self._segments[index]
-            segment.read_start(self._path.parent)
+            segment.read_first_bytes(self._path.parent)
             size = os.fstat(segment.fd).st_size
             read_at = _create_reader(segment.fd)
             self._offset, count = find_tail_offset(read_at, size, lines, is_continued=is_continued)
@@ -152,7 +152,7 @@ class DiskLogCursor:
         for index, segment in reversed(list(enumerate(self._segments))):
             if segment.inode != position.inode:
                 continue
-            if segment.read_start(self._path.parent).startswith(position.start):
+            if segment.read_first_bytes(self._path.parent).startswith(position.start):
                 for _ in range(index):
                     self._segments.pop(0).close()
                 self._offset = position.offset
@@ -167,7 +167,7 @@ class DiskLogCursor:
             self._segments[0].decompress(self._path.parent)
             data = os.pread(self._segments[0].fd, block_bytes, self._offset)
             if data:
-                self._segments[0].read_start(self._path.parent)
+                self._segments[0].read_first_bytes(self._path.parent)
                 self._offset += len(data)
                 return render(data)
             if len(self._segments) > 1:

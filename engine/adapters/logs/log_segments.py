@@ -29,7 +29,7 @@ _GZIP_LEVEL = 1  # logs compress well even at the fastest level
 
 @dataclass(slots=True)
 class Segment:
-    """An open file of a log; `decompress` makes a compressed one readable at any offset."""
+    """An open log file, current or rotated; `decompress` makes a gzipped file seekable."""
 
     fd: int
     device: int
@@ -37,8 +37,8 @@ class Segment:
     is_compressed: bool
     start: bytes = b""
 
-    def read_start(self, directory: Path) -> bytes:
-        """Return the file's first bytes, and keep them in `start`. Errors: OSError."""
+    def read_first_bytes(self, directory: Path) -> bytes:
+        """Return the file's first bytes, and cache them in `start`. Errors: OSError."""
         self.decompress(directory)
         if len(self.start) < TIMESTAMP_BYTES:
             self.start = os.pread(self.fd, TIMESTAMP_BYTES, 0)

@@ -43,7 +43,7 @@ def link_exists(name: str) -> bool:
 
 
 def list_attached_links(connection: NetlinkSocket) -> dict[str, str]:
-    """Map the name of each bridge port that is up to its bridge. Errors: NetworkFailed."""
+    """Return each port's bridge by port name, omitting down ports. Errors: NetworkFailed."""
     with translate_errors("read the host's interfaces"):
         links = netlink.list_links(connection)
     names = {link.index: link.name for link in links}

@@ -23,7 +23,7 @@ _COUNTERS = re.compile(r"packets \d+ bytes \d+|expires \S+")
 
 
 class HostRuleset:
-    """Applies scripts and records them, so that any table can be restored without special code.
+    """Applies nftables scripts and journals them, so that any table can be restored by replay.
 
     One thread makes all changes: libnftables' context is not thread-safe, and order matters. The
     methods that are not `async` block, and must run in that thread, through `call`.
@@ -45,7 +45,7 @@ class HostRuleset:
         """Run a function in the ruleset's thread. Calls run in order."""
         loop = asyncio.get_running_loop()
         result = await run_to_completion(loop.run_in_executor(self._executor, work, *arguments))
-        schedule_malloc_trim()  # return the megabytes that libnftables frees to the OS
+        schedule_malloc_trim()  # libnftables frees megabytes; return them to the OS
         return result
 
     async def watch(self, listener: RulesetListener, inherited: Iterable[TableName] = ()) -> None:
@@ -74,7 +74,7 @@ class HostRuleset:
         missing_ok:  ignore the error if an object that the script removes does not exist.
         """
         try:
-            self._execute_on_intact_tables(script)
+            self._execute_with_retry(script)
         except FirewallFailed as error:
             if not missing_ok or ENOENT_TEXT not in error.message:
                 raise
@@ -95,7 +95,7 @@ class HostRuleset:
             self._watch.close()
             self._watch = None
 
-    def _execute_on_intact_tables(self, script: str) -> None:
+    def _execute_with_retry(self, script: str) -> None:
         try:
             self._execute(script)
         except FirewallFailed:
@@ -114,7 +114,7 @@ class HostRuleset:
         )
 
     def _restore_changed(self) -> bool:
-        """Restore the tables that changed or failed before; return whether any was restored."""
+        """Restore changed tables and retry earlier failures; return whether any was restored."""
         if self._watch is None:
             return False
         changed, has_overflowed = self._watch.take_changes()
@@ -123,7 +123,7 @@ class HostRuleset:
         candidates = set(self._journal.tables) if has_overflowed else changed
         # These tables may be intact: compare their content to see whether they were restored.
         before = {
-            name: self._read_content(name)
+            name: self._read_tokens(name)
             for name in candidates
             if name not in changed or not self._journal.should_exist(name)
         }
@@ -131,7 +131,7 @@ class HostRuleset:
         restored = {
             name
             for name in candidates - self._failures.keys()
-            if name not in before or before[name] != self._read_content(name)
+            if name not in before or before[name] != self._read_tokens(name)
         }
         self._restored |= restored
         return bool(restored)
@@ -154,7 +154,7 @@ class HostRuleset:
             if name not in self._journal.tables and (listing := self._list_table(name)):
                 self._journal.adopt(name, listing)
 
-    def _read_content(self, name: TableName) -> list[str]:
+    def _read_tokens(self, name: TableName) -> list[str]:
         """Return a table's tokens without counters; sorted, since sets have no fixed order."""
         return sorted(_COUNTERS.sub("", self._list_table(name)).replace(",", " ").split())
 

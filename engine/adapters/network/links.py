@@ -87,7 +87,7 @@ class KernelLinks:
                 await self.delete_host_link(host_name)
 
     async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
-        """Connect to a TCP port on a namespace's loopback; "" is the host's. Errors: OSError."""
+        """Connect to a loopback TCP port in a namespace ("" for the host). Errors: OSError."""
         return await sandbox_links.connect_loopback(namespace_path, port)
 
     async def attach(self, key: str, link: LinkSpec) -> None:
@@ -107,11 +107,11 @@ class KernelLinks:
             await self._run(lambda: _delete_in_namespace(self._directory / key, link.name))
 
     async def set_route_mtu(
-        self, key: str, link: str, mtus: Mapping[int, int], *, may_raise: bool
+        self, key: str, link: str, mtus: Mapping[int, int], *, may_increase: bool
     ) -> None:
         """Set the MTU of the routes over a namespace's link, by IP version. Errors: Internal."""
         path = self._directory / key
-        await self._run(lambda: set_route_mtu(path, link, mtus, may_raise=may_raise))
+        await self._run(lambda: set_route_mtu(path, link, mtus, may_increase=may_increase))
 
     async def set_default_routes(self, key: str, routes: Sequence[DefaultRoute]) -> None:
         """Replace a namespace's default routes. Errors: Internal."""
@@ -146,7 +146,7 @@ class KernelLinks:
         return await self._run(self._bridges.restore)
 
     async def list_attached_links(self) -> dict[str, str]:
-        """Map the name of each bridge port on the host that is up to its bridge."""
+        """Return the bridge of each host port by port name, omitting ports that are down."""
         return await self._run(lambda: host_links.list_attached_links(self._host))
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
@@ -167,7 +167,7 @@ class KernelLinks:
         return self._host.port
 
     async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
-        """Route only these IPv4 addresses to our bridge, or its subnets if `addresses` is empty.
+        """Route only these IPv4 addresses to the bridge; if there are none, route its subnets.
 
         Calls apply in order. Errors: Internal.
         """
@@ -203,7 +203,7 @@ class KernelLinks:
         return await self._run(lambda: self._read_host_subnets(exclude))
 
     async def list_bridge_addresses(self, name: str) -> list[str]:
-        """Return the addresses of an interface in CIDR form; [] when there is none."""
+        """Return the addresses of an interface in CIDR form; [] if it does not exist."""
         return await self._run(lambda: self._read_addresses(name))
 
     async def list_namespaces(self) -> set[str]:

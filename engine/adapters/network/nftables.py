@@ -1,4 +1,4 @@
-"""The firewall implementation, on nftables."""
+"""The nftables implementation of the firewall."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class ForeignTable(Conflict):
 
 
 class Nftables:
-    """Implements `Firewall` with one `inet` table, plus accept rules in foreign chains.
+    """Implements `Firewall` with one `inet` table, plus accept rules in other programs' chains.
 
     Its state is modified only on the ruleset's thread, in transaction order.
     """
@@ -75,22 +75,22 @@ class Nftables:
     ) -> None:
         """Replace the whole table with exactly this content.
 
-        Errors:  Internal; ForeignTable, which is left unchanged.
+        Errors:  Internal; ForeignTable, in which case the table is left unchanged.
         """
-        await self._ruleset.call(self._check_not_foreign)
+        await self._ruleset.call(self._check_table_owner)
         script = table_script(self._table, networks, mappings, tunnel_ports, self._families)
         await self._ruleset.call(self._replace_table, script, {rules.bridge for rules in networks})
         if {*self._families} != FAMILIES:
             for rules in networks:  # an earlier daemon may have added rules for all families
                 await self._ruleset.call(self._remove_accept_rules, rules.bridge)
-        await self._open_foreign_chains()
+        await self._try_add_accept_rules()
 
     async def clear(self, networks: Sequence[NetworkRules]) -> None:
         """Remove our filter and router tables, and the accept rules for these networks.
 
-        Errors:  Internal; ForeignTable, which is left unchanged.
+        Errors:  Internal; ForeignTable, in which case the table is left unchanged.
         """
-        await self._ruleset.call(self._check_not_foreign)
+        await self._ruleset.call(self._check_table_owner)
         await self.remove_table()
         await self.allow_routing()
         for rules in networks:
@@ -100,7 +100,7 @@ class Nftables:
         """Add the rules of a network. Errors: Internal."""
         script = add_network_script(self._table, rules)
         await self._commit(script, lambda: self._bridges.add(rules.bridge))
-        await self._open_foreign_chains()
+        await self._try_add_accept_rules()
 
     async def remove_network(self, rules: NetworkRules) -> None:
         """Remove the rules of a network, if they exist. Errors: Internal."""
@@ -175,7 +175,7 @@ class Nftables:
 
         await self._ruleset.call(apply_and_record)
 
-    async def _open_foreign_chains(self) -> None:
+    async def _try_add_accept_rules(self) -> None:
         try:
             if await self._ruleset.call(self._add_accept_rules):
                 log.info("firewall.foreign_chains_opened")
@@ -230,12 +230,12 @@ class Nftables:
             for mapping in mappings:
                 self._ruleset.apply(unpublish_script(self._table, [mapping]), missing_ok=True)
 
-    def _check_not_foreign(self) -> None:
+    def _check_table_owner(self) -> None:
         if is_foreign_table(self._read_ruleset(), self._table):
             raise ForeignTable(self._table)
 
     def _add_accept_rules(self) -> bool:
-        """Return whether a foreign chain had to be changed."""
+        """Add missing accept rules to foreign chains; return whether any were added."""
         bridges = sorted(self._bridges)
         if script := add_accept_rules_script(self._read_ruleset(), bridges, self._families):
             self._ruleset.apply_to_foreign_tables(script)

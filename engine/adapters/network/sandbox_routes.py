@@ -72,8 +72,12 @@ _VERSIONS: dict[int, int] = {socket.AF_INET: 4, socket.AF_INET6: 6}
 _LINK_LOCAL_PREFIX = b"\xfe\x80"
 
 
-def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_raise: bool) -> None:
-    """Set the MTU of a link's routes per IP version; 0 means the link's MTU. Errors: Internal."""
+def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_increase: bool) -> None:
+    """Set the MTU of a link's routes per IP version; 0 means the link's MTU.
+
+    An MTU that is already set is only lowered, unless `may_increase` is true.
+    Errors:  Internal.
+    """
     with enter_namespace(path, f"set the MTU of the routes over {link}") as connection:
         if not link_exists(link):  # a privileged container may have renamed it
             return
@@ -81,14 +85,15 @@ def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_raise: 
         messages = [
             message
             for route in connection.dump(GET_ROUTE, bytes(_ROUTE.size))
-            if (message := _build_change(route, index, mtus, may_raise=may_raise)) is not None
+            if (message := _build_mtu_update(route, index, mtus, may_increase=may_increase))
+            is not None
         ]
         for message in messages:
             connection.send(message)
 
 
-def _build_change(
-    route: bytes, index: bytes, mtus: Mapping[int, int], *, may_raise: bool
+def _build_mtu_update(
+    route: bytes, index: bytes, mtus: Mapping[int, int], *, may_increase: bool
 ) -> NetlinkMessage | None:
     """Return a message to replace a route, or None if it needs no change or uses another link."""
     family, *middle, kind, flags = _ROUTE.unpack_from(route)
@@ -101,7 +106,7 @@ def _build_change(
     metrics = dict(parse_attributes(attributes.get(_METRICS, b"")))
     (current_mtu,) = struct.unpack("=I", metrics.pop(_METRIC_MTU, pack_u32(0)))
     mtu = mtus[version]
-    if mtu == current_mtu or (current_mtu and not may_raise and not 0 < mtu < current_mtu):
+    if mtu == current_mtu or (current_mtu and not may_increase and not 0 < mtu < current_mtu):
         return None
     metrics.pop(_METRIC_LOCK, None)
     if mtu:
@@ -110,10 +115,10 @@ def _build_change(
         metrics[_METRIC_LOCK] = pack_u32(1 << _METRIC_MTU)
     kept = {key: attributes[key] for key in _KEPT_ATTRIBUTES if key in attributes}
     if metrics:
-        kept[_METRICS] = _pack_all(metrics)
+        kept[_METRICS] = _pack_attributes(metrics)
     header = _ROUTE.pack(family, *middle, kind, flags & _ON_LINK)
-    return NetlinkMessage(NEW_ROUTE, _REPLACE_FLAGS, header + _pack_all(kept))
+    return NetlinkMessage(NEW_ROUTE, _REPLACE_FLAGS, header + _pack_attributes(kept))
 
 
-def _pack_all(attributes: Mapping[int, bytes]) -> bytes:
+def _pack_attributes(attributes: Mapping[int, bytes]) -> bytes:
     return b"".join(pack_attribute(key, value) for key, value in attributes.items())

@@ -51,7 +51,7 @@ _CHANGES_TIMEOUT_S = 600.0
 
 
 class ChrootArchiver:
-    """Implements `Archiver`. `rootfs` creates mount points in stopped containers."""
+    """Implements `Archiver`. Uses `rootfs` to create mount points in stopped containers."""
 
     def __init__(self, rootfs: RootfsFiles) -> None:
         self._rootfs = rootfs
@@ -70,14 +70,14 @@ class ChrootArchiver:
         )
         if content is None:
             args = _format_id_maps(view.ids), str(handle.root), path, name
-            return info, _stream_worker(handle, "pack", *args)
+            return info, _stream_worker_output(handle, "pack", *args)
         handle.close()
-        return info, _MemoryChunks(content)
+        return info, _MemoryStream(content)
 
     async def pack_rootfs(self, view: RootfsView) -> ByteStream:
         """Return a tar of the whole rootfs."""
         handle, _ = await self._run_in_rootfs(view, "/", lambda: None)
-        return _stream_worker(handle, "tree", _format_id_maps(view.ids), str(handle.root))
+        return _stream_worker_output(handle, "tree", _format_id_maps(view.ids), str(handle.root))
 
     async def extract(
         self, view: RootfsView, request: ExtractRequest, chunks: AsyncIterator[bytes]
@@ -117,7 +117,7 @@ class ChrootArchiver:
             worker = ArchiveWorker(
                 "place", namespace or _format_id_maps(view.ids), str(handle.root), request.path,
                 "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd_path,
-                _describe_body(body) if body else "",
+                _format_body_argument(body) if body else "",
                 descriptors=(*handle.inherited, body.descriptor) if body else handle.inherited,
             )  # fmt: skip
             async with aclosing(worker):
@@ -127,7 +127,7 @@ class ChrootArchiver:
             handle.close()
 
     async def changes(self, layers: LayerPaths) -> list[FileChange]:
-        """Return the changes of the writable layer against the lower layers, parents first."""
+        """Diff the writable layer against the lower layers, listing parent directories first."""
         chunks = _WorkerOutput(ArchiveWorker("changes", *_format_layer_arguments(layers)), None)
         try:
             async with asyncio.timeout(_CHANGES_TIMEOUT_S):
@@ -140,7 +140,7 @@ class ChrootArchiver:
         ]
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:
-        """Write the differences into an open file, as a layer (OCI image spec, layer.md)."""
+        """Write the diff to the descriptor `file` as a layer tar (OCI image spec, layer.md)."""
         is_written = await run_in_new_thread(lambda: _write_small_layer(layers, file))
         if is_written:
             return
@@ -182,13 +182,13 @@ class ChrootArchiver:
                 await self._rootfs.make_mount_point(view.root, bind.destination, is_file=is_file)
 
 
-class _MemoryChunks:
+class _MemoryStream:
     """An async stream that yields bytes from memory as a single chunk."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content
 
-    def __aiter__(self) -> _MemoryChunks:
+    def __aiter__(self) -> _MemoryStream:
         return self
 
     async def __anext__(self) -> bytes:
@@ -198,7 +198,7 @@ class _MemoryChunks:
         return content
 
     async def aclose(self) -> None:
-        """Discard the chunks."""
+        """Discard any unread content."""
         self._content = b""
 
 
@@ -231,7 +231,7 @@ class _WorkerOutput:
                 handle.close()
 
 
-def _stream_worker(handle: RootfsHandle, *args: str) -> ByteStream:
+def _stream_worker_output(handle: RootfsHandle, *args: str) -> ByteStream:
     try:
         return _WorkerOutput(ArchiveWorker(*args, descriptors=handle.inherited), handle)
     except BaseException:
@@ -321,7 +321,7 @@ async def _prepend(head: bytes, chunks: AsyncIterator[bytes]) -> AsyncIterator[b
         yield chunk
 
 
-def _describe_body(body: DetachedBody) -> str:
+def _format_body_argument(body: DetachedBody) -> str:
     return f"{body.descriptor}:{'chunked' if body.is_chunked else 'sized'}:{body.remaining_bytes}"
 
 

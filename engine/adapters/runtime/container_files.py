@@ -48,11 +48,11 @@ class DiskContainerFiles:
         self._root = data_root / "containers"
 
     def directory(self, container_id: str) -> Path:
-        """Return the path of a container's files, whether it exists or not."""
+        """Return the path of a container's directory, whether it exists or not."""
         return self._root / container_id
 
     async def write(self, container_id: str, files: Mapping[str, str]) -> None:
-        """Write these files, world-readable; create a missing directory. Errors: Internal."""
+        """Write world-readable files, creating the directory if needed. Errors: Internal."""
         await finish_in_thread(_write, self.directory(container_id), files, self._owner)
 
     async def edit(self, container_id: str, name: str, change: Callable[[str], str]) -> None:
@@ -63,13 +63,13 @@ class DiskContainerFiles:
         """Delete the directory and its content, if it exists."""
         await finish_in_thread(_remove, self.directory(container_id), self.shm(container_id))
 
-    async def open_shm(self, container_id: str, size: int) -> Path:
+    async def mount_shm(self, container_id: str, size: int) -> Path:
         """Mount a tmpfs of this size, to be shared as /dev/shm. Errors: Internal."""
         await finish_in_thread(_mount_shm, self.shm(container_id), size, self._owner)
         return self.shm(container_id)
 
-    async def close_shm(self, container_id: str) -> None:
-        """Undo `open_shm`, if the tmpfs is mounted."""
+    async def unmount_shm(self, container_id: str) -> None:
+        """Unmount the container's shareable /dev/shm, if it is mounted."""
         await finish_in_thread(_unmount_shm, self.shm(container_id))
 
     def shm(self, container_id: str) -> Path:
@@ -122,7 +122,7 @@ class DiskContainerFiles:
         """Return the host's resolver configuration, "" if it has none."""
         return _read_text(Path("/etc/resolv.conf"))
 
-    def host_hosts(self) -> str:
+    def read_etc_hosts(self) -> str:
         """Return the host's /etc/hosts, "" if it has none."""
         return _read_text(Path("/etc/hosts"))
 

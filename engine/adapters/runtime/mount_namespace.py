@@ -1,8 +1,8 @@
 """Build a private mount namespace that exposes a container's rootfs and mounts, for `docker cp`.
 
 A short-lived thread calls unshare(2), so the root directory and the mounts of the daemon's other
-threads are not affected. Two file descriptors outlive the thread: one of the namespace, which keeps
-the mounts alive, and one of its root directory, into which a worker process can chroot.
+threads are not affected. Two file descriptors outlive the thread: the namespace descriptor keeps
+the mounts alive, and the root directory descriptor lets a worker process chroot into the rootfs.
 """
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ class RootfsHandle(Struct, frozen=True):
 
 
 def open_rootfs(view: RootfsView) -> RootfsHandle:
-    """Make the rootfs the calling thread's root, and return descriptors of it.
+    """Make the rootfs the calling thread's root directory, and return a handle to it.
 
-    Call it only in a separate thread (`run_in_new_thread`), since it cannot be reversed.
+    Call this only in a dedicated thread (`run_in_new_thread`), since the change is irreversible.
     Errors:  OSError, ContainerGone.
     """
     proc_fd = os.open("/proc", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -62,9 +62,9 @@ def open_rootfs(view: RootfsView) -> RootfsHandle:
     try:
         if isinstance(view, RunningRootfs):
             userns_fd = _open_namespace(view.pid, "user") if view.ids else None
-            _enter_running(view)
+            _enter_running_rootfs(view)
         else:
-            _enter_stopped(view)
+            _enter_stopped_rootfs(view)
         flags = os.O_CLOEXEC
         mntns_fd = os.open("thread-self/ns/mnt", os.O_RDONLY | flags, dir_fd=proc_fd)
         return RootfsHandle(os.open("/", os.O_PATH | os.O_DIRECTORY | flags), mntns_fd, userns_fd)
@@ -83,7 +83,7 @@ def _open_namespace(pid: int, kind: str) -> int:
         raise ContainerGone(errno.ESRCH, "the container is gone") from error
 
 
-def _enter_running(view: RunningRootfs) -> None:
+def _enter_running_rootfs(view: RunningRootfs) -> None:
     """Copy a container's mounts into a private namespace, except those in `view.hidden`.
 
     Mounts from a user namespace are locked in the copy and cannot be unmounted. A hidden mount is
@@ -133,7 +133,7 @@ def _clone_mount(root: Path, path: str) -> int | None:
         os.close(directory)
 
 
-def _enter_stopped(view: StoppedRootfs) -> None:
+def _enter_stopped_rootfs(view: StoppedRootfs) -> None:
     """Add the mounts to a stopped container's rootfs, and detach the host's mounts."""
     unshare_mounts()
     if not os.path.ismount(view.root):  # pivot_root(2) requires a mount point
@@ -205,7 +205,7 @@ def remount_socket(pid: int, source: str, destination: str, *, read_only: bool) 
 
 
 def mount_links(pid: int, links: Mapping[str, str]) -> None:
-    """Mount symbolic links on files in the mount namespace of a process.
+    """Mount symbolic links over files in the mount namespace of a process.
 
     `links` maps each file to a link on the host. The link itself is mounted, so it is resolved in
     the container. The calling thread stays in that namespace, so it must not be reused.

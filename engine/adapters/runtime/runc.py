@@ -26,7 +26,7 @@ from engine.adapters.runtime.runtime_command import (
     get_runtime_name,
     state_root,
 )
-from engine.core.runtime.block_limits import cgroup_writes
+from engine.core.runtime.block_limits import iter_cgroup_writes
 from engine.core.runtime.runtime_errors import RuntimeFailed, exit_code_for_error, parse_last_error
 from engine.settings import LiveSettings, RuntimeBinary
 from skep.api.errors import Internal
@@ -210,7 +210,7 @@ def _delete_directly(directory: Path) -> bool:
 def _apply_block_io_limits(cgroup_paths: Mapping[str, str], block_io: Mapping[str, Any]) -> None:
     """Write the block I/O limits directly, which runc before 1.2 does not update."""
     cgroup = Path(cgroup_paths.get("blkio") or cgroup_paths.get("", ""))
-    for name, line in cgroup_writes(block_io, unified="blkio" not in cgroup_paths):
+    for name, line in iter_cgroup_writes(block_io, unified="blkio" not in cgroup_paths):
         try:
             (cgroup / name).write_text(line)
         except OSError as error:

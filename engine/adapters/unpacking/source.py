@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
 CHUNK_BYTES = 1 << 20
 MAGIC_BYTES = 6  # the longest magic number that `detect_compression` checks
-_WINDOW_BYTES = 128 << 20
+_MAX_WINDOW_BYTES = 128 << 20
 _UNEXPECTED_EOF = "unexpected end of the tar"
 
 
 class MappedFileSource:
-    """An uncompressed tar in a file, mapped into memory, so that its bytes are copied once.
+    """An uncompressed tar file, memory-mapped so that its bytes are copied only once.
 
-    copy_file_range is slower: on a blob that was just written it waits for the disk (ext4, Linux
-    6.18: 2 s for 100 MB against 0.1 s).
+    copy_file_range is slower, because it waits for the disk if the blob was just written: 100 MB
+    takes 2 s instead of 0.1 s (ext4, Linux 6.18).
     """
 
     def __init__(self, fd: int) -> None:
@@ -69,7 +69,7 @@ class MappedFileSource:
             )
 
     def drain(self) -> None:
-        """Skip the rest."""
+        """Skip to the end of the file."""
         self._position = self._size
 
 
@@ -120,7 +120,7 @@ class StreamSource:
             raise TarError(_UNEXPECTED_EOF)
 
     def drain(self) -> None:
-        """Read the rest, so that the hash includes everything."""
+        """Read to EOF, so that the hash covers the whole stream."""
         self._chunk = memoryview(b"")
         while self._fill():
             self._chunk = memoryview(b"")
@@ -242,11 +242,11 @@ def _new_decompressor(compression: str) -> Any:
         return bz2.BZ2Decompressor()
     import lzma  # noqa: PLC0415 rare, and slow to import
 
-    return lzma.LZMADecompressor(memlimit=2 * _WINDOW_BYTES)
+    return lzma.LZMADecompressor(memlimit=2 * _MAX_WINDOW_BYTES)
 
 
 class _PrefixedReader:
-    """A file-like object: the bytes that were already read, then the rest."""
+    """A file-like object that replays `head` before it reads from the underlying stream."""
 
     def __init__(self, head: bytes, read: Callable[[int], bytes]) -> None:
         self._head = head
@@ -265,7 +265,7 @@ def _decompress_zstd(head: bytes, read: Callable[[int], bytes], path: str) -> It
         sys.path.append(path)
     import zstandard  # noqa: PLC0415 imported only for zstd layers
 
-    decompressor = zstandard.ZstdDecompressor(max_window_size=_WINDOW_BYTES)
+    decompressor = zstandard.ZstdDecompressor(max_window_size=_MAX_WINDOW_BYTES)
     reader = decompressor.stream_reader(_PrefixedReader(head, read), read_across_frames=True)  # type: ignore[arg-type]  # only read() is called
     try:
         while chunk := reader.read(CHUNK_BYTES):

@@ -1,1 +1,1 @@
-"""Limit builds to the scopes of their user: entitlements, and a build cache for each scope."""
+"""Access control for builds: entitlement checks, and a separate build cache per user scope."""

@@ -1,4 +1,4 @@
-"""Check a restricted user's build: its node, its network, its entitlements and its exports."""
+"""Authorize a restricted user's build: its node, networks, entitlements and exports."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ class BuildAccess:
 
     def check_options(self, options: BuildOptions) -> None:
         """Authorize the options before the build reads any input. Errors: PermissionDenied."""
-        self._choose_stack(self._list_option_requirements(options))
+        self._find_permitted_stack(self._list_option_requirements(options))
 
     def check_remote_source(self) -> None:
         """Check that the user may download a remote context or file. Errors: PermissionDenied."""
-        self._choose_stack([REMOTE_SOURCE])
+        self._find_permitted_stack([REMOTE_SOURCE])
 
     def check_push(self) -> None:
         """Check that the user may push the result. Errors: PermissionDenied."""
@@ -45,7 +45,7 @@ class BuildAccess:
     def admit(self, options: BuildOptions, plan: BuildPlan) -> BuildOptions:
         """Authorize a plan; return the options with `owner` set. Errors: PermissionDenied."""
         requirements = [*self._list_option_requirements(options), *list_plan_requirements(plan)]
-        return replace(options, owner=self._choose_stack(requirements))
+        return replace(options, owner=self._find_permitted_stack(requirements))
 
     def confine(self, container: ContainerRecord) -> ContainerRecord:
         """Attach a step's container to its scope's networks. Errors: PermissionDenied."""
@@ -57,14 +57,14 @@ class BuildAccess:
         default_ulimits = self.guard.env.settings.current.default_ulimits
         return list_option_requirements(options, default_ulimits.values())
 
-    def _choose_stack(self, requirements: Sequence[Requirement]) -> str:
-        refusals = []
+    def _find_permitted_stack(self, requirements: Sequence[Requirement]) -> str:
+        denials = []
         for stack in self.stacks:
             try:
                 self.guard.check_node(stack, "builds")
                 self.guard.rights.require_entitlements(stack, requirements)
             except PermissionDenied as refusal:
-                refusals.append(refusal)
+                denials.append(refusal)
             else:
                 return stack
-        raise refusals[0]
+        raise denials[0]

@@ -1,7 +1,7 @@
 """The visibility classes of the fields in BuildKit's responses, as in `response_fields.py`.
 
-A build's log shows its arguments, its steps and its errors, so they all require the `logs` right.
-A field without a class is omitted from responses, and makes a test fail.
+Build arguments, steps and errors appear in a build's log, so they require the `logs` permission.
+Unclassified fields are omitted from responses, and a test checks that there are none.
 """
 
 from __future__ import annotations
@@ -57,12 +57,12 @@ def has_text(field: FieldDescriptor) -> bool:
     return field.type in (field.TYPE_STRING, field.TYPE_BYTES) or _is_map(field)
 
 
-def render_message(message: M, clearance: frozenset[Visibility]) -> M:
-    """Return a copy of a response, with the fields that `clearance` does not cover redacted."""
-    rendered = type(message)()
-    rendered.CopyFrom(message)
-    _hide_fields(rendered, clearance)
-    return rendered
+def redact_message(message: M, clearance: frozenset[Visibility]) -> M:
+    """Return a copy of a response, redacting each field whose visibility is not in `clearance`."""
+    redacted = type(message)()
+    redacted.CopyFrom(message)
+    _hide_fields(redacted, clearance)
+    return redacted
 
 
 def _hide_fields(message: Message, clearance: frozenset[Visibility]) -> None:

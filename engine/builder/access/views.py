@@ -7,7 +7,7 @@ from dataclasses import replace
 from engine.access.containers import ContainerGuard
 from engine.builder.access.limits import BuildAccess
 from engine.builder.env import BuildEnv
-from engine.images.access.views import get_home, list_scopes, restrict_to_scopes
+from engine.images.access.views import get_default_namespace, list_scopes, restrict_to_scopes
 from skep.api.access.operation import Action
 from skep.api.access.rights import MissingRight, Rights
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -33,7 +33,7 @@ def restrict_builds(env: BuildEnv, rights: Rights, verb: Action) -> BuildEnv:
         rights.require(verb, "build", stack)
     assert env.partitions is not None
     return replace(
-        env.partitions.ensure(get_home(scope_names)),
+        env.partitions.ensure(get_default_namespace(scope_names)),
         images=restrict_to_scopes(env.images, rights, scope_names),
         access=BuildAccess(ContainerGuard(env.containers, rights), stacks),
     )

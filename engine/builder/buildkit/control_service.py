@@ -16,7 +16,7 @@ from engine.builder.buildkit.worker import describe_worker, get_builder_version
 from engine.builder.cache.core.usage import CacheUsage, PruneRule, matches_filters
 from engine.builder.cache.prune import list_cache_usage, prune
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.export import check_exports
+from engine.builder.exporters.export import authorize_exports
 from engine.builder.plan.export_options import check_exporter
 from engine.builder.progress.events import CANCELED
 from protos.buildkit import control_pb2 as wire
@@ -109,7 +109,7 @@ class ControlService:
         exports = parse_exporters(request)
         for export in exports:
             check_exporter(export.kind, export.attributes)
-        check_exports(self._env, exports)
+        authorize_exports(self._env, exports)
         if request.Frontend:
             # Clients from before 2022 send the whole request in this call, without LLBBridge.
             result = await self._solver.solve(

@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError
 
 from engine.builder.buildkit.file_modes import from_go_mode
 from engine.builder.buildkit.file_sync import DirectorySync
-from engine.builder.client import SMALL_FILE_BYTES
+from engine.builder.client import MAX_SMALL_FILE_BYTES
 from protos.buildkit.files_pb2 import Packet, Stat
 from skep.api.errors import Internal, InvalidArgument, NoSpaceLeft, Unavailable
 from skep.process.tasks import finish_in_thread
@@ -136,9 +136,9 @@ async def _receive_contents(
             if not packet.data:  # marks the end of a file
                 remaining_files -= 1
             size += len(packet.data)
-            if size > SMALL_FILE_BYTES:
+            if size > MAX_SMALL_FILE_BYTES:
                 raise InvalidArgument(
-                    f"the requested files are larger than {SMALL_FILE_BYTES} bytes"
+                    f"the requested files are larger than {MAX_SMALL_FILE_BYTES} bytes"
                 )
 
 

@@ -11,7 +11,7 @@ from weakref import WeakValueDictionary
 
 from msgspec import Struct
 
-from engine.builder.access.responses import render_message
+from engine.builder.access.responses import redact_message
 from engine.builder.build import release_result
 from engine.builder.buildkit.bridge_service import BridgeService
 from engine.builder.buildkit.builds import BuildRegistry
@@ -59,11 +59,11 @@ class SessionTunnel:
 
 
 class BuildPeer(Struct, frozen=True):
-    """The client of a connection.
+    """The identity and authorization hooks of a connected client.
 
-    user:      the user name that grants refer to; "" for local root, or if there is no policy.
+    user:      the user name in the access policy; "" for local root, or if there is no policy.
     check:     authorizes each call.
-    restrict:  returns the environment for a call that has passed the check.
+    restrict:  returns the restricted build environment for an authorized call.
     """
 
     user: str
@@ -104,7 +104,7 @@ class BuildKitServer:
                 call.access = request
                 _restrict_responses(call, request)
                 env = peer.restrict(self._env, request)
-                if (builds := _ensure_builds(env, state)) not in tracked:
+                if (builds := _ensure_registry(env, state)) not in tracked:
                     tracked.add(builds)
                     connection.enter_context(builds.track_connection())
                 await self._create_handlers(env, state)[method](call)
@@ -125,10 +125,10 @@ class BuildKitServer:
         await state.sessions.serve(client, headers, peer.check)
 
     def _create_handlers(self, env: BuildEnv, state: _UserState) -> dict[str, Handler]:
-        """Create the handlers for one call; `env` carries the caller's current rights."""
+        """Create the handlers for one call; `env` carries the caller's current permissions."""
         if env.history_dir not in self._histories:
             self._histories[env.history_dir] = BuildHistory(env.history_dir)
-        history, builds = self._histories[env.history_dir], _ensure_builds(env, state)
+        history, builds = self._histories[env.history_dir], _ensure_registry(env, state)
         solver = BuildKitSolver(env=env, builds=builds, sessions=state.sessions)
         return {
             **ControlService(env, solver, builds, history).handlers(),
@@ -137,7 +137,7 @@ class BuildKitServer:
         }
 
 
-def _ensure_builds(env: BuildEnv, state: _UserState) -> BuildRegistry:
+def _ensure_registry(env: BuildEnv, state: _UserState) -> BuildRegistry:
     if env.namespace not in state.builds:
         state.builds[env.namespace] = BuildRegistry(partial(release_result, env))
     return state.builds[env.namespace]
@@ -148,4 +148,4 @@ def _restrict_responses(call: Call, request: AccessRequest | None) -> None:
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return
     if request.operation.action in ("list", "inspect", "watch", "delete"):
-        call.render = partial(render_message, clearance=Redactor(request, rights).clearance)
+        call.render = partial(redact_message, clearance=Redactor(request, rights).clearance)

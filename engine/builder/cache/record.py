@@ -15,7 +15,8 @@ class StepRecord(Struct, frozen=True, kw_only=True):
     name: the step's name in progress output.
     parents: the parent layers, as a `LayerChain`.
     sources: the layer chains of the other steps that this step read.
-    size: in bytes, or -1 until it is measured. Times are since the epoch.
+    size: in bytes, or -1 until it is measured.
+    created_ns, used_ns: nanoseconds since the Unix epoch.
     diff_id, chain_id: set once an image contains the layer, which is then stored by its chain ID.
     is_imported: the `id` came from `--cache-from`, so it does not name a layer on this host's disk.
 
@@ -50,8 +51,8 @@ class CacheDirRecord(Struct, frozen=True, kw_only=True):
     """A directory that persists between builds; `name` is its name on disk.
 
     `cache_id` is the `id=` of a `RUN --mount=type=cache`. For the copy of a client's local
-    directory, it is `LOCAL_COPY_PREFIX` and a key for that client and directory. Several records
-    may have the same ID; each then serves one build at a time.
+    directory, it is `LOCAL_COPY_PREFIX` followed by a key for that client and directory. Several
+    records may have the same ID; each then serves one build at a time.
     """
 
     name: str = field(name="folder")

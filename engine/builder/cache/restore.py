@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 
 
 async def load_caches(env: BuildEnv) -> None:
-    """Read the layer records of all caches, which protects their layers. Errors: Internal."""
+    """Load the records of all caches, so that their layers are not deleted. Errors: Internal."""
     await env.cache.load()
     if env.partitions is not None:
         await env.partitions.load()
@@ -23,15 +23,15 @@ async def load_caches(env: BuildEnv) -> None:
 async def restore_cache(env: BuildEnv) -> None:
     """Finish interrupted layer renames, and delete the records of missing layers.
 
-    Call it after `load_caches` and after restoring images, which deletes incomplete layers.
+    Call this after `load_caches` and after the image restore, which deletes incomplete layers.
 
     Errors:  Internal.
     """
     for cache_env in list_caches(env):
-        await _restore_one(cache_env)
+        await _reconcile_cache(cache_env)
 
 
-async def _restore_one(env: BuildEnv) -> None:
+async def _reconcile_cache(env: BuildEnv) -> None:
     snapshotter = env.images.snapshotter
     for record in env.cache.all():
         if record.chain_id:
@@ -50,8 +50,8 @@ async def _restore_one(env: BuildEnv) -> None:
 async def _finish_rename(env: BuildEnv, record: StepRecord) -> None:
     """Finish renaming a layer to its chain ID. The record is written before the rename."""
     images = env.images
-    was_renamed = record.id != record.disk_name and not record.is_imported
-    if was_renamed and images.snapshotter.has_layer(record.id):
+    rename_was_recorded = record.id != record.disk_name and not record.is_imported
+    if rename_was_recorded and images.snapshotter.has_layer(record.id):
         if images.snapshotter.has_layer(record.chain_id):
             await images.snapshotter.remove_layer(record.id)
         else:

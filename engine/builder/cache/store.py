@@ -36,7 +36,7 @@ class LayerCache:
         self._id_by_key: dict[str, str] = {}
         self._ref_counts: Counter[str] = Counter()
         self._persisted_used_ns: dict[str, int] = {}
-        self._unwritten: dict[str, None] = {}
+        self._dirty_ids: dict[str, None] = {}
         self._synced_blobs: dict[str, str] = {}  # maps each fsynced layer to its blob digest
         self._write_lock = asyncio.Lock()  # serializes writes, so that they stay in order
         self.duplicates: set[str] = set()
@@ -48,7 +48,7 @@ class LayerCache:
         documents = await self._records.load("build step")
         for document in documents.values():
             record = msgspec.json.decode(document, type=StepRecord)
-            self._set(record)
+            self._index_record(record)
             self._persisted_used_ns[record.id] = record.used_ns
             self._synced_blobs[record.id] = record.blob
 
@@ -79,29 +79,29 @@ class LayerCache:
         for other_id in {self._id_by_key.get(key, "") for key in record.keys} - {record.id, ""}:
             other = self._records_by_id[other_id]
             remaining_keys = [key for key in other.keys if key not in record.keys]
-            self._set(replace(other, keys=remaining_keys))
-            self._unwritten[other_id] = None
+            self._index_record(replace(other, keys=remaining_keys))
+            self._dirty_ids[other_id] = None
         self.has_grown |= record.id not in self._records_by_id
-        self._set(record)
-        self._unwritten[record.id] = None
+        self._index_record(record)
+        self._dirty_ids[record.id] = None
 
-    def list_unwritten(self) -> list[StepRecord]:
+    def list_dirty(self) -> list[StepRecord]:
         """Return the records that the next `write` persists."""
         return [
             self._records_by_id[layer_id]
-            for layer_id in self._unwritten
+            for layer_id in self._dirty_ids
             if layer_id in self._records_by_id
         ]
 
     async def write(self) -> None:
         """Persist the added records. Errors: Internal; the next call retries."""
         async with self._write_lock:  # group commit: concurrent callers share one fsync
-            records = self.list_unwritten()
-            pending, self._unwritten = self._unwritten, {}
+            records = self.list_dirty()
+            pending, self._dirty_ids = self._dirty_ids, {}
             try:
                 await self._write(records)
             except BaseException:
-                self._unwritten = {**pending, **self._unwritten}
+                self._dirty_ids = {**pending, **self._dirty_ids}
                 raise
 
     async def write_ahead(self, records: Sequence[StepRecord]) -> None:
@@ -115,10 +115,10 @@ class LayerCache:
 
     def apply_written(self, record: StepRecord) -> None:
         """Make a record from `write_ahead` visible to readers."""
-        self._set(record)
+        self._index_record(record)
 
     async def record_use(self, layer_ids: Iterable[str], now_ns: int) -> None:
-        """Count one use of each layer. The stored time of last use may lag by a minute."""
+        """Record one use of each layer. The persisted last-used time may lag by up to a minute."""
         stale_ids = []
         for layer_id in layer_ids:
             record = self._records_by_id.get(layer_id)
@@ -206,7 +206,7 @@ class LayerCache:
         """Return whether a build uses a layer."""
         return self._ref_counts[layer_id] > 0
 
-    def _set(self, record: StepRecord) -> None:
+    def _index_record(self, record: StepRecord) -> None:
         previous = self._records_by_id.get(record.id)
         self._images.hold(_list_references(record))
         if previous is not None:

@@ -18,7 +18,7 @@ from engine.builder.client import BuildClient, LocalFilesRequest, RegistryCreden
 from engine.builder.dockerfile.errors import StepFailed
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.export import check_exports, export
+from engine.builder.exporters.export import authorize_exports, export
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.requests import BuildRequest, Export
 from engine.builder.sources.read_dockerfile import list_dockerfile_candidates, parse_in_thread
@@ -71,7 +71,7 @@ async def build_classic(
     """
     if env.access is not UNRESTRICTED:
         env.access.check_options(spec.request.options)
-    check_exports(env, spec.exports)
+    authorize_exports(env, spec.exports)
     with env.active_builds.register(spec.build_id):
         async with _open_client(env, sessions, spec, chunks) as client:
             dockerfile = None if spec.wants_trace else await _read_dockerfile(client, spec.request)

@@ -18,7 +18,7 @@ from skep.api.errors import InvalidArgument
 _NAME = re.compile(r"[0-9]+|[@*#?$!-]|\w+")
 _PATTERN_OVERHEAD_CHARS = 8  # the fixed cost of a compiled pattern, in characters
 _MAX_GROWTH_CHARS = 1 << 20  # the number of characters that variables may add to one word
-_PATTERN_BYTES = 512  # estimated memory per character of a compiled pattern
+_PATTERN_CHAR_BYTES = 512  # estimated memory per character of a compiled pattern
 _MAX_DEPTH = 128  # at up to five frames per level, this fits Python's recursion limit
 
 
@@ -33,8 +33,8 @@ def expand(
 ) -> str:
     """Return the expanded word. An unknown variable is empty, and its name is added to `undefined`.
 
-    Syntax:  `$name`, `${name}`, and the shell's `${name:-other}`, also with + and ?, with or
-             without the colon; `${name#start}`, `##`, `%end`, `%%`, `/old/new`, `//old/new`.
+    Syntax:  `$name`, `${name}`, and the shell's `${name:-word}`, also with + and ?, with or
+             without the colon; `${name#prefix}`, `##`, `%suffix`, `%%`, `/old/new`, `//old/new`.
     Characters in single quotes and after the escape character are literal. With `keep_quotes`
     quotes are ordinary characters, as in here-documents. Each value is charged to `budget`.
     Errors:  InvalidArgument.
@@ -68,7 +68,7 @@ class _Expander:
         self._quotes = "" if keep_quotes else "\"'"
         self._undefined = undefined
         self._budget = budget
-        self._growth = 0
+        self._added_chars = 0
         self._position = 0
         self._depth = 0
 
@@ -97,7 +97,7 @@ class _Expander:
 
     def _consume(self, pattern: re.Pattern[str]) -> str:
         match = pattern.match(self._text, self._position)
-        assert match is not None  # the pattern also matches an empty text
+        assert match is not None  # the pattern also matches the empty string
         self._position = match.end()
         return match[0]
 
@@ -149,8 +149,8 @@ class _Expander:
         self._depth += 1
         expanded = self._apply_modifier(name[0], value) if is_braced else value or ""
         self._depth -= 1
-        self._growth += len(expanded)
-        if self._growth > _MAX_GROWTH_CHARS + len(self._text):
+        self._added_chars += len(expanded)
+        if self._added_chars > _MAX_GROWTH_CHARS + len(self._text):
             raise self._error(
                 f"the result is too long: variables may add {_MAX_GROWTH_CHARS >> 20} MiB"
             )
@@ -166,14 +166,14 @@ class _Expander:
                 trim = trim_prefix if modifier == "#" else trim_suffix
                 pattern = self.read("}", keep_escapes=True)
                 greedy = pattern.startswith(modifier)
-                self._budget.charge(_PATTERN_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
+                self._budget.charge(_PATTERN_CHAR_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
                 return trim(value or "", pattern[greedy:], greedy=greedy)
             case "/":
                 if replace_all := self._text.startswith("/", self._position):
                     self._position += 1
                 pattern = self.read("/", keep_escapes=True)
                 replacement = self.read("}", keep_escapes=True)
-                self._budget.charge(_PATTERN_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
+                self._budget.charge(_PATTERN_CHAR_BYTES * (len(pattern) + _PATTERN_OVERHEAD_CHARS))
                 return replace_glob(
                     value or "", pattern, replacement, self._budget, replace_all=replace_all
                 )

@@ -40,7 +40,7 @@ from skep.api.references import Reference
 from skep.registry.core.manifest import OCI_MANIFEST, OciPlatform
 
 _STORE_EXPORTERS = frozenset({"moby", "image"})
-_TITLES = {
+_DISPLAY_NAMES = {
     "moby": "image",
     "image": "image",
     "tar": "client tarball",
@@ -61,12 +61,12 @@ async def export(
 
     Errors:  InvalidArgument (names), Unsupported (an unknown exporter), Internal (disk).
     """
-    check_exports(env, exports)
+    authorize_exports(env, exports)
     response: dict[str, str] = {}
     for exporter in exports:
         warnings = check_exporter(exporter.kind, exporter.attributes)
         with _report_export(
-            env, journal, exporter, f"exporting to {_TITLES[exporter.kind]}"
+            env, journal, exporter, f"exporting to {_DISPLAY_NAMES[exporter.kind]}"
         ) as status_lines:
             for warning in warnings:
                 status_lines.warn(warning)
@@ -82,13 +82,13 @@ async def export(
     return response
 
 
-def check_exports(env: BuildEnv, exports: Sequence[Export]) -> None:
+def authorize_exports(env: BuildEnv, exports: Sequence[Export]) -> None:
     """Authorize the image names, and the push if one is requested. Errors: PermissionDenied."""
     if env.access is UNRESTRICTED:
         return
     for exporter in exports:
         if exporter.kind in _STORE_EXPORTERS:  # other exporters only send data to the client
-            env.images.check_names(_parse_names(exporter))
+            env.images.check_names(_parse_image_names(exporter))
             if parse_bool_attribute(exporter.attributes, "push"):
                 env.access.check_push()
 
@@ -104,7 +104,7 @@ async def _run_exporter(
         return await _export_to_store(env, result, exporter, client, status_lines)
     if exporter.kind in {"docker", "oci"}:
         return await export_archive(
-            env, result, _parse_names(exporter), exporter, client, status_lines.start
+            env, result, _parse_image_names(exporter), exporter, client, status_lines.start
         )
     if any(image.target.epoch_s is not None for image in result.images):
         status_lines.warn("SOURCE_DATE_EPOCH does not change the times of exported files")
@@ -135,15 +135,15 @@ async def _export_to_store(
     client: BuildClient,
     status_lines: StatusLines,
 ) -> dict[str, str]:
-    """Register the result in the image store, and push it if that is requested."""
-    names, attributes = _parse_names(exporter), exporter.attributes
+    """Register the result in the image store, and push it if requested."""
+    names, attributes = _parse_image_names(exporter), exporter.attributes
     should_push = bool(parse_bool_attribute(attributes, "push"))
     with_attestations = needs_attestations(result, attributes, include_default=should_push)
     with_annotations = any(
         annotation.level in {"manifest", "index"} for annotation in parse_annotations(attributes)
     )
     if not names:
-        _warn_unnamed(
+        _warn_unnamed_image(
             status_lines,
             should_push=should_push,
             with_attestations=with_attestations,
@@ -184,7 +184,7 @@ async def _export_to_store(
     return response | ({STAGE_IDS: ",".join(stage.id for stage in stages)} if stages else {})
 
 
-def _warn_unnamed(
+def _warn_unnamed_image(
     status_lines: StatusLines, *, should_push: bool, with_attestations: bool, with_annotations: bool
 ) -> None:
     if should_push:
@@ -225,7 +225,7 @@ def _report_export(
         status_lines.finish()
 
 
-def _parse_names(exporter: Export) -> list[Reference]:
+def _parse_image_names(exporter: Export) -> list[Reference]:
     """Return the normalized names for the image. Errors: InvalidArgument."""
     names = exporter.attributes.get("name", "").split(",")
     return list(dict.fromkeys(parse_new_tag(name, "") for name in names if name))

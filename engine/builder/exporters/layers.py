@@ -1,4 +1,4 @@
-"""Turn built layers into image layers: create their blobs, and rename them to chain IDs."""
+"""Turn built layers into image layers: create their blobs, and store the layers by chain ID."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAX_CONCURRENT_ARCHIVES = 8  # packing a layer keeps all of its parent layers o
 
 GZIP, UNCOMPRESSED = "gzip", "uncompressed"
 
-_MAGIC_BYTES = 4
+_SIGNATURE_BYTES = 4
 
 
 async def prepare_image_layers(
@@ -97,7 +97,7 @@ async def _rename_to_chain_ids(
     blobs: Sequence[LayerBlob],
     new_chain_ids: Sequence[str],
 ) -> None:
-    """Rename the layers that were never part of an image to their chain IDs.
+    """Rename each layer that is not yet part of an image from its cache ID to its chain ID.
 
     The records are written first, so that startup can finish the renames after a crash.
     """
@@ -139,15 +139,15 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
 
 
 async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
-    """Convert a blob. Return the digests of the original, any intermediate blob, and the result."""
+    """Recompress a blob if needed; return the original, intermediate and final digests."""
     images = env.images
-    current = detect_compression(images.blobs.head(digest, _MAGIC_BYTES))
+    current_compression = detect_compression(images.blobs.head(digest, _SIGNATURE_BYTES))
     digests = [digest]
-    if requested and current and current != requested:
+    if requested and current_compression and current_compression != requested:
         digests.append((await images.blobs.ingest_uncompressed(images.blobs.chunks(digest)))[0])
         leases.enter_context(images.store.holding(digests[-1:]))
-        current = ""
-    if requested == GZIP and not current:
+        current_compression = ""
+    if requested == GZIP and not current_compression:
         chunks = images.blobs.compressed(digests[-1], lambda _: None).chunks()
         digests.append((await images.blobs.ingest(chunks))[0])
         leases.enter_context(images.store.holding(digests[-1:]))

@@ -68,8 +68,8 @@ class FileOps:
     ) -> str:
         """Return the content hash of the files that a `CopyPart` selects.
 
-        It covers names, file types, permissions, links and contents. Times are ignored; owners
-        are hashed only with `with_owners` (files of another stage).
+        The hash covers names, file types, permissions, links and contents, but not timestamps.
+        Owners are hashed only if `with_owners` is set, as it is for files from another stage.
         Errors:  NoSuchSource, for a path without wildcards.
         """
         is_cacheable = tree.layers == (tree.root,) and not with_owners
@@ -101,7 +101,7 @@ class FileOps:
         `ids` are the ID maps of `--userns-remap`. Files in the trees and in the layer are owned by
         the remapped host IDs.
         Errors:  NoSuchSource, InvalidArgument (a file where a directory is needed, no such user),
-                 NoSpaceLeft. The layer is unusable afterwards.
+                 NoSpaceLeft. After an error, the layer is unusable.
         """
         await self._run(partial(_copy, trees, action, layer, ids))
 
@@ -194,7 +194,7 @@ def _list_descriptors(parts: Sequence[jobs.OpenPart]) -> Iterator[int]:
 
 
 def _get_source_patterns(tree: FileTree, part: steps.CopyPart) -> list[str]:
-    """Return the patterns to read; names of here-documents and downloads are literal."""
+    """Return the source paths as patterns, escaping the names of here-documents and downloads."""
     match part.source:
         case steps.InlineFiles():
             return [wildcards.escape_wildcards(name) for name in part.paths]
@@ -248,7 +248,7 @@ def _translate_errors(work: Callable[[ProcessRunner], Result], runner: ProcessRu
 def run_job(
     runner: ProcessRunner, name: str, arguments: tuple[Any, ...], descriptors: list[int]
 ) -> str:
-    """Run a job with inherited descriptors, and return its result. Errors: SkepError."""
+    """Run a job in a worker process that inherits `descriptors`. Errors: SkepError."""
     command = worker_command("fileops", find_package_path("re2", "zstandard"))
     request = marshal.dumps((name, arguments))
     exit_code, stdout, stderr = runner.run(command, request, descriptors=descriptors)

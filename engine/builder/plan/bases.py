@@ -138,7 +138,7 @@ def _inherit_image(state: StageState, image: BaseImage) -> StageState:
 def _start_from_files(state: StageState, files: Source) -> StageState:
     """Start a stage from a named context, whose files become the image's first layer."""
     text = f"FROM {state.resolved.stage.image}"
-    state = replace(state, total_steps=state.total_steps + 1).with_history(text, has_layer=True)
+    state = replace(state, total_steps=state.total_steps + 1).append_history(text, has_layer=True)
     action = CopyFiles(parts=(CopyPart(source=files),), destination="/")
     step = state.create_step(action, text)
     return replace(state, step_count=1, rootfs_step=step.id, layers=(step.id,), steps=(step,))

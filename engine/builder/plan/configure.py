@@ -54,7 +54,7 @@ def apply_arg(state: StageState, instruction: Arg) -> StageState:
             state.variables[name] = value
         state.arguments[name] = None
         entries.append(name if value is None else f"{name}={value}")
-    return state.with_history(" ".join(["ARG", *entries]))
+    return state.append_history(" ".join(["ARG", *entries]))
 
 
 def apply_env_or_label(state: StageState, instruction: KeyValueInstruction) -> StageState:
@@ -67,7 +67,7 @@ def apply_env_or_label(state: StageState, instruction: KeyValueInstruction) -> S
     else:
         state.variables.update(pairs)
         state.environment.update(pairs)
-    return state.with_history(
+    return state.append_history(
         " ".join([instruction.name, *(f"{key}={value}" for key, value in pairs.items())])
     )
 
@@ -82,14 +82,14 @@ def apply_cmd_or_entrypoint(state: StageState, instruction: CmdOrEntrypoint) -> 
         command = state.config.Cmd if state.has_cmd else None
         state = state.with_config(structs.replace(state.config, Entrypoint=args, Cmd=command))
     quoted = " ".join(json.dumps(arg, ensure_ascii=False) for arg in args)
-    return state.with_history(f"{instruction.name} [{quoted}]")
+    return state.append_history(f"{instruction.name} [{quoted}]")
 
 
 def apply_healthcheck(state: StageState, instruction: Healthcheck) -> StageState:
     """Apply HEALTHCHECK."""
     health = parse_healthcheck(instruction.arguments, state.scope.dockerfile.escape)
     state = state.with_config(structs.replace(state.config, Healthcheck=health))
-    return state.with_history(f"HEALTHCHECK {_format_healthcheck(health)}")
+    return state.append_history(f"HEALTHCHECK {_format_healthcheck(health)}")
 
 
 def apply_simple_instruction(state: StageState, instruction: SimpleInstruction) -> StageState:
@@ -115,7 +115,7 @@ def apply_simple_instruction(state: StageState, instruction: SimpleInstruction) 
             state, history_text = _with_author(state, words[0]), words[0]
         case name:
             raise AssertionError(name)
-    return state.with_config(config).with_history(f"{instruction.name} {history_text}")
+    return state.with_config(config).append_history(f"{instruction.name} {history_text}")
 
 
 def to_argv(state: StageState, command: CommandSpec) -> list[str]:

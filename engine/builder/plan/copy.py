@@ -42,7 +42,7 @@ def apply_workdir(state: StageState, instruction: SimpleInstruction) -> StageSta
     state = replace(state, directory=path, has_workdir=True)
     if path != "/":
         state = state.with_layer_step(MakeDirectory(path=path, user=state.config.User), instruction)
-    return state.with_history(f"WORKDIR {state.config.WorkingDir}", has_layer=path != "/")
+    return state.append_history(f"WORKDIR {state.config.WorkingDir}", has_layer=path != "/")
 
 
 def apply_copy(state: StageState, instruction: Copy) -> StageState:
@@ -80,7 +80,7 @@ def apply_copy(state: StageState, instruction: Copy) -> StageState:
     )
     state.scope.budget.charge_strings([action.destination])
     _check_ignored(state, instruction, action)
-    return state.with_layer_step(action, instruction).with_history(history_text, has_layer=True)
+    return state.with_layer_step(action, instruction).append_history(history_text, has_layer=True)
 
 
 def _check_checksum(instruction: Copy, sources: list[str]) -> None:

@@ -56,7 +56,7 @@ def apply_run(state: StageState, instruction: Run) -> StageState:
     )
     redacted = {mount.variable: _REDACTED for mount in mounts if mount.variable}
     history_text = " ".join(["RUN", *_format_history_args(state), *args, "# buildkit"])
-    return state.with_layer_step(action, instruction, redacted).with_history(
+    return state.with_layer_step(action, instruction, redacted).append_history(
         history_text, has_layer=True
     )
 

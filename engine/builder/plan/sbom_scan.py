@@ -42,7 +42,7 @@ _SCAN_STAGE, _SCAN_CONTEXT = "BUILDKIT_SBOM_SCAN_STAGE", "BUILDKIT_SBOM_SCAN_CON
 
 
 def create_generator_request(options: BuildOptions, build_platform: OciPlatform) -> ImageRequest:
-    """Return the request for the scanner image, which runs natively. Errors: DockerfileError."""
+    """Return a request for the scanner image, for the build platform. Errors: DockerfileError."""
     try:
         reference = parse_normalized(options.sbom_generator).with_default_tag()
     except InvalidArgument as error:
@@ -63,24 +63,25 @@ def plan_sbom_scan(
     args = (*(config.Entrypoint or ()), *(config.Cmd or ()))
     if not args:
         raise DockerfileError(f"SBOM generator {generator.reference} has no command")
-    extras = _find_extra_sources(planned)
+    extra_sources = _find_extra_sources(planned)
     variables = {
         **get_variables(config),
         "BUILDKIT_SCAN_DESTINATION": SBOM_OUTPUT_DIR,
         "BUILDKIT_SCAN_SOURCE": f"{_MAIN_SCAN_DIR}/{MAIN_SBOM_NAME}",
-        **({"BUILDKIT_SCAN_SOURCE_EXTRAS": _EXTRA_SCAN_DIR} if extras else {}),
+        **({"BUILDKIT_SCAN_SOURCE_EXTRAS": _EXTRA_SCAN_DIR} if extra_sources else {}),
     }
     rootfs: Source = StepFiles(target.rootfs_step) if target.rootfs_step else InlineFiles(())
     bind_mounts = {f"{_MAIN_SCAN_DIR}/{MAIN_SBOM_NAME}": rootfs}
     bind_mounts |= {
-        f"{_EXTRA_SCAN_DIR}/{MAIN_SBOM_NAME}-{name}": source for name, source in extras.items()
+        f"{_EXTRA_SCAN_DIR}/{MAIN_SBOM_NAME}-{name}": source
+        for name, source in extra_sources.items()
     }
     command = RunCommand(
         arguments=args,
         environment=tuple(f"{name}={value}" for name, value in variables.items()),
         directory=to_absolute("/", config.WorkingDir),
         mounts=(
-            Mount(kind="tmpfs", target="/tmp"),  # noqa: S108 the container's own
+            Mount(kind="tmpfs", target="/tmp"),  # noqa: S108 a path inside the container
             *(
                 Mount(kind="bind", target=path, source=source, read_only=True)
                 for path, source in bind_mounts.items()
@@ -88,13 +89,13 @@ def plan_sbom_scan(
         ),
     )
     platform = format_platform(scope.platform)
-    title = f"[{platform}] generating sbom using {generator.reference}"
+    scan_step_name = f"[{platform}] generating sbom using {generator.reference}"
     use_image = UseImage(reference=generator.reference, chain_ids=generator.chain_ids)
     steps = [_create_step(use_image, f"docker-image://{generator.reference}", None)]
     mkdir = MakeDirectory(path=SBOM_OUTPUT_DIR)
     steps.append(_create_step(mkdir, f"[{platform}] creating the sbom output directory", steps[-1]))
     steps.append(
-        _create_step(command, title, steps[-1], ignores_cache=scope.options.no_cache == ())
+        _create_step(command, scan_step_name, steps[-1], ignores_cache=scope.options.no_cache == ())
     )
     return tuple(steps)
 
@@ -113,7 +114,7 @@ def _create_step(
 
 
 def _find_extra_sources(planned: PlannedStages) -> dict[str, Source]:
-    """Return the other sources that the Dockerfile asks to scan: earlier stages, the context."""
+    """Return the earlier stages and the build context, if BUILDKIT_SBOM_SCAN_* selects them."""
     sources: dict[str, Source] = {}
     for state in planned.stages:
         name = state.resolved.stage.alias or str(state.resolved.number)

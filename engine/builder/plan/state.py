@@ -98,7 +98,7 @@ class StageState:
             check_variables(self.scope.linter, self.lines, unknown, self.variables)
         return expanded
 
-    def with_history(self, text: str, *, has_layer: bool = False) -> StageState:
+    def append_history(self, text: str, *, has_layer: bool = False) -> StageState:
         """Append an entry to the image's history in place, and return this state."""
         self.scope.budget.charge_strings([text])
         entry = History(created_by=text, comment=_HISTORY_COMMENT, empty_layer=not has_layer)
@@ -109,10 +109,10 @@ class StageState:
         """Return the final state, with the environment and history copied into the image."""
         config = with_variables(self.config, self.environment)
         history = [*self.image.history, *self.history]
-        self._charge_for_stage(config, len(history))
+        self._charge_inherited_data(config, len(history))
         return replace(self, image=structs.replace(self.image, config=config, history=history))
 
-    def _charge_for_stage(self, config: ContainerConfig, history_length: int) -> None:
+    def _charge_inherited_data(self, config: ContainerConfig, history_length: int) -> None:
         """Charge the expansion budget for the data that a stage copies from its base.
 
         Errors:  BudgetExceeded.
@@ -148,7 +148,7 @@ class StageState:
         text = format_instruction(
             instruction, variables, self.scope.dockerfile.escape, self.scope.budget
         )
-        self.scope.budget.charge(_STEP_BYTES + len(self.layers))  # the tuples are copied
+        self.scope.budget.charge(_STEP_BYTES + len(self.layers))  # `layers` is copied below
         step = self.create_step(action, text)
         return replace(
             self,
@@ -162,7 +162,9 @@ class StageState:
         """Create the next numbered step, on top of the stage's root file system."""
         is_multi_platform = len(self.scope.options.platforms) > 1
         platforms = (
-            format_platforms(self.resolved.platform, self.variables) if is_multi_platform else ""
+            format_platform_prefix(self.resolved.platform, self.variables)
+            if is_multi_platform
+            else ""
         )
         return BuildStep(
             id=compute_step_id(action, self.rootfs_step),
@@ -226,13 +228,13 @@ def format_step_name(
     is_trigger: bool = False,
     platforms: str = "",
 ) -> str:
-    """Prefix an instruction with its stage and its number, padded to the total's width."""
+    """Prefix an instruction with its stage label and step number, such as `[build  2/10]`."""
     position = f"{number:{len(str(total_steps))}}/{total_steps}"
     prefix = " ".join(part for part in (platforms, label, position) if part)
     return f"[{prefix}] {'ONBUILD ' if is_trigger else ''}{redact_credentials(text)}"
 
 
-def format_platforms(platform: OciPlatform, variables: Mapping[str, str]) -> str:
+def format_platform_prefix(platform: OciPlatform, variables: Mapping[str, str]) -> str:
     """Return a stage's platform, followed by `->target` if it cross-compiles."""
     text = format_platform(platform)
     target = variables.get("TARGETPLATFORM", text)

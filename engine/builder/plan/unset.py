@@ -68,7 +68,7 @@ def apply_unset(state: StageState, instruction: Unset) -> StageState:
             history_text = f"[{history_text}]"
         case name:
             raise AssertionError(name)
-    return state.with_history(f"{instruction.name} --unset {history_text}")
+    return state.append_history(f"{instruction.name} --unset {history_text}")
 
 
 def apply_reset(state: StageState, values: Collection[str]) -> StageState:

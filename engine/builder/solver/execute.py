@@ -115,7 +115,7 @@ async def commit_layer(job: BuildJob, snapshot_id: str, query: CacheQuery) -> St
 
 async def write_records(env: BuildEnv) -> None:
     """Measure the new layers, and persist the unwritten cache records. Errors: Internal."""
-    for layer_id in [unwritten.id for unwritten in env.cache.list_unwritten()]:
+    for layer_id in [unwritten.id for unwritten in env.cache.list_dirty()]:
         if (record := env.cache.get(layer_id)) is not None and record.size < 0:
             with env.cache.hold([layer_id]):
                 size = await env.snapshotter.layer_usage(record.disk_name)

@@ -74,9 +74,9 @@ class ImportedCache:
         if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
         if self._env.access is not UNRESTRICTED:
-            # Reject a record that names a layer outside this scope: the build could then read it.
+            # Reject a layer outside this user's cache partition, or the build could read it.
             layer_id = imported.step.id
-            if not is_canonical(layer_id) or self._is_foreign_layer(layer_id):
+            if not is_canonical(layer_id) or self._is_outside_partition(layer_id):
                 return None
             step = structs.replace(imported.step, sources=[list(chain) for chain in sources])
             imported = replace(imported, step=step)
@@ -88,7 +88,7 @@ class ImportedCache:
         except SkepError:
             return None  # the failure was reported, and the step can still be executed
 
-    def _is_foreign_layer(self, layer_id: str) -> bool:
+    def _is_outside_partition(self, layer_id: str) -> bool:
         return self._env.cache.get(layer_id) is None and self._images.snapshotter.has_layer(
             layer_id
         )

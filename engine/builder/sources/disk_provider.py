@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from engine.builder.client import SMALL_FILE_BYTES
+from engine.builder.client import MAX_SMALL_FILE_BYTES
 from engine.builder.fileops.archives import open_archive
 from engine.builder.fileops.errors import decode_error, encode_error
 from engine.builder.fileops.file_tree import FileTree, NewLayer
@@ -153,9 +153,9 @@ def _is_archive(directory: Path) -> bool:
 def _read_file(root: Path, path: str) -> bytes | None:
     root_fd = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        content = read_small_file(root_fd, path, SMALL_FILE_BYTES + 1)
+        content = read_small_file(root_fd, path, MAX_SMALL_FILE_BYTES + 1)
     finally:
         os.close(root_fd)
-    if content is not None and len(content) > SMALL_FILE_BYTES:
-        raise InvalidArgument(f"{path} is larger than {SMALL_FILE_BYTES >> 20} MiB")
+    if content is not None and len(content) > MAX_SMALL_FILE_BYTES:
+        raise InvalidArgument(f"{path} is larger than {MAX_SMALL_FILE_BYTES >> 20} MiB")
     return content

@@ -13,7 +13,7 @@ from engine.adapters.trash import Trash
 from engine.adapters.unpacking.source import detect_compression
 from engine.adapters.unpacking.tar import BLOCK
 from engine.builder.client import (
-    SMALL_FILE_BYTES,
+    MAX_SMALL_FILE_BYTES,
     BuildClient,
     LocalFilesRequest,
     RegistryCredentials,
@@ -78,7 +78,7 @@ class UploadedContexts:
             is_classic or detect_compression(head[:_SIGNATURE_BYTES]) or b"\0" in head[:BLOCK]
         ):
             # A plain Dockerfile. Keep one byte more than the limit, so that `read` rejects it.
-            text = head + await _read_head(chunks, SMALL_FILE_BYTES + 1 - len(head))
+            text = head + await _read_head(chunks, MAX_SMALL_FILE_BYTES + 1 - len(head))
             await finish_in_thread((files / "Dockerfile").write_bytes, text)
             return
         request = ExtractRequest("/", owner=(0, 0) if is_classic else None)
@@ -217,9 +217,9 @@ def _read_file(root: Path, path: str) -> bytes:
         os.close(root_fd)
     if fd is not None:
         with open(fd, "rb") as file:
-            if os.fstat(fd).st_size <= SMALL_FILE_BYTES:
+            if os.fstat(fd).st_size <= MAX_SMALL_FILE_BYTES:
                 return file.read()
     raise InvalidArgument(
         f"{path[:200]} in the build context must be a regular file "
-        f"of at most {SMALL_FILE_BYTES >> 20} MiB"
+        f"of at most {MAX_SMALL_FILE_BYTES >> 20} MiB"
     )

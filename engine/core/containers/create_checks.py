@@ -1,4 +1,4 @@
-"""Reject invalid requests to create a container, before anything is created.
+"""Validate a container create request before any resources are allocated.
 
 Limits and mounts are validated in `oci_limits` and `mount_points`. Error messages match Docker's.
 """
@@ -15,8 +15,8 @@ from skep.process.times import MILLISECOND_NS
 _MAX_HOSTNAME_BYTES = 64  # sethostname(2)
 _MIN_HEALTH_DURATION_NS = MILLISECOND_NS
 # Bounded because every entry is parsed on the event loop.
-_MOUNT_LIMIT = 2000
-_EXTRA_HOST_LIMIT = 10_000
+_MAX_MOUNTS = 2000
+_MAX_EXTRA_HOSTS = 10_000
 _DEFAULT_MODES = ("", "default")
 
 
@@ -27,14 +27,14 @@ def network_mode(host_config: HostConfig) -> str:
 
 
 def joined_container(mode: str) -> str | None:
-    """Return X for the mode "container:X", or None for other modes."""
+    """Return the container reference in a "container:<ref>" mode, or None for other modes."""
     kind, colon, ref = mode.partition(":")
     return ref if kind == "container" and colon else None
 
 
 def check(config: ContainerConfig, host_config: HostConfig) -> None:
     """Reject contradictory options. Errors: InvalidArgument."""
-    _check_counts(host_config)
+    _check_entry_limits(host_config)
     _check_config(config)
     restart.check(host_config.RestartPolicy, auto_remove=host_config.AutoRemove)
     _check_network(config, host_config)
@@ -48,11 +48,11 @@ def check(config: ContainerConfig, host_config: HostConfig) -> None:
     check_log_config(host_config.LogConfig)
 
 
-def _check_counts(host_config: HostConfig) -> None:
+def _check_entry_limits(host_config: HostConfig) -> None:
     mounts = (host_config.Binds, host_config.Mounts, host_config.Tmpfs)
     for noun, count, limit in (
-        ("mounts", sum(len(entries or ()) for entries in mounts), _MOUNT_LIMIT),
-        ("extra hosts", len(host_config.ExtraHosts or ()), _EXTRA_HOST_LIMIT),
+        ("mounts", sum(len(entries or ()) for entries in mounts), _MAX_MOUNTS),
+        ("extra hosts", len(host_config.ExtraHosts or ()), _MAX_EXTRA_HOSTS),
     ):
         if count > limit:
             raise InvalidArgument(f"{count} {noun} are too many: the limit is {limit}")
@@ -103,11 +103,11 @@ def _check_config(config: ContainerConfig) -> None:
     if config.StopSignal:
         parse_signal(config.StopSignal)
     _check_hostname(config)
-    _check_health(config)
+    _check_healthcheck(config)
 
 
 def _check_hostname(config: ContainerConfig) -> None:
-    """Reject names that the kernel rejects, or that would break a line of /etc/hosts."""
+    """Reject hostnames that are invalid for the kernel or would corrupt /etc/hosts."""
     if len(config.Hostname.encode()) > _MAX_HOSTNAME_BYTES:
         raise InvalidArgument(
             f"invalid hostname: {config.Hostname}: it is longer than {_MAX_HOSTNAME_BYTES} bytes"
@@ -116,7 +116,7 @@ def _check_hostname(config: ContainerConfig) -> None:
         raise InvalidArgument("invalid hostname: it contains a NUL character or a line break")
 
 
-def _check_health(config: ContainerConfig) -> None:
+def _check_healthcheck(config: ContainerConfig) -> None:
     healthcheck = config.Healthcheck
     if not healthcheck:
         return

@@ -31,12 +31,12 @@ def build_hosts_file(
 ) -> str:
     """Return /etc/hosts: loopback names, `--add-host` entries, then the container's addresses.
 
-    `extra_hosts` are "name:address" or "name=address"; the address host-gateway stands for
-    `gateway`.
+    `extra_hosts` are "name:address" or "name=address"; the special address "host-gateway" is
+    replaced by `gateway`.
     Errors:  InvalidArgument as `parse_extra_host`, and for host-gateway without a `gateway`.
     """
     lines = list(_LOOPBACK_HOSTS)
-    own_lines: list[str] = []
+    alias_lines: list[str] = []
     own_addresses = [address for address in addresses if address]
     for entry in extra_hosts:
         name, address = parse_extra_host(entry)
@@ -44,13 +44,13 @@ def build_hosts_file(
         if not address:
             raise InvalidArgument("unable to derive the IP value for host-gateway")
         # A reverse lookup returns the first match, so put extra names after the hostname's line.
-        (own_lines if address in own_addresses else lines).append(f"{address}\t{name}")
+        (alias_lines if address in own_addresses else lines).append(f"{address}\t{name}")
     names = _format_host_names(hostname, domainname)
     lines += [f"{address}\t{names}" for address in own_addresses]
-    return "\n".join([*lines, *own_lines]) + "\n"
+    return "\n".join([*lines, *alias_lines]) + "\n"
 
 
-def with_addresses(text: str, hostname: str, domainname: str, addresses: Iterable[str]) -> str:
+def add_host_entries(text: str, hostname: str, domainname: str, addresses: Iterable[str]) -> str:
     """Append a line with the container's names to a hosts file for each of `addresses`."""
     names = _format_host_names(hostname, domainname)
     existing = text if not text or text.endswith("\n") else f"{text}\n"
@@ -63,8 +63,8 @@ def _format_host_names(hostname: str, domainname: str) -> str:
     return " ".join(dict.fromkeys([fqdn, hostname, hostname.partition(".")[0]]))
 
 
-def without_addresses(text: str, addresses: Iterable[str]) -> str:
-    """Return a hosts file without the lines of these addresses; other lines stay unchanged."""
+def remove_host_entries(text: str, addresses: Iterable[str]) -> str:
+    """Remove the entries for `addresses` from a hosts file; leave other lines unchanged."""
     removed = set(addresses)
     lines = text.splitlines(keepends=True)
     return "".join(
@@ -125,8 +125,9 @@ def build_resolv_conf(
 
     A container with its own network cannot reach a resolver on the host's loopback or in a
     link-local zone. Such servers are omitted; if none is left, Docker's public defaults are used.
-    The search domain "." means none. `resolver` is the embedded DNS server: it is then the only
-    server in the file, forwards to the others (`nameservers`), and needs ndots:0.
+    The search domain "." clears the search list. If set, `resolver` is the address of the embedded
+    DNS server, which needs ndots:0. It becomes the only server in the file, and forwards queries to
+    the upstream servers (see `nameservers`).
     """
     host_servers, host_search, host_options = _parse_resolv_conf(host_resolv_conf)
     servers = [resolver] if resolver else list(dns) or host_servers
@@ -152,11 +153,13 @@ def nameservers(host_resolv_conf: str, dns: Sequence[str] = ()) -> tuple[str, ..
     These may be on the host's loopback. Addresses with a zone and invalid entries are omitted.
     """
     return tuple(
-        server for server in dns or _parse_resolv_conf(host_resolv_conf)[0] if _is_address(server)
+        server
+        for server in dns or _parse_resolv_conf(host_resolv_conf)[0]
+        if _is_ip_without_zone(server)
     )
 
 
-def _is_address(text: str) -> bool:
+def _is_ip_without_zone(text: str) -> bool:
     try:
         address = ip_address(text)
     except ValueError:

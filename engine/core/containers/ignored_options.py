@@ -22,7 +22,7 @@ def list_ignored_options(
     """Return a warning for each ignored option. `host_config` includes the daemon's defaults."""
     ipc_mode = host_config.IpcMode
     has_own_shm = ipc_mode in {"private", "shareable"}
-    rows: list[tuple[str, object, str]] = [
+    checks: list[tuple[str, object, str]] = [
         ("KernelMemory", host_config.KernelMemory, "Linux has deprecated this limit"),
         ("KernelMemoryTCP", host_config.KernelMemoryTCP, "Linux has deprecated this limit"),
         ("CpuCount", host_config.CpuCount, "it is for Windows; use --cpus"),
@@ -44,12 +44,12 @@ def list_ignored_options(
         ),
     ]
     if host_config.Privileged:
-        rows += [
+        checks += [
             (name, getattr(host_config, name), "the container is privileged")
             for name in ("CapDrop", "DeviceCgroupRules")
         ]
-    rows += _iter_network_rows(request, host_config)
-    warnings = [_format_warning(name, reason) for name, value, reason in rows if value]
+    checks += _iter_network_checks(request, host_config)
+    warnings = [_format_warning(name, reason) for name, value, reason in checks if value]
     return list(dict.fromkeys(warnings))
 
 
@@ -57,32 +57,32 @@ def list_ignored_endpoint_options(
     network: str, driver: str, settings: EndpointSettings, *, is_default_bridge: bool
 ) -> list[str]:
     """Return a warning for each setting that a built-in network driver does not apply."""
-    unknown = sorted((settings.DriverOpts or {}).keys() - ENDPOINT_OPTIONS)[:_MAX_WARNINGS]
-    rows: list[tuple[str, object, str]] = [
+    unknown_options = sorted((settings.DriverOpts or {}).keys() - ENDPOINT_OPTIONS)[:_MAX_WARNINGS]
+    checks: list[tuple[str, object, str]] = [
         ("MacAddress", driver == "ipvlan" and settings.MacAddress, "ipvlan uses the parent's"),
         ("Links", is_default_bridge and settings.Links, "the default bridge has no DNS"),
         *(
             (f"DriverOpts {name[:_MAX_NAME_LENGTH]}", True, f"the driver {driver} lacks it")
-            for name in unknown
+            for name in unknown_options
         ),
     ]
     return [
         _format_warning(f"{name} on the network {network}", reason)
-        for name, value, reason in rows
+        for name, value, reason in checks
         if value
     ]
 
 
-def _iter_network_rows(
+def _iter_network_checks(
     request: ContainerCreateRequest, host_config: HostConfig
 ) -> Iterator[tuple[str, object, str]]:
     mode = host_config.NetworkMode
-    is_joined = joined_container(mode) is not None
+    is_container_mode = joined_container(mode) is not None
     networking = request.NetworkingConfig
     endpoints = (networking.EndpointsConfig if networking else None) or {}
     if mode != "bridge":
         yield "HostConfig.Links", host_config.Links, "it is for the default bridge only"
-    if is_joined or mode in {"host", "none"}:
+    if is_container_mode or mode in {"host", "none"}:
         reason = f"the network mode is {mode.partition(':')[0]}"
     elif request.NetworkDisabled:
         reason = "networking is disabled"
@@ -92,10 +92,10 @@ def _iter_network_rows(
     values = {
         "MacAddress": request.MacAddress,
         "PublishAllPorts": mode != "none" and host_config.PublishAllPorts,
-        "DnsOptions": is_joined and host_config.DnsOptions,
-        "DnsSearch": is_joined and host_config.DnsSearch,
-        "EndpointsConfig": is_joined and endpoints.keys() - {requested_mode, "default"},
-        "NetworkDisabled": (is_joined or mode == "host") and request.NetworkDisabled,
+        "DnsOptions": is_container_mode and host_config.DnsOptions,
+        "DnsSearch": is_container_mode and host_config.DnsSearch,
+        "EndpointsConfig": is_container_mode and endpoints.keys() - {requested_mode, "default"},
+        "NetworkDisabled": (is_container_mode or mode == "host") and request.NetworkDisabled,
     }
     for name, value in (*values.items(), *_iter_endpoint_settings(endpoints)):
         yield name, value, reason

@@ -1,4 +1,4 @@
-"""Image names: validate new tags, and isolate each scope's names in a namespace."""
+"""Image names: validate new tags, and isolate each access scope's names in a namespace."""
 
 from __future__ import annotations
 
@@ -39,39 +39,39 @@ def check_not_ambiguous(reference: Reference) -> Reference:
 #
 #     web:1 in the namespace shop  ->  scope.invalid/shop/docker.io/library/web:1
 #
-# So administrators and older releases can list, run and remove it like any other name.
+# Administrators and older releases can therefore list, run and remove it like any other name.
 
 CLUSTER_NAMESPACE: Final = "all__scopes"
 """The namespace of users with a cluster-wide grant."""
 
-_DOMAIN: Final = "scope.invalid/"
-_GROUP_PREFIX: Final = "scopes__"
+_NAMESPACE_DOMAIN: Final = "scope.invalid/"
+_MULTI_SCOPE_PREFIX: Final = "scopes__"
 _HEX_PREFIX: Final = "hex__"
 # Matches a repository path component without a double underscore, which marks encoded names.
-_PLAIN: Final = re.compile(r"[a-z0-9]+(?:(?:[._]|-+)[a-z0-9]+)*")
+_PLAIN_COMPONENT: Final = re.compile(r"[a-z0-9]+(?:(?:[._]|-+)[a-z0-9]+)*")
 
 
 def get_namespace(scope_names: Collection[str]) -> str:
     """Return the namespace of a single scope, or of users granted exactly this set of scopes."""
     joined = "\0".join(sorted(scope_names))
-    if _PLAIN.fullmatch(joined):
+    if _PLAIN_COMPONENT.fullmatch(joined):
         return joined
-    prefix = "scope__" if len(scope_names) == 1 else _GROUP_PREFIX
+    prefix = "scope__" if len(scope_names) == 1 else _MULTI_SCOPE_PREFIX
     return prefix + hashlib.sha256(joined.encode()).hexdigest()[:32]
 
 
 def is_single_scope(namespace: str) -> bool:
     """Return whether a namespace belongs to a single scope."""
-    return namespace != CLUSTER_NAMESPACE and not namespace.startswith(_GROUP_PREFIX)
+    return namespace != CLUSTER_NAMESPACE and not namespace.startswith(_MULTI_SCOPE_PREFIX)
 
 
 def add_namespace(namespace: str, name: str) -> str:
     """Return the stored form of a normalized reference. Errors: InvalidArgument (too long)."""
     domain, _, rest = name.partition("/")
     component = domain.replace(":", "_")  # reversible: domains never contain underscores
-    if not _PLAIN.fullmatch(component):
+    if not _PLAIN_COMPONENT.fullmatch(component):
         component = _HEX_PREFIX + domain.encode().hex()
-    stored = f"{_DOMAIN}{namespace}/{component}/{rest}"
+    stored = f"{_NAMESPACE_DOMAIN}{namespace}/{component}/{rest}"
     try:
         parse_normalized(stored)
     except InvalidReference as error:
@@ -81,7 +81,7 @@ def add_namespace(namespace: str, name: str) -> str:
 
 def split_namespace(stored: str) -> tuple[str, str]:
     """Split a stored reference into its namespace ("" if shared) and the plain reference."""
-    if not stored.startswith(_DOMAIN) or stored.count("/") < 3:
+    if not stored.startswith(_NAMESPACE_DOMAIN) or stored.count("/") < 3:
         return "", stored
     _, namespace, component, rest = stored.split("/", 3)
     try:  # an administrator can create arbitrary names, so decoding may fail

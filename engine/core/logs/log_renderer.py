@@ -28,19 +28,19 @@ MAX_RECORD_BYTES = 1 << 20
 
 _ZONE = slice(29, 35)
 _KIND = slice(36, 45)
-_ZONE_KIND = slice(29, 45)
+_ZONE_AND_KIND = slice(29, 45)
 _UTC = b"+00:00"
 _TIMESTAMP_END = b"Z "
-_FULL = {b"stdout F ": Stream.STDOUT, b"stderr F ": Stream.STDERR}
-_PARTIAL = {b"stdout P ": Stream.STDOUT, b"stderr P ": Stream.STDERR}
+_FULL_KINDS = {b"stdout F ": Stream.STDOUT, b"stderr F ": Stream.STDERR}
+_PARTIAL_KINDS = {b"stdout P ": Stream.STDOUT, b"stderr P ": Stream.STDERR}
 
 
 class LogQuery(Struct, frozen=True, kw_only=True):
     """A client's request for a log; times are nanoseconds since the epoch, or 0 if unset.
 
-    `tail` is a number of lines, None means all. `raw` sends text alone, without frames.
+    `tail` is a number of lines, or None for all lines. `raw` omits the stream frame headers.
     `details` is a prefix for each line; partial lines are then joined. `skip` is the number of
-    records with the exact time `since_ns` to leave out. `block_bytes` limits each read of the file.
+    records to skip whose timestamp equals `since_ns`. `block_bytes` limits the size of each read.
     `reports_end` requests an empty chunk whenever a follower catches up with the end of the log.
     """
 
@@ -95,11 +95,11 @@ class LogRenderer:
         self._last_timestamp_count = 0
         self._carry = b""  # the incomplete record at the end of the last block
         # For each stream, whether its last record was a partial line.
-        self._midline = {Stream.STDOUT: False, Stream.STDERR: False}
-        self._headers = {kind: _FrameHeaderCache(stream) for kind, stream in _FULL.items()}
+        self._in_partial_line = {Stream.STDOUT: False, Stream.STDERR: False}
+        self._headers = {kind: _FrameHeaderCache(stream) for kind, stream in _FULL_KINDS.items()}
         self._timestamped_headers = {
             _UTC + b" " + kind: _FrameHeaderCache(stream, TIMESTAMP_BYTES + len(_TIMESTAMP_END))
-            for kind, stream in _FULL.items()
+            for kind, stream in _FULL_KINDS.items()
         }
         self._joiner = PartialLineJoiner() if query.details and not query.raw else None
         self._fast_path = self._select_fast_path()
@@ -135,7 +135,7 @@ class LogRenderer:
 
     @property
     def position(self) -> LogPosition | None:
-        """How far the log was read; None if nothing was read or the last record is malformed."""
+        """The current read position; None if nothing was read or the last record is malformed."""
         try:
             time_ns = parse_timestamp(self._last_timestamp.decode("ascii", "replace"))
         except InvalidArgument:
@@ -182,18 +182,18 @@ class LogRenderer:
             ]
         except KeyError:
             return None  # a partial or malformed record: take the slow path
-        if any(self._midline.values()):
-            self._midline = dict.fromkeys(self._midline, False)
+        if any(self._in_partial_line.values()):
+            self._in_partial_line = dict.fromkeys(self._in_partial_line, False)
         frames.append(b"")
         return b"\n".join(frames)
 
     def _render_timestamped(self, records: list[bytes]) -> bytes | None:
-        if any(self._midline.values()):
+        if any(self._in_partial_line.values()):
             return None
         headers = self._timestamped_headers
         try:
             frames = [
-                headers[record[_ZONE_KIND]][len(record)]
+                headers[record[_ZONE_AND_KIND]][len(record)]
                 + record[:TIMESTAMP_BYTES]
                 + _TIMESTAMP_END
                 + record[PREFIX_BYTES:]
@@ -205,7 +205,7 @@ class LogRenderer:
         return b"\n".join(frames)
 
     def _render_raw(self, records: list[bytes]) -> bytes | None:
-        if any(record[_KIND] not in _FULL for record in records):
+        if any(record[_KIND] not in _FULL_KINDS for record in records):
             return None
         texts = [record[PREFIX_BYTES:] for record in records]
         texts.append(b"")
@@ -215,13 +215,16 @@ class LogRenderer:
         parts: list[bytes] = []
         for record in records:
             kind = record[_KIND]
-            stream = _FULL.get(kind)
+            stream = _FULL_KINDS.get(kind)
             is_full = stream is not None
             if stream is None:
-                stream = _PARTIAL.get(kind)
+                stream = _PARTIAL_KINDS.get(kind)
             if stream is None:
                 continue
-            midline, self._midline[stream] = self._midline[stream], not is_full
+            is_continuation, self._in_partial_line[stream] = (
+                self._in_partial_line[stream],
+                not is_full,
+            )
             if self._skip and self._is_skipped(record):
                 continue
             if stream not in self._streams:
@@ -231,7 +234,7 @@ class LogRenderer:
                     break
                 continue
             text = record[PREFIX_BYTES:] + b"\n" if is_full else record[PREFIX_BYTES:]
-            if not midline:
+            if not is_continuation:
                 text = self._build_prefix(record) + text
             if not self._query.raw:
                 parts.append(HEADER.pack(stream, len(text)))

@@ -28,7 +28,7 @@ ADDRESS = "127.0.0.11"
 # Matches labels that could be public top-level domains. Queries under them are forwarded.
 _POSSIBLE_TLD = re.compile(r"[a-z]{2,63}|xn--[a-z0-9-]+")
 # Network names that are usable as a domain suffix. Longer names might not fit into a response.
-_DOMAIN = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})?")
+_DOMAIN_SUFFIX = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})?")
 
 
 class Forward:
@@ -54,8 +54,8 @@ class DnsEntry(Struct, frozen=True):
 class DnsView(Struct, frozen=True, kw_only=True):
     """The names that one container can resolve.
 
-    `networks` are (id, name) in search order; `links` maps a network's id and a `--link` alias to
-    the target, in lower case. `subnets` are the subnets of its networks, in CIDR form.
+    `networks` holds (id, name) pairs in search order. `links` maps (network id, `--link` alias) to
+    the target's name, in lower case. `subnets` holds the CIDRs of the container's networks.
     `may_forward` is False if all its networks are internal, to prevent data exfiltration over DNS
     (CVE-2024-29018).
     """
@@ -83,7 +83,7 @@ class DnsDirectory:
         self._entries: dict[str, dict[str, DnsEntry]] = {}
 
     def put(self, container_id: str, entries: dict[str, DnsEntry]) -> None:
-        """Replace a container's entries, by network id."""
+        """Replace a container's entries; `entries` is keyed by network id."""
         self.drop(container_id)
         self._entries[container_id] = entries
         for network_id, entry in entries.items():
@@ -132,7 +132,7 @@ class DnsDirectory:
         return all(names.get(name.lower(), {}).get(key) == entry for name in entry.names)
 
     def find(self, view: DnsView, query: str) -> list[DnsEntry]:
-        """Return a name's entries from the first network in the search order that has any."""
+        """Search the networks in order, and return the entries of the first match for a name."""
         for network_id, network_name in view.networks:
             name = view.links.get((network_id, query), query)
             host, _, suffix = name.rpartition(".")
@@ -154,14 +154,14 @@ class DnsDirectory:
         for network_id, network_name in view.networks:
             name = self._addresses.get(network_id, {}).get(address)
             if name:
-                return f"{name}.{network_name}" if _DOMAIN.fullmatch(network_name) else name
+                return f"{name}.{network_name}" if _DOMAIN_SUFFIX.fullmatch(network_name) else name
         return ""
 
 
 def answer_query(
     packet: bytes, directory: DnsDirectory, view: DnsView, rotation: int, *, over_tcp: bool = False
 ) -> bytes | Forward | None:
-    """Return the answer to a packet, FORWARD for upstream, or None if it is malformed.
+    """Return the response to a query, FORWARD to send it upstream, or None if it is malformed.
 
     If a name has several addresses, `rotation` selects the first one (round robin). Queries for a
     container's name are never forwarded: a missing record type gets an empty (NODATA) answer.

@@ -62,7 +62,7 @@ def targets_by_address(
         address: {
             target: weight
             for member_id, weight in service.targets.items()
-            if (target := _address_of_family(members.get(member_id), get_ip_version(address)))
+            if (target := _get_member_address(members.get(member_id), get_ip_version(address)))
         }
         for address in service.addresses
     }
@@ -78,7 +78,7 @@ def build_dns_entry(
     )
 
 
-def _address_of_family(member: Member | None, version: int) -> str:
+def _get_member_address(member: Member | None, version: int) -> str:
     addresses = member.addresses if member is not None else ()
     return next((address for address in addresses if get_ip_version(address) == version), "")
 
@@ -92,7 +92,7 @@ def _address_of_family(member: Member | None, version: int) -> str:
 _TOLERANCE: Final = 0.002
 _MAX_TOTAL_WEIGHT: Final = 5100
 
-_Side: TypeAlias = tuple[bool, int]  # stable or canary group: (is canary, weight per target)
+_TargetGroup: TypeAlias = tuple[bool, int]  # stable or canary group: (is canary, weight per target)
 
 
 def filter_targets(
@@ -101,46 +101,51 @@ def filter_targets(
     unreachable: Collection[str],
     canaries: Collection[str] = (),
 ) -> OverlayService:
-    """Return the service without its targets at the `unreachable` node addresses.
+    """Return the service without the targets whose node address is in `unreachable`.
 
     The service is returned unchanged if all targets are reachable. It also fails open if no target
     with a nonzero weight would remain, because the probes may be wrong. During a rollout, the
-    stable and canary sides each keep their traffic share as long as they have a reachable target.
+    stable and canary groups each keep their traffic share as long as they have a reachable target.
     """
     if not unreachable:
         return service
-    kept = {
+    reachable = {
         id_: weight
         for id_, weight in service.targets.items()
         if id_ not in members or members[id_].node_address not in unreachable
     }
-    if len(kept) == len(service.targets) or not any(kept.values()):
+    if len(reachable) == len(service.targets) or not any(reachable.values()):
         return service
     if service.http is not None and service.http.split is not None:
         canaries = frozenset(service.http.split.canaries)
-    sides = {id_: (id_ in canaries, weight) for id_, weight in service.targets.items() if weight}
+    groups = {id_: (id_ in canaries, weight) for id_, weight in service.targets.items() if weight}
     weights = _compute_weights(
-        Counter(sides.values()), Counter(side for id_, side in sides.items() if id_ in kept)
+        Counter(groups.values()),
+        Counter(group for id_, group in groups.items() if id_ in reachable),
     )
-    return replace(service, targets={id_: weights[sides[id_]] if kept[id_] else 0 for id_ in kept})
+    return replace(
+        service, targets={id_: weights[groups[id_]] if reachable[id_] else 0 for id_ in reachable}
+    )
 
 
-def _compute_weights(before: Mapping[_Side, int], after: Mapping[_Side, int]) -> dict[_Side, int]:
-    """Return the smallest weights that preserve each side's traffic share.
+def _compute_weights(
+    before: Mapping[_TargetGroup, int], after: Mapping[_TargetGroup, int]
+) -> dict[_TargetGroup, int]:
+    """Return the smallest weights that preserve the traffic share of each target group.
 
-    `before` and `after` count each side's targets before and after filtering.
+    `before` and `after` count each group's targets before and after filtering.
     """
-    totals = {side: side[1] * before[side] for side in after}
-    shares = {side: total / sum(totals.values()) for side, total in totals.items()}
-    smallest = min(shares[side] / count for side, count in after.items())
-    best: dict[_Side, int] = {}
+    totals = {group: group[1] * before[group] for group in after}
+    shares = {group: total / sum(totals.values()) for group, total in totals.items()}
+    smallest = min(shares[group] / count for group, count in after.items())
+    best: dict[_TargetGroup, int] = {}
     for scale in range(1, _MAX_TOTAL_WEIGHT):
-        weights = {side: round(scale * shares[side] / after[side] / smallest) for side in after}
-        total = sum(weights[side] * count for side, count in after.items())
+        weights = {group: round(scale * shares[group] / after[group] / smallest) for group in after}
+        total = sum(weights[group] * count for group, count in after.items())
         if best and total > _MAX_TOTAL_WEIGHT:
             break
         best = weights
-        errors = (abs(weights[side] * after[side] / total - shares[side]) for side in after)
+        errors = (abs(weights[group] * after[group] / total - shares[group]) for group in after)
         if max(errors) <= _TOLERANCE:
             break
     return best

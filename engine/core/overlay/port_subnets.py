@@ -1,7 +1,7 @@
 """The nftables sets and rules that restrict published ports to specific host addresses.
 
-    limited_tcp    every TCP port that is not published on all addresses
-    subnets4_tcp   port . subnet on which such a port is published; subnets6_tcp for IPv6
+    limited_tcp    the restricted TCP ports, which are not published on all addresses
+    subnets4_tcp   port . subnet, for each subnet that a port is published on; subnets6_tcp for IPv6
 
 Every table that forwards published ports has its own copy. A port and its address restriction
 therefore change in one transaction, and a table is never restored without its restrictions.
@@ -16,7 +16,7 @@ from typing import Final
 from skep.api.addresses import get_ip_version
 
 SubnetsByPort = Mapping[tuple[str, int], tuple[str, ...]]
-"""The subnets of each limited port, by protocol and port number."""
+"""Maps each restricted (protocol, port) to the subnets that it is published on."""
 
 # Each protocol has its own sets: libnftables 1.0.6 cannot look up a protocol in an interval set.
 _SETS: Final = """
@@ -36,7 +36,7 @@ def format_subnet_sets(*protocols: str) -> str:
 
 
 def format_subnet_rules(*protocols: str) -> str:
-    """Return the rules that exit a chain when a limited port is reached outside its subnets."""
+    """Return the rules that skip packets sent to a restricted port outside its subnets."""
     return "".join(_RULES.format(protocol=protocol) for protocol in protocols)
 
 
@@ -46,11 +46,11 @@ def list_subnet_elements(subnets_by_port: SubnetsByPort) -> list[tuple[str, str]
     for (protocol, number), subnets in subnets_by_port.items():
         elements.append((f"limited_{protocol}", str(number)))
         # Allow 127.0.0.1 along with ::1, because the userland proxy forwards ::1 to 127.0.0.1.
-        needs_loopback = "::1/128" in subnets and not any(map(_has_ipv4_loopback, subnets))
+        needs_loopback = "::1/128" in subnets and not any(map(_contains_ipv4_loopback, subnets))
         for subnet in (*subnets, "127.0.0.1/32") if needs_loopback else subnets:
             elements.append((f"subnets{get_ip_version(subnet)}_{protocol}", f"{number} . {subnet}"))
     return elements
 
 
-def _has_ipv4_loopback(subnet: str) -> bool:
+def _contains_ipv4_loopback(subnet: str) -> bool:
     return ip_address("127.0.0.1") in ip_network(subnet)

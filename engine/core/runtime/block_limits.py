@@ -17,24 +17,26 @@ _THROTTLES = {
 }
 
 
-def with_removed_limits(
+def reset_removed_limits(
     old_limits: Mapping[str, Any], new_limits: Mapping[str, Any]
 ) -> dict[str, Any]:
     """Return the limits to set, with a rate of 0 for each device whose limit was removed."""
     block_io = dict(new_limits.get("blockIO", {}))
     for name in _THROTTLES:
-        limited = {(throttle["major"], throttle["minor"]) for throttle in block_io.get(name, ())}
+        throttled_devices = {
+            (throttle["major"], throttle["minor"]) for throttle in block_io.get(name, ())
+        }
         removed = [
             {**throttle, "rate": 0}
             for throttle in old_limits.get("blockIO", {}).get(name, ())
-            if (throttle["major"], throttle["minor"]) not in limited
+            if (throttle["major"], throttle["minor"]) not in throttled_devices
         ]
         if removed:
             block_io[name] = [*block_io.get(name, ()), *removed]
     return {**new_limits, "blockIO": block_io} if block_io else dict(new_limits)
 
 
-def cgroup_writes(block_io: Mapping[str, Any], *, unified: bool) -> Iterator[tuple[str, str]]:
+def iter_cgroup_writes(block_io: Mapping[str, Any], *, unified: bool) -> Iterator[tuple[str, str]]:
     """Yield (file, line) for each device limit; `unified` means cgroup v2. Rate 0 is unlimited."""
     for name, (v1_file, key) in _THROTTLES.items():
         for throttle in block_io.get(name, ()):

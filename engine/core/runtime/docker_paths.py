@@ -11,7 +11,7 @@ from engine.core.runtime.mount_record import MountRecord, with_data_root_propaga
 from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_DIRECTORY, has_counterpart
 
 LIMITED_SOCKET_SUFFIX = ".sock"
-"""The source path suffix that distinguishes a task's limited socket from other hidden mounts."""
+"""The source path suffix that tells a task's restricted API socket from other hidden mounts."""
 
 _DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
 
@@ -19,7 +19,7 @@ _DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
 def redirect_mounts(
     mounts: list[MountRecord], data_root: PurePosixPath, *, has_json_logs: bool
 ) -> list[MountRecord]:
-    """Return the mounts with Skep's directories in place of Docker's, parents first."""
+    """Redirect bind mounts of Docker's data root to Skep's; return all mounts, parents first."""
     if data_root.is_relative_to(DOCKER_DATA_ROOT):
         return mounts
     containers = data_root / (JSON_LOGS_DIRECTORY if has_json_logs else "containers")
@@ -38,9 +38,10 @@ def redirect_mounts(
         # Mount the JSON logs over `containers`. Skip this for a shared mount, where it would
         # propagate to the host and hide the engine's own directory.
         if not parts and has_json_logs and not mount.propagation.endswith("shared"):
-            inner = f"{mount.destination}/containers"
+            logs_destination = f"{mount.destination}/containers"
             by_destination.setdefault(
-                inner, replace(redirected, source=str(containers), destination=inner)
+                logs_destination,
+                replace(redirected, source=str(containers), destination=logs_destination),
             )
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
@@ -51,11 +52,11 @@ def is_docker_socket(mount: MountRecord) -> bool:
 
 
 def is_limited_socket(mount: MountRecord) -> bool:
-    """Return whether a mount is a task's limited socket, a restricted API socket."""
+    """Return whether a mount is a task's restricted API socket (a "limited socket")."""
     return mount.hidden and mount.source.endswith(LIMITED_SOCKET_SUFFIX)
 
 
-def may_be_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:
+def may_be_api_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:
     """Return whether a mount's source is named like an API socket.
 
     The daemon stats only these sources at startup, so that a hung NFS mount cannot block it.
@@ -65,7 +66,7 @@ def may_be_socket(mount: MountRecord, api_sockets: Sequence[str]) -> bool:
     return mount.kind == "bind" and not mount.hidden and (name.endswith(".sock") or name in names)
 
 
-def with_socket(mount: MountRecord, api_socket: str) -> MountRecord:
+def redirect_socket_mount(mount: MountRecord, api_socket: str) -> MountRecord:
     """Return the mount with the daemon's API socket as its source."""
     # Never create the source: a directory at the socket's path would keep the daemon from starting.
     return replace(mount, source=api_socket, make_source=False)

@@ -1,6 +1,6 @@
 """Parse one entry of `Binds` (`-v src:dst:opts`), `Mounts` (`--mount`) or `Tmpfs`.
 
-Rules and messages are those of Engine API 1.56 and of Docker.
+Validation rules and error messages match Engine API 1.56 and Docker.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _OPTION_CATEGORIES: Mapping[str, str] = {
 
 
 def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
-    """Return the mount of one `Binds` entry: "dst", "src:dst" or "src:dst:mode"."""
+    """Parse a `Binds` entry: "dst", "src:dst" or "src:dst:mode"."""
     parts = text.split(":")
     if len(parts) == 2 and is_valid_mode(parts[1]) and not parts[1].startswith("/"):
         raise InvalidArgument(f"invalid volume specification: '{text}'")
@@ -54,7 +54,7 @@ def parse_bind(text: str, volume_driver: str = "") -> MountRecord:
 
 
 def parse_mount(mount: Mount) -> MountRecord:
-    """Return the mount of one `Mounts` entry. Errors: InvalidArgument."""
+    """Parse a `Mounts` entry. Errors: InvalidArgument."""
     if not mount.Target:
         raise _mount_error(mount, "field Target must not be empty")
     if not mount.Target.startswith("/"):
@@ -64,7 +64,7 @@ def parse_mount(mount: Mount) -> MountRecord:
     target = clean_target(mount.Target)
     if target == "/":
         raise _mount_error(mount, "invalid specification: destination can't be '/'")
-    _check_options(mount)
+    _check_options_match_type(mount)
     match mount.Type:
         case "bind":
             return _parse_bind_mount(mount, target)
@@ -77,7 +77,7 @@ def parse_mount(mount: Mount) -> MountRecord:
                 kind="tmpfs",
                 destination=target,
                 read_only=bool(mount.ReadOnly),
-                options=_tmpfs_options(mount),
+                options=_build_tmpfs_options(mount),
             )
         case "image":
             return _parse_image_mount(mount, target)
@@ -86,7 +86,7 @@ def parse_mount(mount: Mount) -> MountRecord:
 
 
 def parse_tmpfs(destination: str, options: str) -> MountRecord:
-    """Return the mount of one `Tmpfs` entry; `options` is comma-separated, as for mount(8)."""
+    """Parse a `Tmpfs` entry; `options` is comma-separated, as for mount(8)."""
     path = check_destination(destination, destination)
     parts = [option for option in options.split(",") if option not in {"", "defaults"}]
     access = [option for option in parts if option in {"ro", "rw"}]
@@ -226,7 +226,7 @@ def _parse_bind_with_mode(
 
 
 def is_valid_mode(mode: str) -> bool:
-    """Return whether a mode of `-v` has only known options, at most one of each category."""
+    """Return whether a `-v` mode has only known options, at most one of each category."""
     seen: set[str] = set()
     for option in filter(None, mode.split(",")):
         category = _OPTION_CATEGORIES.get(option)
@@ -237,7 +237,7 @@ def is_valid_mode(mode: str) -> bool:
 
 
 def anonymous_volume(destination: str, driver: str) -> MountRecord:
-    """Return the mount of a volume that has no name yet."""
+    """Return a mount record for an anonymous volume, which is named later."""
     return MountRecord(
         kind="volume",
         destination=destination,
@@ -272,7 +272,7 @@ def check_destination(path: str, text: str, error_prefix: str = "") -> str:
     return clean
 
 
-def _check_options(mount: Mount) -> None:
+def _check_options_match_type(mount: Mount) -> None:
     by_type = {
         "bind": ("BindOptions", mount.BindOptions),
         "volume": ("VolumeOptions", mount.VolumeOptions),
@@ -288,7 +288,7 @@ def _check_options(mount: Mount) -> None:
         raise _mount_error(mount, "a path cannot contain a NUL character")
 
 
-def _tmpfs_options(mount: Mount) -> list[str]:
+def _build_tmpfs_options(mount: Mount) -> list[str]:
     options = mount.TmpfsOptions or TmpfsOptions()
     if (options.SizeBytes or 0) < 0:
         raise _mount_error(mount, "size must not be negative")

@@ -1,8 +1,8 @@
 """Merge a container's mounts.
 
 Mounts come from five sources: `Binds` (`-v src:dst:opts`), `Mounts` (`--mount`), `Tmpfs`, the
-`Volumes` of the image and the request, and `VolumesFrom`. Rules and messages are those of Engine
-API 1.56 and of Docker.
+`Volumes` of the image and the request, and `VolumesFrom`. Validation rules and error messages match
+Engine API 1.56 and Docker.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def plan_mounts(
     return sorted(by_destination.values(), key=lambda mount: mount.destination.count("/"))
 
 
-def with_hidden_files(
+def add_hidden_file_mounts(
     mounts: Sequence[MountRecord], files: Mapping[str, HiddenFile]
 ) -> list[MountRecord]:
     """Add hidden read-only bind mounts; `files` maps container paths to host files.
@@ -117,8 +117,8 @@ def _parse_volumes_from(
     ]
 
 
-def volumes_from_names(host_config: HostConfig) -> list[str]:
-    """Return the references of the containers in VolumesFrom."""
+def list_volumes_from_names(host_config: HostConfig) -> list[str]:
+    """Return the container names or ids listed in `VolumesFrom`."""
     return [name for text in host_config.VolumesFrom or [] if (name := text.partition(":")[0])]
 
 

@@ -1,4 +1,4 @@
-"""Device nodes of a container, and its cgroup's access rules for devices."""
+"""Build a container's device nodes and device cgroup rules for the OCI spec."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def device_nodes(devices: Iterable[Device]) -> list[dict[str, Any]]:
 
 
 def map_devices(mapping: DeviceMapping, devices: Sequence[Device]) -> list[Device]:
-    """Return the devices of a mapping at their paths inside the container."""
+    """Return the host devices of a `--device` mapping, with their paths in the container."""
     container_path = mapping.PathInContainer or mapping.PathOnHost
     return [
         Device(
@@ -62,10 +62,12 @@ def device_rules(
 ) -> list[dict[str, Any]]:
     """Return the default and requested device cgroup rules for an unprivileged container."""
     rules = [{"allow": False, "access": "rwm"}]
-    rules += [_allow(*rule) for rule in _DEFAULT_RULES]
+    rules += [_build_allow_rule(*rule) for rule in _DEFAULT_RULES]
     for mapping, devices in mapped:
         access = mapping.CgroupPermissions or "rwm"
-        rules += [_allow(device.kind, device.major, device.minor, access) for device in devices]
+        rules += [
+            _build_allow_rule(device.kind, device.major, device.minor, access) for device in devices
+        ]
     rules += [_parse_rule(text) for text in extra or []]
     return rules
 
@@ -84,14 +86,16 @@ def _parse_rule(text: str) -> dict[str, Any]:
     if match is None:
         raise InvalidArgument(f"invalid device cgroup rule format: '{text}'")
     kind, major, minor, access = match.groups()
-    return _allow(kind, _parse_number(major), _parse_number(minor), access)
+    return _build_allow_rule(kind, _parse_number(major), _parse_number(minor), access)
 
 
 def _parse_number(text: str) -> int | None:
     return None if text == "*" else int(text)
 
 
-def _allow(kind: str, major: int | None, minor: int | None, access: str) -> dict[str, Any]:
+def _build_allow_rule(
+    kind: str, major: int | None, minor: int | None, access: str
+) -> dict[str, Any]:
     rule: dict[str, Any] = {"allow": True, "type": kind, "access": access}
     if major is not None:
         rule["major"] = major

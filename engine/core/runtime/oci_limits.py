@@ -1,6 +1,6 @@
 """Validate a container's resource limits, and convert them to the OCI format.
 
-Messages and ranges are Docker's, since clients display them.
+The valid ranges and the error messages match Docker's, since clients display the messages.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _UNSUPPORTED_WARNING = "Your kernel does not support {}. {} discarded."
 
 
 def check_limits(host_config: HostConfig, features: KernelFeatures) -> tuple[HostConfig, list[str]]:
-    """Return the limits with defaults filled in and unsupported ones discarded, and warnings.
+    """Validate limits, apply defaults and drop unsupported ones; return (config, warnings).
 
     Errors:  InvalidArgument with Docker's message.
     """
@@ -221,7 +221,7 @@ def _check_other_limits(
             "Weight-device discarded."
         )
         host_config = replace(host_config, BlkioWeightDevice=None)
-    for device in _throttle_devices(host_config):
+    for device in _list_throttled_devices(host_config):
         if device.Rate < 0:
             raise InvalidArgument(f"invalid rate for device: {device.Path}:{device.Rate}")
     if not -1000 <= host_config.OomScoreAdj <= 1000:
@@ -264,7 +264,7 @@ def parse_cpuset(text: str) -> frozenset[int] | None:
 
 
 def format_cpuset(numbers: frozenset[int]) -> str:
-    """Return numbers as a list with ranges: "0-2,7"."""
+    """Format numbers as a cpuset list, such as "0-2,7"."""
     ranges: list[list[int]] = []
     for number in sorted(numbers):
         if ranges and number == ranges[-1][1] + 1:
@@ -311,7 +311,7 @@ def _build_memory(host_config: HostConfig, features: KernelFeatures) -> dict[str
 def _build_cpu(host_config: HostConfig) -> dict[str, Any]:
     quota, period = host_config.CpuQuota, host_config.CpuPeriod
     if host_config.NanoCpus:
-        period, quota = _period_and_quota(host_config.NanoCpus)
+        period, quota = _to_period_and_quota(host_config.NanoCpus)
     limits = {
         "shares": host_config.CpuShares,
         "quota": quota,
@@ -324,7 +324,7 @@ def _build_cpu(host_config: HostConfig) -> dict[str, Any]:
     return {name: value for name, value in limits.items() if value}
 
 
-def _period_and_quota(nano_cpus: int) -> tuple[int, int]:
+def _to_period_and_quota(nano_cpus: int) -> tuple[int, int]:
     """Convert NanoCpus to a CFS period and quota in µs; tiny values need the longest period."""
     period = _PERIOD_US
     if nano_cpus * period < _MIN_QUOTA_US * NANO_CPUS_PER_CPU:
@@ -341,10 +341,10 @@ def _build_pids(host_config: HostConfig) -> dict[str, Any]:
 def block_device_paths(host_config: HostConfig) -> list[str]:
     """Return the paths of the devices that have block I/O limits."""
     weighted = [device.Path for device in host_config.BlkioWeightDevice or []]
-    return [*weighted, *(device.Path for device in _throttle_devices(host_config))]
+    return [*weighted, *(device.Path for device in _list_throttled_devices(host_config))]
 
 
-def _throttle_devices(host_config: HostConfig) -> list[ThrottleDevice]:
+def _list_throttled_devices(host_config: HostConfig) -> list[ThrottleDevice]:
     lists = (
         host_config.BlkioDeviceReadBps,
         host_config.BlkioDeviceWriteBps,
@@ -360,7 +360,7 @@ def _build_block_io(host_config: HostConfig, block_devices: Mapping[str, Device]
         limits["weight"] = host_config.BlkioWeight
     if host_config.BlkioWeightDevice:
         limits["weightDevice"] = [
-            _device_numbers(device.Path, block_devices) | {"weight": device.Weight}
+            _get_device_numbers(device.Path, block_devices) | {"weight": device.Weight}
             for device in host_config.BlkioWeightDevice
         ]
     throttles: tuple[tuple[str, list[ThrottleDevice] | None], ...] = (
@@ -371,7 +371,7 @@ def _build_block_io(host_config: HostConfig, block_devices: Mapping[str, Device]
     )
     for name, devices in throttles:
         entries = [
-            _device_numbers(device.Path, block_devices) | {"rate": device.Rate}
+            _get_device_numbers(device.Path, block_devices) | {"rate": device.Rate}
             for device in devices or []
         ]
         if entries:
@@ -379,7 +379,7 @@ def _build_block_io(host_config: HostConfig, block_devices: Mapping[str, Device]
     return limits
 
 
-def _device_numbers(path: str, block_devices: Mapping[str, Device]) -> dict[str, int]:
+def _get_device_numbers(path: str, block_devices: Mapping[str, Device]) -> dict[str, int]:
     device = block_devices.get(path)
     if device is None:
         raise InvalidArgument(f"no such device: {path}")

@@ -12,7 +12,7 @@ class SpecMount:
     """A requested mount. An empty `source` means a tmpfs with `options`, as for mount(8).
 
     `is_recursive_read_only` also makes submounts read-only (kernel 5.12).
-    `propagation` is a mode of mount(8); with "", mounts on the host propagate into the mount.
+    `propagation` is a mount(8) propagation mode; if it is "", the mount receives new host mounts.
     """
 
     destination: str
@@ -40,7 +40,7 @@ def system_mounts(
     has_mqueue: bool = True,
     tty_gid: int | None = TTY_GID,
 ) -> list[dict[str, Any]]:
-    """Return the mounts of every container: /proc, /dev, /sys and their submounts.
+    """Return the mounts that every container has: /proc, /dev, /sys and their submounts.
 
     `shm_source` is a host directory for /dev/shm, "" for a private tmpfs of `shm_size` bytes.
     `no_ipc` omits /dev/shm. `has_mqueue` must be False if the container has a user namespace but
@@ -51,30 +51,32 @@ def system_mounts(
     hardening = ["nosuid", "noexec", "nodev"]
     gid_options = [] if tty_gid is None else [f"gid={tty_gid}"]
     mounts = [
-        _mount("/proc", "proc", "proc", hardening),
-        _mount("/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]),
-        _mount(
+        _build_mount("/proc", "proc", "proc", hardening),
+        _build_mount(
+            "/dev", "tmpfs", "tmpfs", ["nosuid", "strictatime", "mode=755", "size=65536k"]
+        ),
+        _build_mount(
             "/dev/pts",
             "devpts",
             "devpts",
             ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", *gid_options],
         ),
-        _mount("/sys", "sysfs", "sysfs", [*hardening, *access]),
-        _mount("/sys/fs/cgroup", "cgroup", "cgroup", [*hardening, *cgroup_access]),
+        _build_mount("/sys", "sysfs", "sysfs", [*hardening, *access]),
+        _build_mount("/sys/fs/cgroup", "cgroup", "cgroup", [*hardening, *cgroup_access]),
     ]
     if has_mqueue:
         # An mqueue mount shows the current IPC namespace's queues, so it also suits `--ipc=host`.
-        mounts.append(_mount("/dev/mqueue", "mqueue", "mqueue", hardening))
+        mounts.append(_build_mount("/dev/mqueue", "mqueue", "mqueue", hardening))
     if no_ipc:
         return mounts
     if host_ipc:
         shm_source = shm_source or "/dev/shm"  # noqa: S108  (the host's, as requested)
     shm = "/dev/shm"  # noqa: S108  (a mount point inside the container)
     if shm_source:
-        mounts.append(_mount(shm, "bind", shm_source, ["rbind", "rprivate", *hardening]))
+        mounts.append(_build_mount(shm, "bind", shm_source, ["rbind", "rprivate", *hardening]))
     else:
         options = [*hardening, "mode=1777", f"size={shm_size}"]
-        mounts.append(_mount(shm, "tmpfs", "shm", options))
+        mounts.append(_build_mount(shm, "tmpfs", "shm", options))
     return mounts
 
 
@@ -100,7 +102,7 @@ def merge_mounts(
     ]
     access = ["ro"] if read_only_files else []
     file_mounts = [
-        _mount(path, "bind", source, ["rbind", "rprivate", *access])
+        _build_mount(path, "bind", source, ["rbind", "rprivate", *access])
         for path, source in files.items()
         if path not in destinations
     ]
@@ -109,7 +111,7 @@ def merge_mounts(
     return [*system_entries, *extra_mounts]
 
 
-def root_propagation(requested: Sequence[SpecMount]) -> str:
+def get_rootfs_propagation(requested: Sequence[SpecMount]) -> str:
     """Return the `rootfsPropagation` that the mounts' propagation modes require, or ""."""
     modes = {mount.propagation for mount in requested}
     if modes & {"shared", "rshared"}:
@@ -121,16 +123,16 @@ def root_propagation(requested: Sequence[SpecMount]) -> str:
 
 def _to_oci_mount(mount: SpecMount) -> dict[str, Any]:
     if not mount.source:
-        return _mount(mount.destination, "tmpfs", "tmpfs", _tmpfs_options(mount))
+        return _build_mount(mount.destination, "tmpfs", "tmpfs", _build_tmpfs_options(mount))
     options = ["bind" if mount.non_recursive else "rbind"]
     if mount.read_only:  # never pass "rw": runc 1.2 would make a read-only source writable
         options.append("rro" if mount.is_recursive_read_only else "ro")
     if mount.propagation:
         options.append(mount.propagation)
-    return _mount(mount.destination, "bind", mount.source, options)
+    return _build_mount(mount.destination, "bind", mount.source, options)
 
 
-def _tmpfs_options(mount: SpecMount) -> list[str]:
+def _build_tmpfs_options(mount: SpecMount) -> list[str]:
     options = [option for option in mount.options if option]
     explicit = set(options)
     defaults = [
@@ -143,7 +145,9 @@ def _tmpfs_options(mount: SpecMount) -> list[str]:
     return [*defaults, *options]
 
 
-def _mount(destination: str, kind: str, source: str, options: Sequence[str]) -> dict[str, Any]:
+def _build_mount(
+    destination: str, kind: str, source: str, options: Sequence[str]
+) -> dict[str, Any]:
     return {
         "destination": destination,
         "type": kind,

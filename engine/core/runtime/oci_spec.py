@@ -21,8 +21,8 @@ from engine.core.runtime.oci_limits import build_resources
 from engine.core.runtime.oci_mounts import (
     TTY_GID,
     SpecMount,
+    get_rootfs_propagation,
     merge_mounts,
-    root_propagation,
     system_mounts,
 )
 from engine.core.runtime.oci_security import (
@@ -272,7 +272,7 @@ def _build_linux(
     if inputs.ids is not None:
         linux["uidMappings"] = _build_id_mappings(inputs.ids.users)
         linux["gidMappings"] = _build_id_mappings(inputs.ids.groups)
-    if propagation := root_propagation(inputs.mounts):
+    if propagation := get_rootfs_propagation(inputs.mounts):
         linux["rootfsPropagation"] = propagation
     mapped = [device for pair in inputs.devices for device in map_devices(*pair)]
     if host_config.Privileged:

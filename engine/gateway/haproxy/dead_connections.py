@@ -1,6 +1,6 @@
 """Abort the connections to tasks whose node has stopped responding.
 
-HAProxy treats an aborted socket as a reset by the task: it retries a repeatable request on another
+HAProxy treats an aborted socket as a reset by the task: it retries an idempotent request on another
 task, and fails any other request. HAProxy's `shutdown sessions` command would fail both kinds.
 Without the abort, the kernel would keep retransmitting a request for 15 minutes.
 """
@@ -24,7 +24,7 @@ from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.backends import parse_server_address
 from engine.gateway.core.haproxy.silence import (
-    SHOW_DESCRIPTORS,
+    SHOW_FD,
     TcpConnection,
     parse_repeatable_connections,
     should_abort,
@@ -40,7 +40,7 @@ _FAST_POLL_S: Final = 0.1
 _FAST_POLLS: Final = 20
 _SLOW_POLL_S: Final = 2.0
 _STANDBY_POLL_S: Final = 0.25
-_PAUSE_TO_POLL_RATIO: Final = 4
+_BACKOFF_FACTOR: Final = 4
 
 
 class DeadConnections:
@@ -49,16 +49,16 @@ class DeadConnections:
     def __init__(self, clock: Clock, get_worker: Callable[[], HaProxyWorker | None]) -> None:
         self._clock = clock
         self._get_worker = get_worker
-        self._has_change = asyncio.Event()
+        self._routes_changed = asyncio.Event()
 
     def record_change(self) -> None:
         """Record that tasks may have been removed."""
-        self._has_change.set()
+        self._routes_changed.set()
 
     async def run(self, namespace: Path) -> Never:
         """Abort dead connections until cancelled."""
         while True:
-            await self._has_change.wait()
+            await self._routes_changed.wait()
             try:
                 await self._poll(namespace)
             except OSError as error:
@@ -67,8 +67,8 @@ class DeadConnections:
     async def _poll(self, namespace: Path) -> None:
         polls = 0
         while True:
-            if self._has_change.is_set():
-                self._has_change.clear()
+            if self._routes_changed.is_set():
+                self._routes_changed.clear()
                 polls = 0
             worker = self._get_worker()
             if worker is None or not (servers := await worker.list_busy_disabled_servers()):
@@ -80,7 +80,7 @@ class DeadConnections:
                 _compute_poll_delay_s(_FAST_POLL_S, self._clock.now_s() - started_s)
             )
             if polls >= _FAST_POLLS:
-                await wait_first(self._clock.sleep(_SLOW_POLL_S), self._has_change.wait())
+                await wait_first(self._clock.sleep(_SLOW_POLL_S), self._routes_changed.wait())
 
 
 async def abort_dead_connections(
@@ -104,14 +104,14 @@ async def abort_dead_connections(
     # `show fd` lists all of HAProxy's connections, so skip it if there is no candidate to abort.
     if not select(lambda _: True):
         return
-    repeatable = parse_repeatable_connections((await api.run([SHOW_DESCRIPTORS]))[0])
+    repeatable = parse_repeatable_connections((await api.run([SHOW_FD]))[0])
     if handles := select(lambda tcp: (tcp.local_port, tcp.address, tcp.port) in repeatable):
         await run_in_new_thread(lambda: abort_connections(namespace, handles))
         log.info("gateway.connections_aborted", count=len(handles))
 
 
 async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -> Never:
-    """Abort dead connections until cancelled, while no daemon runs to remove unreachable tasks."""
+    """Abort dead connections until cancelled, while the daemon is down and cannot remove tasks."""
     api = RuntimeApi(directory)
     while True:
         started_s = clock.now_s()
@@ -122,7 +122,7 @@ async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -
 
 def _compute_poll_delay_s(interval_s: float, elapsed_s: float) -> float:
     """Return the delay before the next poll, backing off if the last poll was slow."""
-    return min(max(interval_s, _PAUSE_TO_POLL_RATIO * elapsed_s), _SLOW_POLL_S)
+    return min(max(interval_s, _BACKOFF_FACTOR * elapsed_s), _SLOW_POLL_S)
 
 
 # List and abort the TCP connections of a network namespace, as `ss` does.
@@ -131,7 +131,7 @@ def _compute_poll_delay_s(interval_s: float, elapsed_s: float) -> float:
 # Source:  linux/inet_diag.h, linux/tcp.h.
 
 _NETLINK_SOCK_DIAG: Final = 4
-_DUMP, _DESTROY = 20, 21
+_SOCK_DIAG_BY_FAMILY, _SOCK_DESTROY = 20, 21
 _REQUEST_WITH_ACK: Final = 0x5
 _INET_DIAG_INFO: Final = 2
 _ESTABLISHED: Final = 1 << 1
@@ -148,7 +148,7 @@ def list_unanswered_connections(namespace: Path) -> dict[bytes, TcpConnection]:
     connections = {}
     with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
         for family in (socket.AF_INET, socket.AF_INET6):
-            for response in netlink.dump(_DUMP, _pack_request(family, b"")):
+            for response in netlink.dump(_SOCK_DIAG_BY_FAMILY, _pack_request(family, b"")):
                 unanswered, socket_id = _RESPONSE.unpack_from(response)
                 if unanswered:
                     info = dict(parse_attributes(response[_RESPONSE.size :]))[_INET_DIAG_INFO]
@@ -162,7 +162,7 @@ def abort_connections(namespace: Path, handles: Iterable[bytes]) -> None:
     enter_network(namespace)
     with closing(NetlinkSocket(_NETLINK_SOCK_DIAG)) as netlink:
         for handle in handles:
-            message = NetlinkMessage(_DESTROY, _REQUEST_WITH_ACK, handle)
+            message = NetlinkMessage(_SOCK_DESTROY, _REQUEST_WITH_ACK, handle)
             netlink.send(message, ignore={errno.ENOENT, errno.ESTALE})
 
 

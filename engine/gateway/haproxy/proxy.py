@@ -64,7 +64,7 @@ class HaProxy:
         self._binary = ""
         self._namespace = Path()
         self._watcher: asyncio.Task[None] | None = None
-        self._prober = Prober(clock, self._set_protocol)
+        self._prober = Prober(clock, self._apply_probe_result)
         self._dead_connections = DeadConnections(clock, lambda: self._worker)
         self._reset()
 
@@ -192,7 +192,7 @@ class HaProxy:
             log.warning("gateway.change_repeated", reason=str(error))
             await self._apply_once(changes)
         finally:
-            # Probes come last, so that they do not slow down a large change.
+            # Start the protocol probes last, so that they do not slow down a large change.
             slot_numbers.update(slot.number for key in changes if (slot := self._pool.find(key)))
             for number in slot_numbers:
                 self._prober.probe(self._namespace, self._pool[number])
@@ -218,7 +218,7 @@ class HaProxy:
                 rollout_services - desired.split_services.keys()
                 or autoscaled_services - desired.counted_services.keys()
             ):
-                await self._clear_counts()
+                await self._clear_stale_counts()
 
     async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> RouteSlot | None:
         """Load a route's certificates and return its updated slot; None if it has no slot."""
@@ -249,7 +249,7 @@ class HaProxy:
         self._pool.put(slot)
         self._dirty_slots.add(slot.number)
 
-    async def _set_protocol(self, slot_number: int, task_id: str, speaks_http1: bool) -> None:
+    async def _apply_probe_result(self, slot_number: int, task_id: str, speaks_http1: bool) -> None:
         """Apply a probe result. Results that arrive while the lock is held are batched."""
         self._pending_probe_results.setdefault(slot_number, {})[task_id] = speaks_http1
         async with self._lock:
@@ -279,7 +279,7 @@ class HaProxy:
         await finish_in_thread(files.write_slots, self._directory, slots)
         self._dirty_slots.clear()
 
-    async def _clear_counts(self) -> None:
+    async def _clear_stale_counts(self) -> None:
         requests, responses = await self._api.run(SHOW_TABLES)
         rollout_services, autoscaled_services = (
             self._desired.split_services,
@@ -308,7 +308,7 @@ class HaProxy:
         await self._certificates.synchronize(self._pool)
         await worker.update(self._desired, None, self._clock.now_s())
         await self._certificates.prune(self._desired.certificates.keys())
-        await self._clear_counts()
+        await self._clear_stale_counts()
         self._worker, self._loaded_slot_count, self._failure = worker, len(self._pool), ""
         self._dead_connections.record_change()
         return worker
@@ -334,7 +334,7 @@ class HaProxy:
         raise OSError(f"HAProxy does not start: {alert or 'no error was logged'}")
 
     async def _watch(self) -> None:
-        """Reconcile each restarted worker, which may have started in the middle of a change."""
+        """Resynchronize after each worker restart, which may have interrupted a change."""
         while True:
             worker = self._worker
             try:

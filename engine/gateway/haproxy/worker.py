@@ -20,7 +20,7 @@ from engine.gateway.core.haproxy.state import (
     parse_state,
 )
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
-from skep.api.types.gateway import streams_marker
+from skep.api.types.gateway import streams_only_id
 
 # HAProxy 2.6 can crash if a server is deleted while a request waits to retry it.
 _DELETION_DELAY_S: Final = 15
@@ -58,7 +58,7 @@ class HaProxyWorker:
         """Return the tasks that were removed from their routes but still have in-flight requests.
 
         Old workers are included. If only long-lived streams (WebSockets, event streams) remain for
-        a task, the result also contains `streams_marker(task_id)`.
+        a task, the result also contains `streams_only_id(task_id)`.
         """
         removed_servers = (
             server for server in self.loaded.disabled if not desired.has_task(*server)
@@ -83,7 +83,7 @@ class HaProxyWorker:
             if count != streams.get(name) or not is_http1_server(name)
         }
         task_ids = set(map(parse_task_id, counts))
-        return frozenset({*task_ids, *map(streams_marker, task_ids - busy_ids)})
+        return frozenset({*task_ids, *map(streams_only_id, task_ids - busy_ids)})
 
     async def list_busy_disabled_servers(self) -> set[str]:
         """Return the names of the disabled servers that have connections in use."""

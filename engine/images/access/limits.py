@@ -21,7 +21,7 @@ from skep.registry.access import check_registry
 class ImageAccess:
     """The image access restrictions of one request or task.
 
-    rights:       the user's rights and entitlements; None for a task, which has no user.
+    rights:       the user's permissions and entitlements; None for a task, which has no user.
     scope_names:  the scopes in which the operation is allowed.
     home:         the default namespace, for new images and names that match no scope.
     """
@@ -39,7 +39,7 @@ class ImageAccess:
 
     @property
     def own_namespaces(self) -> frozenset[str]:
-        """The home namespace and, unless access is cluster-wide, each scope's namespace."""
+        """The default namespace and, unless access is cluster-wide, each scope's namespace."""
         is_cluster_wide = self.scope_names is UNRESTRICTED
         return frozenset({self.home, *(() if is_cluster_wide else self._scope_namespaces)})
 
@@ -64,7 +64,7 @@ class ImageAccess:
         return self.home if scope is None else get_namespace([scope.Name])
 
     def check_name(self, reference: Reference) -> None:
-        """Refuse a name that the user may not give to an image. Errors: PermissionDenied."""
+        """Check that the user may tag an image with this name. Errors: PermissionDenied."""
         assert self.rights is not None
         if reference.digest:
             raise PermissionDenied(
@@ -82,11 +82,11 @@ class ImageAccess:
             )
 
     async def check_registry(self, domain: str, insecure_registries: Collection[str]) -> None:
-        """Refuse a local registry unless it is listed as insecure. Errors: PermissionDenied."""
+        """Reject a local registry unless it is listed as insecure. Errors: PermissionDenied."""
         if domain not in insecure_registries:
             await check_registry(domain, self.rights, self._list_scopes())
 
-    def check_download(self) -> None:
+    def check_url_import(self) -> None:
         """Require the entitlement to import from a user-supplied URL. Errors: PermissionDenied."""
         assert self.rights is not None
         if not self._is_entitled(self.rights, Entitlement.DAEMON_REQUESTS):

@@ -17,14 +17,14 @@ from skep.api.references import parse_normalized
 
 @dataclass(frozen=True, slots=True)
 class _Projection:
-    """The visible part of the store, and the stored form of each visible name."""
+    """The visible part of the store, and a map from visible names to namespaced stored names."""
 
     catalog: ImageCatalog
     stored_names: dict[str, str]
 
 
 class ScopedImageStore(ImageStore):
-    """Overlays the namespaces of an `ImageAccess` on the shared images and names.
+    """An image store that overlays the namespaces of an `ImageAccess` on the shared images.
 
     Writes change only those namespaces. Layers, blobs and GC holds are shared with the base store.
     `is_used` returns whether another user's container uses an image. If `shows_shared` is false,
@@ -43,11 +43,11 @@ class ScopedImageStore(ImageStore):
         self.view_cache = {}
         self._store = store
         self._access = access
-        self._is_used = is_used
+        self._is_used_by_others = is_used
         self._shows_shared = shows_shared
 
     @property
-    def whole(self) -> ImageStore:
+    def unfiltered(self) -> ImageStore:
         """The node's unfiltered store."""
         return self._store
 
@@ -94,10 +94,10 @@ class ScopedImageStore(ImageStore):
     ) -> None:
         """Write an image and its names into the user's namespaces, ignoring `owners`."""
         home = self._access.home
-        # A pull or push used the user's own credentials, so its names go in the home namespace.
-        is_transfer = any("@" in name for name in references)
+        # A pull or push used the user's own credentials, so its names go in the default namespace.
+        is_pull_or_push = any("@" in name for name in references)
         namespaces = {
-            name: home if is_transfer else self._access.choose_namespace(parse_normalized(name))
+            name: home if is_pull_or_push else self._access.choose_namespace(parse_normalized(name))
             for name in references
         }
         names = [add_namespace(namespace, name) for name, namespace in namespaces.items()]
@@ -111,7 +111,7 @@ class ScopedImageStore(ImageStore):
             )
             image = replace(existing, tagged_ns=tagged_ns)
         await self._store.put(image, layers, names, index, owners)
-        # Remove the same name from the home namespace, where it would shadow the new one.
+        # Remove the same name from the default namespace, where it would shadow the new one.
         if shadowing_names := [
             add_namespace(home, name) for name in references if namespaces[name] != home
         ]:
@@ -124,14 +124,14 @@ class ScopedImageStore(ImageStore):
         """Delete names in the user's namespaces, and ignore all other names."""
         stored_names = self._get_projection().stored_names
         names = (stored_names.get(name, "") for name in references)
-        await self._store.untag([name for name in names if self._is_own(name)])
+        await self._store.untag([name for name in names if self._is_own_name(name)])
 
     async def replace_indexes(self, indexes: Mapping[str, IndexRecord]) -> None:
         """Replace the indexes of names in the user's namespaces, and ignore all other names."""
         stored_names = self._get_projection().stored_names
         stored = {stored_names.get(name, ""): index for name, index in indexes.items()}
         await self._store.replace_indexes(
-            {name: index for name, index in stored.items() if self._is_own(name)}
+            {name: index for name, index in stored.items() if self._is_own_name(name)}
         )
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
@@ -139,13 +139,13 @@ class ScopedImageStore(ImageStore):
         store = self._store
         owners, names = store.owners.get(image_id), store.references(image_id)
         own_namespaces = [*filter(self._access.can_see, owners)]
-        own_names = [*filter(self._is_own, names)]
+        own_names = [*filter(self._is_own_name, names)]
         if (
             not own_namespaces
             or len(own_namespaces) < len(owners)
             or len(own_names) < len(names)
             or store.indexes.find_index_references(image_id)
-            or self._is_used(image_id)
+            or self._is_used_by_others(image_id)
         ):
             await store.untag(own_names)
             await store.disown(image_id, own_namespaces)
@@ -160,7 +160,7 @@ class ScopedImageStore(ImageStore):
     def _may_abbreviate(self, image_id: str) -> bool:
         return True
 
-    def _is_own(self, stored_name: str) -> bool:
+    def _is_own_name(self, stored_name: str) -> bool:
         namespace, _ = split_namespace(stored_name)
         return bool(namespace) and self._access.can_see(namespace)
 
@@ -179,7 +179,7 @@ class ScopedImageStore(ImageStore):
             for image_id, image in source.images.items()
             if self._includes_image(image_id)
         }
-        stored_names = self._select_names()
+        stored_names = self._map_visible_names()
         for name, stored_name in stored_names.items():
             image_id = source.references[stored_name]
             catalog.images[image_id] = source.images[image_id]
@@ -190,8 +190,8 @@ class ScopedImageStore(ImageStore):
         catalog.indexes.gc_candidates = source.indexes.gc_candidates
         return _Projection(catalog, stored_names)
 
-    def _select_names(self) -> dict[str, str]:
-        """Map visible names to stored names; home takes precedence, then scopes, then shared."""
+    def _map_visible_names(self) -> dict[str, str]:
+        """Map visible names to stored names. Precedence: default namespace, scopes, shared."""
         candidates = []
         for stored_name, image_id in self._store.by_reference().items():
             namespace, name = split_namespace(stored_name)

@@ -17,7 +17,7 @@ from skep.api.types.access import Entitlement
 
 
 def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:
-    """Return the names of the scopes in which a user has a right."""
+    """Return the names of the scopes in which a user has permission for `verb` on `kind`."""
     if rights.allows(verb, kind, ""):
         return UNRESTRICTED
     return frozenset(
@@ -25,8 +25,8 @@ def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] 
     )
 
 
-def get_home(scope_names: frozenset[str] | Unrestricted) -> str:
-    """Return the home namespace shared by all users who have exactly these scopes."""
+def get_default_namespace(scope_names: frozenset[str] | Unrestricted) -> str:
+    """Return the default image namespace of all users who have exactly these scopes."""
     return CLUSTER_NAMESPACE if scope_names is UNRESTRICTED else get_namespace(scope_names)
 
 
@@ -47,16 +47,18 @@ def restrict_to_scopes(
     shows_shared: bool = True,
 ) -> ImagesEnv:
     """Return an environment that limits a user's operation to the given scopes."""
-    # The home namespace must not depend on the verb, or users could not list images they pulled.
+    # The default namespace must not depend on the verb, or users could not list images they pulled.
     create_scopes = list_scopes(rights, "create", "image")
-    has_home = scope_names is UNRESTRICTED or (
+    covers_create_scopes = scope_names is UNRESTRICTED or (
         create_scopes is not UNRESTRICTED and create_scopes <= scope_names
     )
-    home = get_home(create_scopes if has_home and create_scopes != frozenset() else scope_names)
+    home = get_default_namespace(
+        create_scopes if covers_create_scopes and create_scopes != frozenset() else scope_names
+    )
     access = ImageAccess(rights=rights, scopes=rights.scopes, scope_names=scope_names, home=home)
     if scope_names is UNRESTRICTED and rights.is_entitled(Entitlement.ALL_IMAGES, ""):
         return replace(env, access=access)
-    return _with_access(env, access, shows_shared=shows_shared)
+    return _restrict_env(env, access, shows_shared=shows_shared)
 
 
 def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesEnv:
@@ -67,21 +69,21 @@ def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesE
     assert images.access is not UNRESTRICTED
     scope = rights.get_scope(stack)
     scope_names = frozenset([scope.Name] if scope else [])
-    return _with_access(env, replace(images.access, scope_names=scope_names))
+    return _restrict_env(env, replace(images.access, scope_names=scope_names))
 
 
 def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
     """Return the environment for a stack's tasks. Unscoped stacks use the cluster namespace."""
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
-    home = get_home(scope_names or UNRESTRICTED)
-    return _with_access(
+    home = get_default_namespace(scope_names or UNRESTRICTED)
+    return _restrict_env(
         env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home)
     )
 
 
 def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
-    """Refuse to remove a shared image or name. Errors: PermissionDenied, NoSuchImage."""
+    """Reject the removal of a shared image or name. Errors: PermissionDenied, NoSuchImage."""
     try:
         restrict_images(env, rights, "delete").store.resolve(ref)
     except NoSuchImage:
@@ -92,7 +94,7 @@ def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
         ) from None
 
 
-def _with_access(env: ImagesEnv, access: ImageAccess, *, shows_shared: bool = True) -> ImagesEnv:
+def _restrict_env(env: ImagesEnv, access: ImageAccess, *, shows_shared: bool = True) -> ImagesEnv:
     def list_image_refs() -> list[ContainerImageRef]:
         return [ref for ref in env.container_image_refs() if access.has_stack(ref.stack)]
 

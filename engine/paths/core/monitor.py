@@ -20,7 +20,7 @@ ROUND_TICKS: Final = 4
 PATHS_PER_ROUND: Final = 40
 
 _BUSY_PATHS_PER_ROUND: Final = PATHS_PER_ROUND * 3 // 4
-_SIZE_CHECKS_PER_ROUND: Final = 8
+_MTU_CHECKS_PER_ROUND: Final = 8
 _UNUSED_ROUND_TICKS: Final = 12
 _BUSY_TICKS: Final = 600
 _TOKEN_LIFETIME_TICKS: Final = 50
@@ -49,7 +49,7 @@ class PathMonitor:
         self._withdrawn: dict[Path, None] = {}
         self._impaired: dict[Path, None] = {}
         self._sent: OrderedDict[int, _SentProbe] = OrderedDict()
-        self._round_at = self._unused_round_at = 0
+        self._next_round_at = self._next_unused_round_at = 0
 
     def __bool__(self) -> bool:
         return bool(self._paths)
@@ -59,16 +59,16 @@ class PathMonitor:
         """The number of ticks until the next call of `advance`."""
         if self._waiting or self._withdrawn:
             return 1
-        return max(self._round_at - self.tick, 1)
+        return max(self._next_round_at - self.tick, 1)
 
     @property
     def withdrawn(self) -> frozenset[PathKey]:
-        """The paths whose targets must get no new connections."""
+        """The paths whose targets must not receive new connections."""
         return frozenset(path.key for path in self._withdrawn)
 
     @property
     def is_about_to_withdraw(self) -> bool:
-        """Whether a path will fail unless it answers very soon."""
+        """Whether any path is about to fail because its retries are also unanswered."""
         return any(path.is_about_to_fail for path in self._waiting)
 
     @property
@@ -76,7 +76,7 @@ class PathMonitor:
         """Whether every path has answered its small and large probes, or is known to be broken."""
         broken = set(self.list_broken())
         return all(
-            path in broken or (path.withdrawn_at is None and not path.is_checking_sizes)
+            path in broken or (path.withdrawn_at is None and not path.is_checking_mtu)
             for path in self._paths.values()
             if path.spec.routes
         )
@@ -90,14 +90,14 @@ class PathMonitor:
         return [path for path in self._withdrawn if path.is_failed]
 
     def list_broken(self) -> list[Path]:
-        """Return the paths that have been withdrawn for some time, or that lose packets."""
+        """Return the paths that have been withdrawn long enough to report, or that lose packets."""
         return [
             path
             for path in self._withdrawn | self._impaired
-            if self.is_long_withdrawn(path) or path.is_impaired
+            if self.is_outage_reportable(path) or path.is_impaired
         ]
 
-    def is_long_withdrawn(self, path: Path) -> bool:
+    def is_outage_reportable(self, path: Path) -> bool:
         """Return whether a path's failure has lasted long enough to be reported."""
         delay = _REPORT_AFTER_TICKS if path.has_answered else _REPORT_NEW_AFTER_TICKS
         return path.withdrawn_at is not None and self.tick - path.withdrawn_at >= delay
@@ -118,14 +118,14 @@ class PathMonitor:
         used = {path: None for path in self._paths.values() if path.spec.is_in_use}
         already_queued = dict.fromkeys(path for path in self._used if path in used)
         self._used = deque(already_queued | used)
-        self._round_at = min(self._round_at, self.tick + ROUND_TICKS)
+        self._next_round_at = min(self._next_round_at, self.tick + ROUND_TICKS)
         self._unused = [path for path in self._paths.values() if path not in used]
 
     def request_checks(self) -> None:
         """Probe all paths, including with large packets, as soon as the budget allows."""
-        self._round_at = self._unused_round_at = 0
+        self._next_round_at = self._next_unused_round_at = 0
         for path in self._paths.values():
-            path.request_size_check()
+            path.request_mtu_check()
 
     def advance(
         self, ticks: int, tokens: Iterable[int], heard: Iterable[PathKey]
@@ -144,12 +144,12 @@ class PathMonitor:
                 self._withdrawn[path] = None
                 self._busy[path] = self.tick
         self._resume_paths()
-        size_checks = 0
+        mtu_checks = 0
         for path in self._select_paths():
             probes = path.start_round(self.tick)
-            if probes and size_checks < _SIZE_CHECKS_PER_ROUND:
-                large_probes = path.check_sizes(self.tick)
-                size_checks += bool(large_probes)
+            if probes and mtu_checks < _MTU_CHECKS_PER_ROUND:
+                large_probes = path.start_mtu_probes(self.tick)
+                mtu_checks += bool(large_probes)
                 probes += large_probes
             due.append((path, probes))
             if path.is_impaired:
@@ -183,12 +183,12 @@ class PathMonitor:
 
     def _select_paths(self) -> Iterable[Path]:
         """Return the paths to probe in this round; empty if no round is due."""
-        if self.tick < self._round_at:
+        if self.tick < self._next_round_at:
             return ()
         if len(self._used) <= PATHS_PER_ROUND:
             selected = dict.fromkeys(self._used)
             # Rotate the queue, because only the first few paths get MTU probes in each round.
-            self._used.rotate(-_SIZE_CHECKS_PER_ROUND)
+            self._used.rotate(-_MTU_CHECKS_PER_ROUND)
         else:
             selected = dict.fromkeys(self._take_busy_paths())
             count = PATHS_PER_ROUND - len(selected)
@@ -196,9 +196,9 @@ class PathMonitor:
             self._used.rotate(-count)
         # Unused paths are probed less often, except while their state is changing.
         selected = {path: None for path in self._unused if _is_changing(path)} | selected
-        self._round_at = self.tick + (ROUND_TICKS if selected else _UNUSED_ROUND_TICKS)
-        if self.tick >= self._unused_round_at:
-            self._unused_round_at = self.tick + _UNUSED_ROUND_TICKS
+        self._next_round_at = self.tick + (ROUND_TICKS if selected else _UNUSED_ROUND_TICKS)
+        if self.tick >= self._next_unused_round_at:
+            self._next_unused_round_at = self.tick + _UNUSED_ROUND_TICKS
             selected = dict.fromkeys(self._unused) | selected
         return selected
 
@@ -223,4 +223,4 @@ class PathMonitor:
 
 def _is_changing(path: Path) -> bool:
     is_held = path.withdrawn_at is not None and not path.is_failed
-    return is_held or path.loss.is_high or (path.has_answered and path.is_checking_sizes)
+    return is_held or path.loss.is_high or (path.has_answered and path.is_checking_mtu)

@@ -29,7 +29,7 @@ _MAX_ROUND_TRIP_TICKS: Final = 20
 _ROUND_TRIP_DECAY: Final = 0.9
 # The hold time doubles with each failure, until the path has been stable for a while.
 _MIN_HOLD_TICKS, _MAX_HOLD_TICKS, _STABLE_TICKS = 10, 160, 300
-_SIZE_CHECK_TICKS: Final = 50
+_MTU_CHECK_INTERVAL_TICKS: Final = 50
 
 _LOSS_SAMPLES: Final = 32
 # 25% loss delays many connections by seconds. Two thresholds (hysteresis) prevent flapping.
@@ -66,7 +66,7 @@ class SizeSearch:
         return not self._attempts and not self._largest_bytes
 
     def start_attempt(self) -> list[int]:
-        """Return the sizes to send. Call it once per timeout, while small probes get replies."""
+        """Return the sizes to probe. Call it once per timeout, while small probes get replies."""
         self._attempts += 1
         if self._attempts > _MAX_MTU_ATTEMPTS and self._largest_bytes:
             is_conclusive = self._largest_bytes > _MTU_FLOOR_BYTES
@@ -77,7 +77,7 @@ class SizeSearch:
             self._largest_bytes, self._attempts = _MTU_FLOOR_BYTES, 1
         if not (largest := self._largest_bytes):
             return [self.full_bytes]
-        # Each attempt finds the highest bit of the remaining distance to the limit.
+        # Add every power of two, so that each attempt at least halves the distance to the limit.
         sizes = {largest + (1 << bit) for bit in range(self.full_bytes.bit_length())}
         sizes |= {self.limit_bytes, self.full_bytes}
         return sorted(size for size in sizes if largest < size <= self.full_bytes)
@@ -90,7 +90,7 @@ class SizeSearch:
             self._largest_bytes, self._attempts = size_bytes, 0
 
     def abort(self) -> None:
-        """End the check without a result, since small probes are lost too."""
+        """End the check without a result. Call it when even small probes are lost."""
         self._largest_bytes = self._attempts = 0
 
 
@@ -149,7 +149,7 @@ class Path:
         self._answered_at = -1
         self._unanswered: list[int] = []  # the start tick of each unanswered round
         self._next_route = 0
-        self._round_trip = 0.0
+        self._rtt_ticks = 0.0
         self._hold_ticks = 0
         self._resume_at = 0
 
@@ -169,7 +169,7 @@ class Path:
         return bool(self.sizes.limit_bytes) or self.loss.is_high
 
     @property
-    def is_checking_sizes(self) -> bool:
+    def is_checking_mtu(self) -> bool:
         """Whether a path MTU check is due or in progress."""
         return not self.is_failed and not (self._mtu_check_at and self.sizes.is_idle)
 
@@ -193,7 +193,7 @@ class Path:
         self.loss.on_sent(probe, tick)
         return [probe]
 
-    def check_sizes(self, tick: int) -> list[Probe]:
+    def start_mtu_probes(self, tick: int) -> list[Probe]:
         """Return the large probes that are due. Call it after `start_round` has returned probes."""
         preferred = self._preferred
         if preferred is None or self.is_failed or tick < self._mtu_check_at:
@@ -201,12 +201,12 @@ class Path:
         if self.sizes.full_bytes != preferred.route.mtu:
             self.sizes = SizeSearch(preferred.route.mtu)
         sizes = self.sizes.start_attempt()
-        self._mtu_check_at = tick + (self._timeout if sizes else _SIZE_CHECK_TICKS)
+        self._mtu_check_at = tick + (self._timeout_ticks if sizes else _MTU_CHECK_INTERVAL_TICKS)
         return [preferred._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
         """Return a retry burst on other routes if a probe is overdue; fail after several rounds."""
-        overdue = sum(tick - sent >= self._timeout for sent in self._unanswered)
+        overdue = sum(tick - sent >= self._timeout_ticks for sent in self._unanswered)
         if not self.spec.routes:
             self._unanswered.clear()
         elif overdue >= _ROUNDS_TO_FAIL:
@@ -221,14 +221,14 @@ class Path:
         if probe.size_bytes != SMALL_BYTES:
             self.sizes.on_answer(probe.size_bytes)
             if self.sizes.is_idle:
-                self._mtu_check_at = tick + _SIZE_CHECK_TICKS
+                self._mtu_check_at = tick + _MTU_CHECK_INTERVAL_TICKS
             return
         self.loss.on_answer(probe, sent)
         # Use only the first reply of each round, which identifies the best route.
         if sent > self._answered_at:
             self._preferred, self._answered_at = probe, sent
             sample = min(tick - sent, _MAX_ROUND_TRIP_TICKS)
-            self._round_trip = max(sample, self._round_trip * _ROUND_TRIP_DECAY)
+            self._rtt_ticks = max(sample, self._rtt_ticks * _ROUND_TRIP_DECAY)
             self.on_traffic(tick)
 
     def on_traffic(self, tick: int) -> None:
@@ -244,16 +244,16 @@ class Path:
         if not self.is_failed and not self._unanswered and tick >= self._resume_at:
             self.withdrawn_at = None
 
-    def request_size_check(self) -> None:
+    def request_mtu_check(self) -> None:
         """Schedule a path MTU check for the next round."""
         if self.sizes.is_idle:
             self._mtu_check_at = 0
 
     @property
-    def _timeout(self) -> int:
-        if not self._round_trip:
+    def _timeout_ticks(self) -> int:
+        if not self._rtt_ticks:
             return _FIRST_TIMEOUT_TICKS
-        return 1 if self._round_trip <= 1 else ceil(self._round_trip) + 1
+        return 1 if self._rtt_ticks <= 1 else ceil(self._rtt_ticks) + 1
 
     def _revalidate_preferred_probe(self) -> None:
         """Reset the preferred probe if its route is gone or the best route has changed.

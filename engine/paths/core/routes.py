@@ -1,10 +1,13 @@
 """Choose the paths to probe, and the members between which the probes travel.
 
 A *path* leads to another node, over either plaintext or encrypted tunnels. A *route* is one way to
-probe it: from the address of a local member to a *responder*, a member on the peer. A tunnel only
-carries frames between members that both nodes know. All nodes on a network know its tasks. A node
-knows other nodes' ingress sandboxes and gateways once it has a task there. It always knows the
-sandboxes and gateways of its *probe partners*.
+probe it: from the address of a local member to a *responder*, a member on the peer. A member is an
+endpoint on an overlay network.
+
+A tunnel only carries frames between members that both nodes know. All nodes on a network know its
+tasks. A node learns of other nodes' ingress sandboxes and HTTP gateways once it runs a task on the
+network. It always knows the sandboxes and gateways of its *probe partners*: the peers that it
+probes even when there are no tasks.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ class PathKey(NamedTuple):
 
 
 class Route(NamedTuple):
-    """The addresses of two members on a network, and the network's MTU."""
+    """The source and responder addresses of a probe, with their network and its MTU."""
 
     network_id: str
     source: tuple[str, ...]
@@ -83,7 +86,7 @@ class PathSpec:
 
     @property
     def network_ids(self) -> tuple[str, ...]:
-        """The ids of the networks that both nodes share."""
+        """The ids of the networks that the two nodes share."""
         return tuple(sorted({shared.network.id for shared in self.shared}))
 
     @cached_property
@@ -97,13 +100,13 @@ class PathSpec:
         source_ids = [self.own_id, *([gateway_id(self.own_id)] if shared.peer_targets else [])]
         own_sandboxes = [members[id_] for id_ in source_ids if id_ in members]
         peer_ids = shared.peer_id, probe_partner_id(shared.peer_id), gateway_id(shared.peer_id)
-        sandboxes = {members[id_].addresses: None for id_ in peer_ids if id_ in members}
-        responders = [*sandboxes, *(target.addresses for target in shared.peer_targets)]
+        peer_sandboxes = {members[id_].addresses: None for id_ in peer_ids if id_ in members}
+        responders = [*peer_sandboxes, *(target.addresses for target in shared.peer_targets)]
         for source_rank, source in enumerate([*own_sandboxes[:1], *shared.local_tasks]):
             families = set(map(get_ip_version, source.addresses))
             for rank, responder in enumerate(responders):
                 if not families.isdisjoint(map(get_ip_version, responder)):
-                    order = -network.mtu, responder not in sandboxes, rank + source_rank
+                    order = -network.mtu, responder not in peer_sandboxes, rank + source_rank
                     yield order, Route(network.id, source.addresses, responder, network.mtu)
 
 

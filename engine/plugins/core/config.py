@@ -25,10 +25,10 @@ from skep.api.types.plugins import (
 CONFIG_MEDIA_TYPE: Final = "application/vnd.docker.plugin.v1+json"
 MAX_CONFIG_BYTES: Final = 1 << 20
 
-_TYPE: Final = re.compile(r"[^/]+\.[^./]+/.+")
-_SOCKET: Final = re.compile(r"[^/\0]*[^/\0.]")
+_INTERFACE_TYPE: Final = re.compile(r"[^/]+\.[^./]+/.+")
+_SOCKET_NAME: Final = re.compile(r"[^/\0]*[^/\0.]")
 
-_FIELDS: Final[dict[type, str]] = {PluginMount: "source", PluginDevice: "path"}
+_SETTABLE_FIELDS: Final[dict[type, str]] = {PluginMount: "source", PluginDevice: "path"}
 
 
 def check_config(config: PluginConfig) -> None:
@@ -39,10 +39,10 @@ def check_config(config: PluginConfig) -> None:
 
 
 def _iter_problems(config: PluginConfig) -> Iterator[str]:
-    if not _SOCKET.fullmatch(config.Interface.Socket):
+    if not _SOCKET_NAME.fullmatch(config.Interface.Socket):
         yield "interface.socket must be the name of a file in /run/docker/plugins"
     for kind in config.Interface.Types:
-        if not _TYPE.fullmatch(kind):
+        if not _INTERFACE_TYPE.fullmatch(kind):
             yield f"the type {kind!r} is not of the form docker.volumedriver/1.0"
     if not (config.Entrypoint or config.Args.Value or config.Args.Settable):
         yield "entrypoint is empty"
@@ -59,8 +59,8 @@ def list_privileges(config: PluginConfig) -> list[PluginPrivilege]:
         PluginPrivilege(
             "network", "use this network", [] if network in {"", "null", "bridge"} else [network]
         ),
-        _describe_flag("host ipc namespace", "share the host's IPC objects", config.IpcHost),
-        _describe_flag("host pid namespace", "see the host's processes", config.PidHost),
+        _build_flag_privilege("host ipc namespace", "share the host's IPC objects", config.IpcHost),
+        _build_flag_privilege("host pid namespace", "see the host's processes", config.PidHost),
         *(
             PluginPrivilege("mount", "mount this path of the host", [mount.Source])
             for mount in config.Mounts
@@ -71,13 +71,15 @@ def list_privileges(config: PluginConfig) -> list[PluginPrivilege]:
             for device in linux.Devices
             if device.Path is not None
         ),
-        _describe_flag("allow-all-devices", "use every device of the host", linux.AllowAllDevices),
+        _build_flag_privilege(
+            "allow-all-devices", "use every device of the host", linux.AllowAllDevices
+        ),
         PluginPrivilege("capabilities", "have these capabilities too", linux.Capabilities),
     ]
     return [privilege for privilege in privileges if privilege.Value]
 
 
-def _describe_flag(name: str, description: str, is_set: bool) -> PluginPrivilege:
+def _build_flag_privilege(name: str, description: str, is_set: bool) -> PluginPrivilege:
     return PluginPrivilege(name, description, ["true"] if is_set else [])
 
 
@@ -103,7 +105,7 @@ def parse_assignments(config: PluginConfig, assignments: Iterable[str]) -> dict[
         name, _, field = (key, "", "") if key in options else key.rpartition(".")
         if name not in options:
             raise InvalidArgument(f'setting "{key}" not found in the plugin configuration')
-        if not _is_settable(options[name]) or field not in {"", _get_field(options[name])}:
+        if not _is_settable(options[name]) or field not in {"", _get_settable_field(options[name])}:
             raise InvalidArgument(f'"{key}" is not settable')
         if "\0" in value:
             raise InvalidArgument(f'the value of "{key}" has a NUL byte')
@@ -129,8 +131,8 @@ def resolve_settings(record: PluginRecord) -> PluginSettings:
     options = _index_options(config)
 
     def get_value(option: PluginOption, default: str | None) -> str | None:
-        is_named = options.get(option.Name) is option
-        return record.values.get(option.Name, default) if is_named else default
+        is_indexed = options.get(option.Name) is option
+        return record.values.get(option.Name, default) if is_indexed else default
 
     variables = {variable.Name: get_value(variable, variable.Value) for variable in config.Env}
     pairs = [f"{name}={value}" for name, value in variables.items() if value is not None]
@@ -151,9 +153,9 @@ def _index_options(config: PluginConfig) -> dict[str, PluginOption]:
     return {option.Name: option for option in reversed(options) if option.Name}
 
 
-def _get_field(option: PluginOption) -> str:
-    return _FIELDS.get(type(option), "value")
+def _get_settable_field(option: PluginOption) -> str:
+    return _SETTABLE_FIELDS.get(type(option), "value")
 
 
 def _is_settable(option: PluginOption) -> bool:
-    return _get_field(option) in option.Settable
+    return _get_settable_field(option) in option.Settable

@@ -49,11 +49,11 @@ class PluginDestination:
         self._user = f"container {short_id(info.ContainerID)}"
 
     def create_encoder(self, source: LogSource) -> LineEncoder:
-        """Return the encoder of protobuf entries."""
+        """Return an encoder that converts log lines to protobuf entries."""
         return partial(encode_entry, source)
 
     def acquire(self) -> None:
-        """Keep the plugin from being disabled."""
+        """Mark the plugin as in use, so that it cannot be disabled."""
         self._plugins.acquire(self._name, self._user)
 
     async def connect(self) -> LogConnection:
@@ -78,24 +78,26 @@ class PluginDestination:
             self._plugins.release(self._name, self._user)
 
     async def _start_stream(self, plugin: Plugin) -> FifoConnection:
-        in_plugin, on_host = await asyncio.to_thread(self._locate_fifos, plugin)
+        plugin_dir, host_dir = await asyncio.to_thread(self._resolve_fifo_dirs, plugin)
         name = f"{self._info.ContainerID}-{short_id(new_id())}"
         connection = FifoConnection(plugin.name, self._clock)
         try:
-            await finish_in_thread(connection.create, on_host / name)
-            request = {"File": str(in_plugin / name), "Info": self._info}
+            await finish_in_thread(connection.create, host_dir / name)
+            request = {"File": str(plugin_dir / name), "Info": self._info}
             await plugin.call("LogDriver.StartLogging", request, _decode)
         except BaseException as error:
             connection.close()
             if isinstance(error, PluginRefused):  # after other errors, the stream may have started
-                await finish_in_thread((on_host / name).unlink, missing_ok=True)
+                await finish_in_thread((host_dir / name).unlink, missing_ok=True)
             raise
         return connection
 
     async def _stop_streams(self, plugin: Plugin) -> None:
-        in_plugin, on_host = await asyncio.to_thread(self._locate_fifos, plugin)
-        for path in await asyncio.to_thread(lambda: [*on_host.glob(f"{self._info.ContainerID}-*")]):
-            request = {"File": str(in_plugin / path.name)}
+        plugin_dir, host_dir = await asyncio.to_thread(self._resolve_fifo_dirs, plugin)
+        for path in await asyncio.to_thread(
+            lambda: [*host_dir.glob(f"{self._info.ContainerID}-*")]
+        ):
+            request = {"File": str(plugin_dir / path.name)}
             try:
                 with suppress(PluginRefused):  # a restarted plugin does not know the stream
                     await plugin.call(
@@ -104,16 +106,16 @@ class PluginDestination:
             finally:
                 await finish_in_thread(path.unlink, missing_ok=True)
 
-    def _locate_fifos(self, plugin: Plugin) -> tuple[Path, Path]:
+    def _resolve_fifo_dirs(self, plugin: Plugin) -> tuple[Path, Path]:
         """Return the FIFO directory's path inside the plugin and its path on the host."""
-        on_host = plugin.host_path(str(_FIFO_DIRECTORY))
-        if on_host != _FIFO_DIRECTORY:
-            return _FIFO_DIRECTORY, on_host
+        host_dir = plugin.host_path(str(_FIFO_DIRECTORY))
+        if host_dir != _FIFO_DIRECTORY:
+            return _FIFO_DIRECTORY, host_dir
         # Legacy plugins run on the host, where Docker owns /run/docker, so use our exec root.
         return self._exec_root / "logging", self._exec_root / "logging"
 
 
-async def has_read_logs(plugins: Plugins, name: str) -> bool:
+async def supports_read_logs(plugins: Plugins, name: str) -> bool:
     """Return whether a plugin supports `docker logs`. Errors: PluginNotFound, PluginUnavailable."""
     plugin = await plugins.get(name, CAPABILITY)
     try:

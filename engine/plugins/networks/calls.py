@@ -18,7 +18,10 @@ _get_decoder = cache(build_json_decoder)
 
 
 async def send(plugins: Plugins, call: PluginCall, response_type: type[R]) -> R:
-    """Return a plugin's response. Errors: PluginNotFound, PluginRefused, PluginUnavailable."""
+    """Call a plugin and return its response.
+
+    Errors:  PluginNotFound, PluginRefused, PluginUnavailable.
+    """
     plugin = await plugins.get(call.plugin, call.capability)
     response: R = await plugin.call(call.path, call.request, _get_decoder(response_type))
     if response.Error:

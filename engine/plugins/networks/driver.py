@@ -54,7 +54,7 @@ from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-_CLOSE_TIMEOUT_S = 5.0
+_RELEASE_TIMEOUT_S = 5.0
 
 
 class DriverScopeUnsupported(InvalidArgument):
@@ -68,7 +68,7 @@ class DriverScopeUnsupported(InvalidArgument):
 
 
 @contextmanager
-def _require_plugins(network: NetworkRecord) -> Iterator[None]:
+def _translate_missing_plugin(network: NetworkRecord) -> Iterator[None]:
     """Report a missing plugin as unavailable, so that restart policies wait for it."""
     try:
         yield
@@ -87,7 +87,7 @@ class RemoteDriver(PluginDriver):
         self._acquired: dict[str, list[tuple[str, str]]] = {}
 
     async def resolve_plugins(self, request: NetworkCreateRequest) -> NetworkCreateRequest:
-        """Return a request with its plugins' full names. Errors: NotFound, InvalidArgument."""
+        """Expand the plugin names in a request. Errors: NotFound, InvalidArgument."""
         if not self._env.drivers.is_built_in(request.Driver or "bridge"):
             try:
                 name = (await self._plugins.get(request.Driver, NETWORK_DRIVER)).name
@@ -105,7 +105,7 @@ class RemoteDriver(PluginDriver):
     async def request_pools(
         self, request: NetworkCreateRequest, network_id: str
     ) -> list[PoolRecord]:
-        """Request a new network's pools; return none if it has the default IPAM driver."""
+        """Request a new network's pools; return an empty list for the default IPAM driver."""
         name = get_ipam_driver(request)
         self._acquire(network_id, request.Name, request.Driver, name)
         if not name:
@@ -144,7 +144,7 @@ class RemoteDriver(PluginDriver):
     ) -> EndpointRecord:
         """Return an endpoint with its addresses and interface; roll back on failure."""
         store, settings = self._env.store, endpoint.settings
-        with _require_plugins(network), ExitStack() as undo:
+        with _translate_missing_plugin(network), ExitStack() as undo:
             undo.callback(self.release_endpoint, endpoint)
             if network.ipam_driver:
                 settings = await self._request_addresses(network, endpoint)
@@ -183,7 +183,7 @@ class RemoteDriver(PluginDriver):
             routes=tuple((subnet, next_hop) for subnet, next_hop in routes if next_hop),
         )
 
-    async def return_links(self, sandbox: SandboxRecord) -> None:
+    async def move_links_to_host(self, sandbox: SandboxRecord) -> None:
         """Move the plugins' interfaces back to the host, where the plugins expect them."""
         for endpoint in sandbox.endpoints:
             if endpoint.join and (network := self._env.store.find(endpoint.network_id)):
@@ -229,7 +229,7 @@ class RemoteDriver(PluginDriver):
         ipam = IpamClient(self._plugins, self._undo_log, network.ipam_driver, settings.EndpointID)
         # An exited container may still hold the requested address, or the last free one.
         with suppress(TimeoutError):
-            async with asyncio.timeout(_CLOSE_TIMEOUT_S):
+            async with asyncio.timeout(_RELEASE_TIMEOUT_S):
                 while await self._env.store.wait_for_release():
                     pass
         return await ipam.assign_addresses(network, settings)
@@ -287,7 +287,7 @@ def get_ports_owner(endpoint: EndpointRecord) -> str:
 async def program_connectivity(
     undo_log: UndoLog, network: NetworkRecord, endpoint: EndpointRecord, sandbox: SandboxRecord
 ) -> None:
-    """Tell a plugin, once, that its endpoint has the default route. Errors: as `send`."""
+    """Call `ProgramExternalConnectivity` once for a default-route endpoint. Errors: as `send`."""
     owner = get_ports_owner(endpoint)
     if undo_log.has_owner(owner):
         return

@@ -1,6 +1,6 @@
 """The undo log, which stores the release call for each resource allocated from a plugin.
 
-Each entry has an owner, a network or an endpoint. It is *due* once that owner is gone: removed,
+Each entry is owned by a network or an endpoint. It is *due* once that owner is gone: removed,
 rolled back, or lost in a crash. A background task for each plugin sends the due calls, newest
 first, and retries while the plugin is down. New requests to a plugin wait until its due calls are
 delivered, since a late release could free an address that was reassigned in the meantime.
@@ -35,10 +35,10 @@ from skep.process.tasks import cancel, run_to_completion
 
 log = structlog.get_logger(__name__)
 
-_KIND: Final = "network undo"
+_RECORD_KIND: Final = "network undo"
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 _SETTLE_TIMEOUT_S: Final = 5.0
-_ATTEMPTS: Final = 2
+_MAX_ATTEMPTS: Final = 2
 
 
 class UndoRecord(Struct, frozen=True):
@@ -65,7 +65,7 @@ class UndoLog:
 
     async def restore(self, live_owners: Collection[str]) -> None:
         """Load the log, and release entries not owned by `live_owners` in the background."""
-        for key, document in (await self._records.load(_KIND)).items():
+        for key, document in (await self._records.load(_RECORD_KIND)).items():
             entry = self._entries[int(key)] = msgspec.json.decode(document, type=UndoRecord)
             if entry.owner not in live_owners:
                 self._due.add(int(key))
@@ -77,7 +77,7 @@ class UndoLog:
 
     def has_owner(self, owner: str) -> bool:
         """Return whether an owner has entries that are not due."""
-        return not self._due.issuperset(self._list_numbers(owner))
+        return not self._due.issuperset(self._list_entry_numbers(owner))
 
     def is_held(self, undo: PluginCall) -> bool:
         """Return whether the resource that `undo` would release still has a live owner."""
@@ -87,7 +87,7 @@ class UndoLog:
         """Store an entry and return its number. Errors: Internal; the entry stays in memory."""
         number = next(self._numbers)
         self._entries[number] = entry
-        change = RecordChange(_KIND, str(number), msgspec.json.encode(entry))
+        change = RecordChange(_RECORD_KIND, str(number), msgspec.json.encode(entry))
         await run_to_completion(self._records.apply([change]))
         return number
 
@@ -107,7 +107,7 @@ class UndoLog:
 
     def release(self, owner: str) -> set[str]:
         """Mark an owner's entries as due; return the names of their plugins."""
-        numbers = self._list_numbers(owner)
+        numbers = self._list_entry_numbers(owner)
         self._due.update(numbers)
         names = {self._entries[number].undo.plugin for number in numbers}
         for name in names:
@@ -115,7 +115,7 @@ class UndoLog:
         return names
 
     async def flush(self, next_call: PluginCall) -> None:
-        """Wait until a call's plugin has received all due calls. Errors: as `send`."""
+        """Wait until the plugin of `next_call` has received all due calls. Errors: as `send`."""
         task = self._start_flush(next_call.plugin)
         await asyncio.wait([task], timeout=CALL_TIMEOUT_S)
         if not task.done():
@@ -133,7 +133,7 @@ class UndoLog:
         await self.settle(self._retries)
         await cancel(*self._retries.values(), *self._flushes.values())
 
-    def _list_numbers(self, owner: str) -> list[int]:
+    def _list_entry_numbers(self, owner: str) -> list[int]:
         return [number for number, entry in self._entries.items() if entry.owner == owner]
 
     def _start_retries(self, name: str) -> None:
@@ -143,7 +143,7 @@ class UndoLog:
 
     async def _retry(self, name: str) -> None:
         failures = 0
-        while self._find_next(name) is not None:
+        while self._find_next_entry(name) is not None:
             if error := await asyncio.shield(self._start_flush(name)):
                 if not failures:
                     log.warning("network.plugin_calls_delayed", plugin=name, error=error.message)
@@ -155,14 +155,14 @@ class UndoLog:
             self._flushes[name] = asyncio.create_task(self._send_all(name))
         return self._flushes[name]
 
-    def _find_next(self, name: str) -> int | None:
+    def _find_next_entry(self, name: str) -> int | None:
         """Return a plugin's oldest entry to replay, or else its newest due entry."""
         numbers = *sorted(self._replays), *sorted(self._due, reverse=True)
         return next((n for n in numbers if self._entries[n].undo.plugin == name), None)
 
     async def _send_all(self, name: str) -> SkepError | None:
         try:
-            while (number := self._find_next(name)) is not None:
+            while (number := self._find_next_entry(name)) is not None:
                 await self._deliver(self._replays.get(number) or self._entries[number].undo)
                 if self._replays.pop(number, None) is None:
                     await self._delete(number)
@@ -171,8 +171,8 @@ class UndoLog:
         return None
 
     async def _deliver(self, call: PluginCall) -> None:
-        """Send a call; raise only if the plugin is down, so that a bad call blocks no others."""
-        for _ in range(_ATTEMPTS):
+        """Send a call; raise only if the plugin is down, so one bad call cannot block the rest."""
+        for _ in range(_MAX_ATTEMPTS):
             try:
                 with suppress(PluginMethodMissing):
                     await send(self._plugins, call, PluginResponse)
@@ -189,6 +189,6 @@ class UndoLog:
         log.warning("network.plugin_call_failed", plugin=call.plugin, error=reason)
 
     async def _delete(self, number: int) -> None:
-        await self._records.apply([RecordChange(_KIND, str(number), None)])
+        await self._records.apply([RecordChange(_RECORD_KIND, str(number), None)])
         self._entries.pop(number, None)
         self._due.discard(number)

@@ -49,7 +49,7 @@ async def confirm(env: VolumesEnv, record: VolumeRecord) -> VolumeRecord | None:
 
     The caller holds the volume's lock. Errors: VolumeLost; the plugin's errors.
     """
-    plugin = await connect_to_owner(env, record)
+    plugin = await connect_to_plugin(env, record)
     if await plugin.find(record.name, is_expected=True) is not None:
         return record
     if not may_forget(env, record):
@@ -61,7 +61,7 @@ async def confirm(env: VolumesEnv, record: VolumeRecord) -> VolumeRecord | None:
 async def list_mountpoints(
     env: VolumesEnv, plugins: Sequence[Plugin]
 ) -> tuple[dict[str, str], list[str]]:
-    """Return the plugins' volumes with their paths, and warnings.
+    """Return the host paths of plugin volumes by name, and a warning for each failed plugin.
 
     If a plugin is down, only the volumes that this node has created or used are returned for it.
     """
@@ -75,9 +75,9 @@ async def list_mountpoints(
             failures[plugin.name] = error.message
 
     await asyncio.gather(*map(add, plugins))
-    answered = [plugin.name for plugin in plugins if plugin.name not in failures]
+    reachable = [plugin.name for plugin in plugins if plugin.name not in failures]
     for record in env.store.list_plugin_volumes():
-        is_listed = any(is_same_driver(record.driver, name) for name in answered)
+        is_listed = any(is_same_driver(record.driver, name) for name in reachable)
         if not (is_listed or record.is_tentative or record.removing):
             paths[record.name] = ""
             failures.setdefault(record.driver, f"the plugin {record.driver} is not available")
@@ -94,7 +94,7 @@ async def _sync(env: VolumesEnv, plugin: VolumePlugin) -> dict[str, str]:
         )
     owned = {}
     for name in [record.name for record in store.list_plugin_volumes()]:
-        record = store.whole.find(name)
+        record = store.unfiltered.find(name)
         if record is None or not is_same_driver(record.driver, plugin.name):
             continue
         if name in volumes:
@@ -116,9 +116,10 @@ def _build_record(
     )
 
 
-# Maintain the records of plugins' volumes, and keep the plugins that they need enabled.
+# Maintain the records of plugin volumes, and keep their plugins from being disabled.
 #
-# A record reserves its name while the plugin is down. Only a tentative record is ever dropped
+# A record reserves its name while the plugin is down. A record is *tentative* if its volume was
+# only discovered, or is being created or removed. Only tentative records are ever dropped
 # automatically: a plugin that has lost a volume may be restored from a backup.
 
 
@@ -142,8 +143,8 @@ class VolumeLost(NotFound):
         )
 
 
-async def connect_to_owner(env: VolumesEnv, record: VolumeRecord) -> VolumePlugin:
-    """Return the client of a recorded volume's plugin. Errors: Unavailable."""
+async def connect_to_plugin(env: VolumesEnv, record: VolumeRecord) -> VolumePlugin:
+    """Return the client for the plugin that provides a recorded volume. Errors: Unavailable."""
     try:
         return await connect(env, record.driver)
     except PluginNotFound as error:
@@ -157,21 +158,21 @@ async def update(env: VolumesEnv, name: str, **changes: Any) -> VolumeRecord:
     record = replace(current, **changes)
     if record != current:
         await env.store.put(record)
-    hold_plugin(env, record)
+    sync_plugin_ref(env, record)
     return record
 
 
-def hold_plugin(env: VolumesEnv, record: VolumeRecord) -> None:
-    """Keep a managed plugin enabled while this node has created or used one of its volumes."""
+def sync_plugin_ref(env: VolumesEnv, record: VolumeRecord) -> None:
+    """Acquire a volume's plugin to keep it enabled, or release it if the record is tentative."""
     assert env.plugins is not None
-    change = env.plugins.release if record.is_tentative else env.plugins.acquire
-    change(record.driver, f"volume {record.name}")
+    acquire_or_release = env.plugins.release if record.is_tentative else env.plugins.acquire
+    acquire_or_release(record.driver, f"volume {record.name}")
 
 
 async def forget(env: VolumesEnv, record: VolumeRecord) -> None:
     """Drop a record without calling the plugin."""
     await env.store.drop(record.name)
-    hold_plugin(env, replace(record, is_tentative=True))
+    sync_plugin_ref(env, replace(record, is_tentative=True))
 
 
 def may_forget(env: VolumesEnv, record: VolumeRecord) -> bool:

@@ -17,9 +17,9 @@ from engine.plugins.volumes.client import VolumePlugin, connect
 from engine.plugins.volumes.core.protocol import check_name
 from engine.plugins.volumes.discovery import (
     VolumeLost,
-    connect_to_owner,
+    connect_to_plugin,
     forget,
-    hold_plugin,
+    sync_plugin_ref,
     update,
 )
 from engine.ports.plugins import PluginNotFound, PluginRefused
@@ -78,7 +78,7 @@ class PluginVolumeDriver:
 
     async def inspect(self, record: VolumeRecord, volume: Volume) -> Volume:
         """Add the plugin's mount point and status."""
-        plugin = await connect_to_owner(self.env, record)
+        plugin = await connect_to_plugin(self.env, record)
         found = await plugin.find(record.name, is_expected=True)
         if found is None:
             raise NoSuchVolume(record.name) if record.is_tentative else VolumeLost(record)
@@ -97,7 +97,7 @@ class PluginVolumeDriver:
         await forget(self.env, record)
 
     async def _remove_from_plugin(self, record: VolumeRecord) -> None:
-        plugin = await connect_to_owner(self.env, record)
+        plugin = await connect_to_plugin(self.env, record)
         await mounts.unmount_stale(self.env, plugin, record)
         # Mark the record as tentative rather than `removing`, so that the removal is not retried
         # after a crash: another node may have reused the name by then.
@@ -139,7 +139,7 @@ async def remove_in_background(env: VolumesEnv, name: str) -> None:
 
 def restore(env: VolumesEnv, record: VolumeRecord, running_ids: Collection[str]) -> None:
     """Adopt the mounts of running containers, and clean up stale mounts in the background."""
-    hold_plugin(env, record)
+    sync_plugin_ref(env, record)
     for container_id in record.mounts:
         if container_id in running_ids:
             env.store.add_mount(record.name, container_id)

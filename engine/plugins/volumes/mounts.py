@@ -1,4 +1,4 @@
-"""Mount and unmount plugins' volumes, pairing every Mount call with an Unmount.
+"""Mount and unmount plugin volumes, pairing every Mount call with an Unmount.
 
     no entry ──► mounts[id] = "" ──Mount──► mounts[id] = path ──Unmount──► no entry
 
@@ -18,7 +18,7 @@ from typing import Final
 import structlog
 
 from engine.plugins.volumes.client import VolumePlugin
-from engine.plugins.volumes.discovery import VolumeLost, connect_to_owner, forget, update
+from engine.plugins.volumes.discovery import VolumeLost, connect_to_plugin, forget, update
 from engine.ports.plugins import PluginRefused
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
@@ -29,12 +29,12 @@ log = structlog.get_logger(__name__)
 
 _BACKOFF: Final = Backoff(initial_s=0.5, max_s=30.0)
 # A plugin rejects an Unmount while the Mount is still running, so retry for about two minutes.
-_ATTEMPTS_FOR_UNANSWERED_MOUNT: Final = 9
+_MAX_UNMOUNT_RETRIES: Final = 9
 
 
 async def mount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> Path:
     """Mount a volume for a container, and return its path."""
-    name, plugin = record.name, await connect_to_owner(env, record)
+    name, plugin = record.name, await connect_to_plugin(env, record)
     if await plugin.find(name, is_expected=True) is None:
         raise VolumeLost(record)
     # Unmount stale entries first: a reference-counting plugin would apply a late Unmount to the
@@ -56,7 +56,7 @@ async def mount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> Pat
 async def unmount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> None:
     """Unmount a volume now, or as soon as its plugin is reachable."""
     try:
-        await _unmount(env, await connect_to_owner(env, record), record.name, container_id)
+        await _unmount(env, await connect_to_plugin(env, record), record.name, container_id)
     except SkepError as error:
         log.warning("volume.unmount_deferred", volume=record.name, reason=error.message)
         start_repair(env, record.name)
@@ -68,7 +68,10 @@ async def unmount(env: VolumesEnv, record: VolumeRecord, container_id: str) -> N
 async def unmount_stale(
     env: VolumesEnv, plugin: VolumePlugin, record: VolumeRecord, *, may_retry: bool = False
 ) -> None:
-    """Unmount stale entries. With `may_retry`, a rejected Unmount of an unfinished Mount raises."""
+    """Unmount a volume's stale entries.
+
+    With `may_retry`, raise if the plugin rejects the Unmount for a Mount that has not finished.
+    """
     for container_id in list_stale_mounts(env, record):
         must_succeed = may_retry and not record.mounts[container_id]
         await _unmount(env, plugin, record.name, container_id, must_succeed=must_succeed)
@@ -105,8 +108,8 @@ async def _try_repair(env: VolumesEnv, name: str, attempt: int) -> None:
     record = env.store.find_any(name)
     if record is None or record.is_local:
         return
-    plugin = await connect_to_owner(env, record)
-    await unmount_stale(env, plugin, record, may_retry=attempt <= _ATTEMPTS_FOR_UNANSWERED_MOUNT)
+    plugin = await connect_to_plugin(env, record)
+    await unmount_stale(env, plugin, record, may_retry=attempt <= _MAX_UNMOUNT_RETRIES)
     if env.store.find(name) is None:  # it may have been marked for removal meanwhile
         try:
             await plugin.remove(name)

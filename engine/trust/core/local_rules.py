@@ -27,7 +27,7 @@ _MODES: Final = tuple(TrustMode)
 
 
 class ImageNames(Struct, frozen=True):
-    """The name by which a client asked for an image (None for its id), and its local names.
+    """The name that a client requested (None if it used the image id), and the local names.
 
     namespaces:  the namespaces whose names are in `local`, and whose proofs apply to the client.
     """
@@ -47,19 +47,19 @@ class ImageNames(Struct, frozen=True):
         return self.requested.digest if self.requested else ""
 
     def is_from(self, name: Reference) -> bool:
-        """Return whether the image is known to be in a name's repository."""
+        """Return whether the image was pulled from, or pushed to, the repository of `name`."""
         return normalize_repository(name) in map(normalize_repository, self.origins)
 
 
 def select_rule(policy: TrustPolicy, names: ImageNames, mirrors: Sequence[str]) -> RuleMatch:
-    """Return the rule for an image. If requested by id, the most lenient rule of its names wins."""
+    """Return an image's rule; if requested by id, use the most lenient rule among its names."""
     fallback = _find_most_lenient([find_rule(policy, name, mirrors) for name in names.origins])
     fallback = fallback or get_rule(policy, CATCH_ALL)
 
     def select_by_name(name: Reference) -> RuleMatch:
         rule = find_rule(policy, name, mirrors)
         is_exempt = rule.mode is TrustMode.ALLOW_LOCAL and bool(rule.pattern)
-        is_stricter = _rank(rule) <= _rank(fallback)
+        is_stricter = _get_leniency(rule) <= _get_leniency(fallback)
         return rule if is_exempt or is_stricter or names.is_from(name) else fallback
 
     candidates = [names.requested] if names.requested else names.local
@@ -86,10 +86,10 @@ def _find_most_lenient(rules: Sequence[RuleMatch]) -> RuleMatch | None:
     """Return the most lenient rule, merging the signers of all rules with that mode."""
     if not rules:
         return None
-    best = max(rules, key=_rank)
-    signers = {s.Name: s for rule in rules if rule.mode is best.mode for s in rule.signers}
-    return replace(best, signers=tuple(signers.values()))
+    most_lenient = max(rules, key=_get_leniency)
+    signers = {s.Name: s for rule in rules if rule.mode is most_lenient.mode for s in rule.signers}
+    return replace(most_lenient, signers=tuple(signers.values()))
 
 
-def _rank(rule: RuleMatch) -> int:
+def _get_leniency(rule: RuleMatch) -> int:
     return _MODES.index(rule.mode)

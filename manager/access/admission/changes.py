@@ -51,7 +51,7 @@ def admit_deploy_step(tx: Transaction, revision: StackRevision, *, is_undo: bool
     # everything.
     role, scope_name = ("deployer", ALL) if scope is None else (ADMIN, scope.Name)
     grant = Grant(Role=role, Scope=scope_name, Entitlements=revision.entitlements or [])
-    rights = index.sum_grants(revision.author, [grant])
+    rights = index.merge_grants(revision.author, [grant])
     _admit(Review(tx, rights, is_undo=is_undo))
 
 

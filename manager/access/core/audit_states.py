@@ -31,7 +31,7 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.secret_versions import VERSION_OF_LABEL, get_original_name
 from skep.api.access.request import ObjectChange, ObjectState
 from skep.api.access.scopes import ScopeIndex
-from skep.api.audit.core.change import compare_states, name_entitlements, name_references
+from skep.api.audit.core.change import compare_states, format_references, list_entitlement_names
 from skep.api.ids import short_id
 from skep.api.labels.table.http import HTTP_HOST
 from skep.api.labels.table.vault import VAULT_PATH
@@ -93,7 +93,7 @@ class _ChangeDescriber:
         if old is not None and only_scales_or_restarts(old, spec):
             return frozenset()
         scope = self._scopes.by_stack.get(stack)
-        return name_entitlements(
+        return list_entitlement_names(
             [
                 *list_service_requirements(spec, stack, scope),
                 *(list_service_requirements(old, stack, scope) if old else ()),
@@ -101,40 +101,42 @@ class _ChangeDescriber:
             ]
         )
 
-    def _split(self, item: StoredObject) -> tuple[str, object, set[str]]:  # noqa: C901 - a case a kind
-        """Return an object's name, fields and references."""
+    def _split(self, item: StoredObject) -> tuple[str, object, set[str]]:  # noqa: C901 - dispatch
+        """Return an object's name, audited fields and references, with one case per kind."""
         name, references = "", set[str]()
         fields: object
         match item:
             case Service():
                 name, references = item.spec.Name, self._list_references(item.spec)
-                fields = _merge(with_defaults(item.spec), RegistryAuth=item.registry_auth or None)
+                fields = _merge_fields(
+                    with_defaults(item.spec), RegistryAuth=item.registry_auth or None
+                )
             case Secret() | Config():
                 labels = {k: v for k, v in item.spec.Labels.items() if k != VERSION_OF_LABEL}
                 name, fields = get_original_name(item), replace(item.spec, Name="", Labels=labels)
-                references = name_references("vault-path", [labels.get(VAULT_PATH.name)])
+                references = format_references("vault-path", [labels.get(VAULT_PATH.name)])
             case Network():
                 name, fields = item.spec.Name, item.spec
             case Volume():
-                name, fields = item.name, _merge(item.spec, Labels=item.annotations.Labels)
+                name, fields = item.name, _merge_fields(item.spec, Labels=item.annotations.Labels)
             case Node():
                 name, fields = item.display_name, item.spec
                 scopes = self._scopes.by_name.values()
-                references = name_references(
+                references = format_references(
                     "scope", (s.Name for s in scopes if may_run_on(s, item))
                 )
             case Claim():
-                name, references = item.name, name_references("node", [item.hostname])
+                name, references = item.name, format_references("node", [item.hostname])
                 fields = None
             case Cluster():
-                fields = _list_cluster_fields(item)
+                fields = _get_cluster_fields(item)
                 references = set(_iter_trust_rules(item.trust_policy or TrustPolicy()))
             case AccessSettings():
                 policy = item.policy or AccessPolicy()
-                fields, references = _list_policy_fields(policy), set(_iter_policy_entries(policy))
+                fields, references = _get_policy_fields(policy), set(_iter_policy_entries(policy))
             case StoredUser():
                 name, fields = item.user.Name, None
-                references = name_references("group", item.user.Groups)
+                references = format_references("group", item.user.Groups)
             case StoredCredential():
                 owner = self._view.users.get(item.credential.UserID)
                 name, fields = "" if owner is None else owner.user.Name, None
@@ -148,11 +150,11 @@ class _ChangeDescriber:
         networks = (*spec.TaskTemplate.Networks, *spec.Networks)
         hosts = spec.Labels.get(HTTP_HOST.name, "").split(",")
         return {
-            *name_references("secret", (secret.SecretName for secret in container.Secrets)),
-            *name_references("config", (config.ConfigName for config in container.Configs)),
-            *name_references("network", (self._name_network(n.Target) for n in networks)),
-            *name_references("port", (f"{p.PublishedPort or 'any'}/{p.Protocol}" for p in ports)),
-            *name_references("host", map(str.strip, hosts)),
+            *format_references("secret", (secret.SecretName for secret in container.Secrets)),
+            *format_references("config", (config.ConfigName for config in container.Configs)),
+            *format_references("network", (self._get_network_name(n.Target) for n in networks)),
+            *format_references("port", (f"{p.PublishedPort or 'any'}/{p.Protocol}" for p in ports)),
+            *format_references("host", map(str.strip, hosts)),
             *(
                 f"{_MOUNT_KINDS[mount.Type]}:{mount.Source}"
                 for mount in container.Mounts
@@ -160,18 +162,18 @@ class _ChangeDescriber:
             ),
         }
 
-    def _name_network(self, network_id: str) -> str:
+    def _get_network_name(self, network_id: str) -> str:
         network = self._view.networks.get(network_id)
         return network_id if network is None else network.spec.Name
 
 
-def _merge(spec: object, **others: object) -> dict[str, Any]:
+def _merge_fields(spec: object, **others: object) -> dict[str, Any]:
     return {**msgspec.to_builtins(spec), **others}
 
 
-def _list_cluster_fields(cluster: Cluster) -> dict[str, Any]:
+def _get_cluster_fields(cluster: Cluster) -> dict[str, Any]:
     trust, root = cluster.trust_policy or TrustPolicy(), cluster.root
-    return _merge(
+    return _merge_fields(
         cluster.spec,
         JoinTokens={"Worker": root.worker_token, "Manager": root.manager_token},
         UnlockKey=cluster.unlock_key or None,
@@ -185,7 +187,7 @@ def _iter_trust_rules(policy: TrustPolicy) -> Iterator[str]:
         yield from (f"rule {repository}: {terms}" for repository in rule.Repositories)
 
 
-def _list_policy_fields(policy: AccessPolicy) -> dict[str, Any]:
+def _get_policy_fields(policy: AccessPolicy) -> dict[str, Any]:
     return {
         "Scopes": {scope.Name: scope for scope in policy.Scopes},
         "Roles": {role.Name: role for role in policy.Roles},

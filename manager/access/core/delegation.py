@@ -72,7 +72,7 @@ def _require_permissions(policy: AccessPolicy, rights: Rights, grants: list[Gran
     scope = grants[0].Scope
     if (grants[0].Role, scope) == (ADMIN, ALL):
         raise AdminRequired(rights.user, "a grant of that role")
-    granted = GrantIndex(replace(policy, Grants=[])).sum_grants("", grants)
+    granted = GrantIndex(replace(policy, Grants=[])).merge_grants("", grants)
     needed = granted.by_scope.get(scope, granted.cluster)
     held = rights.by_scope.get(scope, rights.cluster)
     if missing := needed.rights - held.rights:

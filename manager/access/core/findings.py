@@ -1,4 +1,4 @@
-"""Warnings, findings and events about the access policy, and API sockets without rights."""
+"""Findings and events for the access policy, and permission checks for services' API sockets."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def check_audit_log(problems: Iterable[str]) -> Iterator[Finding]:
 
 
 def describe_unprotected_nodes(view: View) -> str:
-    """Return a warning about the nodes whose release enforces no policy; "" if there are none."""
+    """Return a warning about nodes that are too old to enforce the policy; "" if there are none."""
     if not (names := list_older_nodes(view.nodes.scan())):
         return ""
     return (
@@ -59,19 +59,19 @@ def to_access_event(event: StoreEvent) -> ObjectEvent | None:
 
 
 def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:
-    """Reject changed socket labels that would grant no rights. Errors: InvalidSpec."""
+    """Reject a change to socket labels that name no valid role or scope. Errors: InvalidSpec."""
     labels = _select_socket_labels(spec.Labels)
     if not labels or (stored is not None and _select_socket_labels(stored.spec.Labels) == labels):
         return
     policy = get_access_policy(tx)
     stack = (stored.owner if stored else "") or spec.Labels.get(NAMESPACE_LABEL, "")
-    # Under a policy, a new service without the label may still get its creator's stack.
+    # With a policy, a new service that lacks a stack label may be assigned its creator's stack.
     is_stack_known = bool(stack) or stored is not None or policy is None
     _check_socket_labels(spec.Labels, policy, stack if is_stack_known else None)
 
 
 def check_socket(view: View, service: Service) -> Iterator[Finding]:
-    """Report a service whose socket has no rights."""
+    """Report a service whose API socket has no permissions."""
     try:
         _check_socket_labels(service.spec.Labels, get_access_policy(view), get_owner(service))
     except InvalidSpec as error:
@@ -98,7 +98,7 @@ def _check_socket_labels(
         if socket.scope != ALL and all(scope.Name != socket.scope for scope in scopes):
             raise SOCKET_SCOPE.error(f"no access policy has the scope {socket.scope}")
     elif stack == "":
-        raise SOCKET_SCOPE.error(limited_socket.NO_OWN_SCOPE)
+        raise SOCKET_SCOPE.error(limited_socket.NO_STACK_MESSAGE)
     elif stack and policy and all(stack not in scope.stacks for scope in scopes):
         raise SOCKET_SCOPE.error(
             f"the stack {stack} is in no scope: add it to one, name a scope, or write *",

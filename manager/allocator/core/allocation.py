@@ -36,7 +36,7 @@ from skep.api.types.tasks import TaskState
 from skep.process.times import MINUTE_NS
 
 # A node may be marked as down up to this long after it last received an update.
-_DETECTION_NS: Final = MINUTE_NS
+_MAX_DETECTION_DELAY_NS: Final = MINUTE_NS
 
 
 def holds_addresses(task: Task) -> bool:
@@ -63,8 +63,9 @@ class IngressMissing(FailedPrecondition):
 class Allocation:
     """The allocated ports and addresses. Record each network before the objects on it.
 
-    An ended task's addresses stay *quarantined* while an outdated node may send connections to
-    them, which must not reach a task of another service.
+    An *outdated* node still serves traffic but no longer receives updates. A terminated task's
+    addresses stay *quarantined* while such a node may still route connections to them, so that
+    these connections cannot reach a task of another service.
     """
 
     def __init__(self) -> None:
@@ -104,7 +105,7 @@ class Allocation:
             self.addresses.reserve(service.id, vips_by_network(service.endpoint.VirtualIPs))
 
     def record_task(self, task: Task, *, is_deleted: bool = False) -> None:
-        """Record a task's addresses; an ended task releases them."""
+        """Record a task's addresses, or release or quarantine them if the task has terminated."""
         has_ended = is_deleted or not holds_addresses(task)
         if has_ended and not self._is_known_to_outdated_node(task):
             self._quarantined.pop(task.id, None)
@@ -115,7 +116,7 @@ class Allocation:
             self._reserve_task(task)
 
     def recover_quarantine(self, task: Task) -> None:
-        """Quarantine an ended task's addresses again. Call it before recording their new owners."""
+        """Restore a terminated task's quarantine on rebuild. Call before recording new owners."""
         if not holds_addresses(task) and self._is_known_to_outdated_node(task):
             self._reserve_task(task)
             self._quarantined[task.id] = task
@@ -132,7 +133,9 @@ class Allocation:
     def has_quarantined(self, network_id: str) -> bool:
         """Return whether any of a network's addresses are quarantined."""
         tasks = self._quarantined.values()
-        return any(own.network_id == network_id for task in tasks for own in task.networks)
+        return any(
+            attached.network_id == network_id for task in tasks for attached in task.networks
+        )
 
     def record_outdated_node(self, node: Node, *, is_deleted: bool = False) -> None:
         """Record whether a node is outdated."""
@@ -151,7 +154,8 @@ class Allocation:
             self._outdated_times_ns = sorted(self._outdated_since_ns.values())
         index = bisect_left(self._outdated_times_ns, task.meta.created_ns)
         return index < len(self._outdated_times_ns) and (
-            not task.ended_ns or self._outdated_times_ns[index] <= task.ended_ns + _DETECTION_NS
+            not task.ended_ns
+            or self._outdated_times_ns[index] <= task.ended_ns + _MAX_DETECTION_DELAY_NS
         )
 
     def _reserve_task(self, task: Task) -> None:

@@ -21,10 +21,10 @@ from skep.api.types.nodes import NodeState, has_engine
 DEFAULT_POOL: Final = "10.0.0.0/8"
 # Fallback pools for a host whose routes cover the whole default pool. The engine's bridges use
 # neither pool; the second is reserved for benchmarks (RFC 2544), and not routed.
-_SPARE_POOLS: Final = ("172.16.0.0/16", "198.18.0.0/15")
-# The prefix lengths of the network that is assumed around an address.
-_BLOCK_LENGTHS: Final = {4: 24, 6: 64}
-_WIDE_BLOCK_LENGTH: Final = 16
+_FALLBACK_POOLS: Final = ("172.16.0.0/16", "198.18.0.0/15")
+# The prefix length assumed for an address whose subnet is unknown, by IP version.
+_ASSUMED_PREFIX_LENGTHS: Final = {4: 24, 6: 64}
+_WIDE_PREFIX_LENGTH: Final = 16
 _NO_NETWORKS: Final = HostNetworks()
 
 
@@ -37,7 +37,7 @@ class HiddenNetwork(Struct, frozen=True):
     node_names: Sequence[str]
 
     def describe(self) -> str:
-        """Return the overlap and its effect."""
+        """Describe the overlap and its effect."""
         others = len(self.node_names) - 1
         nodes = min(self.node_names) + (f" and {others} more" if others else "")
         return (
@@ -47,7 +47,7 @@ class HiddenNetwork(Struct, frozen=True):
 
 
 def normalize_host_networks(networks: HostNetworks) -> HostNetworks:
-    """Return a node's report in canonical form. Errors: ValueError."""
+    """Return the networks that a node reported, in canonical form. Errors: ValueError."""
     lists = {name: getattr(networks, name) for name in ("subnets", "routes", "bridges")}
     if any(len(subnets) > MAX_HOST_NETWORKS for subnets in lists.values()):
         raise ValueError(f"a list has more than {MAX_HOST_NETWORKS} networks")
@@ -58,10 +58,17 @@ def normalize_host_networks(networks: HostNetworks) -> HostNetworks:
 
 def choose_default_pools(first_node: HostNetworks) -> list[str]:
     """Return the default address pools for a new cluster."""
-    own = [*first_node.subnets, *first_node.routes]
-    if not any(contains(subnet, DEFAULT_POOL) for subnet in summarize_subnets(own, len(own))):
+    host_subnets = [*first_node.subnets, *first_node.routes]
+    if not any(
+        contains(subnet, DEFAULT_POOL)
+        for subnet in summarize_subnets(host_subnets, len(host_subnets))
+    ):
         return [DEFAULT_POOL]
-    free = [pool for pool in _SPARE_POOLS if not any(contains(subnet, pool) for subnet in own)]
+    free = [
+        pool
+        for pool in _FALLBACK_POOLS
+        if not any(contains(subnet, pool) for subnet in host_subnets)
+    ]
     return free or [DEFAULT_POOL]
 
 
@@ -81,18 +88,18 @@ def list_node_addresses(node: Node) -> tuple[str, ...]:
 
 
 @lru_cache(maxsize=1 << 14)
-def find_block(address: str) -> str:
-    """Guess the network of an address; "" for a loopback address or a name."""
+def guess_address_block(address: str) -> str:
+    """Guess the subnet of an address; "" for a loopback address or a host name."""
     try:
         parsed = parse_ip(address)
     except ValueError:
         return ""
     if parsed.is_loopback:
         return ""
-    return str(ip_network((parsed, _BLOCK_LENGTHS[parsed.version]), strict=False))
+    return str(ip_network((parsed, _ASSUMED_PREFIX_LENGTHS[parsed.version]), strict=False))
 
 
-def find_hidden_networks(
+def iter_shadowed_networks(
     networks: Iterable[Network], nodes: Iterable[Node], pools: Sequence[str]
 ) -> Iterator[HiddenNetwork]:
     """Yield one overlap for each overlay network that overlaps a network of a node.
@@ -130,7 +137,7 @@ def _list_known_networks(
     addresses: tuple[str, ...], networks: HostNetworks, pools: tuple[str, ...]
 ) -> frozenset[str]:
     routes = (r for r in networks.routes if not any(contains(r, pool) for pool in pools))
-    hosts = (_normalize(address) for address in addresses if find_block(address))
+    hosts = (_normalize(address) for address in addresses if guess_address_block(address))
     return frozenset((*networks.subnets, *routes, *hosts))
 
 
@@ -147,14 +154,16 @@ def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks
     wide = [
         subnet
         for subnet in (*networks.subnets, *networks.routes)
-        if get_prefix_length(subnet) < _WIDE_BLOCK_LENGTH
+        if get_prefix_length(subnet) < _WIDE_PREFIX_LENGTH
     ]
     neighbour_networks = set()
     for address in (*addresses, *host_addresses):
-        if block := find_block(address):
+        if block := guess_address_block(address):
             neighbour_networks.add(block)
             if ":" not in address and (address in host_addresses or overlaps(block, wide)):
-                neighbour_networks.add(str(ip_network((address, _WIDE_BLOCK_LENGTH), strict=False)))
+                neighbour_networks.add(
+                    str(ip_network((address, _WIDE_PREFIX_LENGTH), strict=False))
+                )
     return frozenset(neighbour_networks)
 
 

@@ -24,7 +24,7 @@ from skep.api.labels.table.autoscale import AUTOSCALE_MAX, AUTOSCALE_PAUSED
 from skep.api.types.autoscale import Metric, MetricStatus, format_load
 
 FALLBACK_AFTER_S: Final = 15.0
-MAX_GROWTH: Final = 10
+MAX_GROWTH_FACTOR: Final = 10
 GROWTH_PERIOD_S: Final = 15.0
 
 
@@ -43,7 +43,7 @@ class Evaluation(Struct, frozen=True, kw_only=True):
 
 
 class _RecentCounts:
-    """Remembers when each count was last seen."""
+    """A sliding window of replica counts, with the time at which each was last seen."""
 
     def __init__(self) -> None:
         self._seen_s: dict[int, float] = {}
@@ -59,8 +59,8 @@ class Autoscaler:
     """Chooses one service's replica count. Its history is in memory, and lost on leader change."""
 
     def __init__(self) -> None:
-        self._chosen: int | None = None
-        self._recommended = _RecentCounts()
+        self._last_desired: int | None = None
+        self._recommendations = _RecentCounts()
         self._counts = _RecentCounts()
         self._failing_since_s: dict[Metric, float] = {}
 
@@ -73,13 +73,13 @@ class Autoscaler:
         *,
         is_in_rollout: bool = False,
     ) -> Evaluation:
-        """Return the count for a service that has `replicas` now. Call it every few seconds."""
+        """Compute the desired replica count from the current one. Call it every few seconds."""
         keep_s = max(policy.up_window_s, policy.down_window_s)
-        if replicas != self._chosen or policy.is_paused:
+        if replicas != self._last_desired or policy.is_paused:
             # Hold a count set by a user or a previous leader for one stabilization window.
-            self._recommended.add(replicas, now_s, keep_s)
+            self._recommendations.add(replicas, now_s, keep_s)
         self._counts.add(replicas, now_s, GROWTH_PERIOD_S)
-        self._chosen = replicas
+        self._last_desired = replicas
         metrics = [_to_status(reading, replicas, policy) for reading in readings]
         errors = self._describe_persistent_errors(readings, now_s)
         if policy.is_paused:
@@ -93,16 +93,16 @@ class Autoscaler:
         wanted = policy.clamp(needed)
         # One failed query must not restart the window, or a flaky server would block scaling down.
         if errors or wanted > replicas or not self._failing_since_s:
-            self._recommended.add(wanted, now_s, keep_s)
-        allowed, message = self._stabilise(policy, replicas, wanted, now_s)
-        self._chosen = policy.clamp(allowed)
+            self._recommendations.add(wanted, now_s, keep_s)
+        allowed, message = self._stabilize(policy, replicas, wanted, now_s)
+        self._last_desired = policy.clamp(allowed)
         problems = [errors and f"cannot scale down, because {errors}"]
-        if needed > policy.max_replicas == self._chosen:
+        if needed > policy.max_replicas == self._last_desired:
             problems.append(
-                f"the load needs {needed} replicas, but {AUTOSCALE_MAX} is {self._chosen}"
+                f"the load needs {needed} replicas, but {AUTOSCALE_MAX} is {self._last_desired}"
             )
         return Evaluation(
-            replicas=self._chosen,
+            replicas=self._last_desired,
             metrics=metrics,
             reason=reason,
             message=message,
@@ -121,7 +121,7 @@ class Autoscaler:
             if now_s - self._failing_since_s[reading.metric] >= FALLBACK_AFTER_S
         )
 
-    def _stabilise(
+    def _stabilize(
         self, policy: AutoscalePolicy, replicas: int, wanted: int, now_s: float
     ) -> tuple[int, str]:
         """Limit `wanted` by the stabilization windows; return the count and why it differs."""
@@ -129,13 +129,15 @@ class Autoscaler:
             return replicas, ""
         is_up = wanted > replicas
         window_s = policy.up_window_s if is_up else policy.down_window_s
-        recent = self._recommended.since(now_s - window_s)
+        recent = self._recommendations.since(now_s - window_s)
         if is_up:
             # Scale from zero immediately, because the first requests are waiting.
             allowed = max(min(recent), replicas, 1)
-            limit = MAX_GROWTH * max(min(self._counts.since(now_s - GROWTH_PERIOD_S)), 1)
+            limit = MAX_GROWTH_FACTOR * max(min(self._counts.since(now_s - GROWTH_PERIOD_S)), 1)
             if limit < allowed:
-                rule = f"a service grows at most {MAX_GROWTH} times in {GROWTH_PERIOD_S:.0f} s"
+                rule = (
+                    f"a service grows at most {MAX_GROWTH_FACTOR} times in {GROWTH_PERIOD_S:.0f} s"
+                )
                 return max(limit, replicas), f"the load needs {wanted} replicas, but {rule}"
         else:
             allowed = min(max(recent, default=replicas), replicas)

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.core.spec_versions import keep_count, with_count
+from manager.orchestrator.core.spec_versions import keep_count, with_replica_count
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.objects.service import Service
@@ -24,18 +24,21 @@ from skep.api.types.services import ServiceSpec
 MAX_DECISIONS: Final = 10
 
 
-def without_count(spec: ServiceSpec) -> ServiceSpec:
+def without_replica_count(spec: ServiceSpec) -> ServiceSpec:
     """Return a spec with its autoscaled replica count zeroed, so that comparisons ignore it."""
-    return spec if get_policy(spec) is None else with_count(spec, 0)
+    return spec if get_policy(spec) is None else with_replica_count(spec, 0)
 
 
-def is_count_change(old: ServiceSpec, new: ServiceSpec) -> bool:
+def is_replicas_only_change(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Return whether an update changes only the count of an autoscaled service."""
-    return old.Mode != new.Mode and without_count(old) == without_count(new)
+    return old.Mode != new.Mode and without_replica_count(old) == without_replica_count(new)
 
 
 def can_store_decisions(view: View) -> bool:
-    """Return whether the schema supports decisions; an old manager may have stored the labels."""
+    """Return whether the cluster's schema supports storing scaling decisions.
+
+    A service can have autoscaling labels before then, if an older manager accepted them.
+    """
     return view.schema >= FIELDS[Service]["scaling_decisions"]
 
 
@@ -43,27 +46,27 @@ def with_decision(service: Service, decision: ScalingDecision) -> Service:
     """Return the service with a new count. Its revision and update status are unchanged."""
     return replace(
         service,
-        spec=with_count(service.spec, decision.To),
+        spec=with_replica_count(service.spec, decision.To),
         scaling_decisions=[*service.scaling_decisions, decision][-MAX_DECISIONS:],
     )
 
 
-def resolve_count(
+def resolve_replica_count(
     service: Service, spec: ServiceSpec, sent: ServiceSpec, read: ServiceSpec
 ) -> tuple[ServiceSpec, list[str]]:
-    """Return the spec to store for a client's update, and warnings about its count.
+    """Return the spec to store for a client's update, and warnings about its replica count.
 
     spec:  the normalized spec of the update.
     sent:  the spec as the client sent it.
     read:  the service's spec at the version that the client has read.
     Errors:  InvalidSpec, if the client scales the service beyond its bounds.
     """
-    policy, kept = get_policy(spec), keep_count(service, spec)
-    requested = _get_sent_count(sent)
+    policy, preserved_spec = get_policy(spec), keep_count(service, spec)
+    requested = _get_requested_replicas(sent)
     if policy is None or requested is None or requested == get_replicas(read):
-        return kept, []
+        return preserved_spec, []
     if not _is_edited_copy(sent):
-        return kept, describe_ignored_count(sent, kept)
+        return preserved_spec, describe_ignored_count(sent, preserved_spec)
     if policy.is_paused:
         return spec, []
     if policy.clamp(requested) != requested:
@@ -80,13 +83,13 @@ def resolve_count(
 
 def describe_ignored_count(sent: ServiceSpec, stored: ServiceSpec) -> list[str]:
     """Return a warning if the stored replica count differs from the requested count."""
-    requested, count = _get_sent_count(sent), get_replicas(stored)
+    requested, count = _get_requested_replicas(sent), get_replicas(stored)
     if requested in (None, count):
         return []
     return [f"service {stored.Name} is autoscaled, and has {count} replicas instead of {requested}"]
 
 
-def _get_sent_count(sent: ServiceSpec) -> int | None:
+def _get_requested_replicas(sent: ServiceSpec) -> int | None:
     return None if sent.Mode.Replicated is None else sent.Mode.Replicated.Replicas
 
 

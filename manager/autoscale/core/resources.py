@@ -22,7 +22,7 @@ from skep.api.types.resources import Limit, ResourceObject
 from skep.api.types.tasks import TaskSpec
 
 # Tasks that use this much of their CPU limit are saturated: real demand may be much higher.
-_SATURATED: Final = 0.95
+_SATURATION_THRESHOLD: Final = 0.95
 SATURATION_FACTOR: Final = 3
 
 
@@ -42,8 +42,9 @@ class TaskUsage(Struct, frozen=True, gc=False):
 
 
 class ServiceUsage(Struct, frozen=True, kw_only=True):
-    """The usage of serving tasks, split into canary and stable sides during a rollout.
+    """The resource usage of the tasks that serve traffic.
 
+    `sides` holds one group of tasks, or during a rollout, a canary group and a stable group.
     `warming_up` and `unreported` count the serving tasks that have no usable sample.
     """
 
@@ -82,7 +83,7 @@ def _list_serving_tasks(view: View, service: Service) -> list[list[Task]]:
     return [[task for task in side if weights[task.id]] for side in (canary, stable)]
 
 
-def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Reading:
+def build_resource_reading(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Reading:
     """Return the reading for CPU or memory.
 
     A task without a usable sample counts as idle for scaling up, and as at the target for scaling
@@ -105,8 +106,8 @@ def read_resource(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Rea
             for cores, side in zip(sums, usage.sides, strict=True)
         )
     else:
-        # Unlike CPU load, memory is not divided among tasks: each extra task of an update adds its
-        # own.
+        # Unlike CPU load, memory usage is not spread across tasks. An update's extra tasks would
+        # inflate the total, so count at most `replicas` tasks.
         total = low = max(
             mean * min(len(side), replicas) for mean, side in zip(means, usage.sides, strict=True)
         )
@@ -135,7 +136,9 @@ def get_limit(task: TaskSpec, metric: Metric) -> float:
 
 def _is_saturated(side: Sequence[TaskUsage]) -> bool:
     limits = [task.cpu_limit_cores for task in side]
-    return all(limits) and sum(task.cpu_cores for task in side) >= _SATURATED * sum(limits)
+    return all(limits) and sum(task.cpu_cores for task in side) >= _SATURATION_THRESHOLD * sum(
+        limits
+    )
 
 
 def _describe_unmeasured(usage: ServiceUsage) -> str:

@@ -2,7 +2,7 @@
 
 A task stays assigned until it is deleted, even after it has ended, because its container is kept
 as long as the task. A secret or config is sent with the first task that uses it, and is removed
-when the last such task has ended or was reloaded with another version.
+when the last such task has ended or has reloaded a different version of it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from manager.allocator.core.tasks import has_addresses
 from manager.dispatcher.core.plugin_values import DriverValues
-from manager.orchestrator.claims.core.mounts import with_kept_mounts
+from manager.orchestrator.claims.core.mounts import rewrite_claimed_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
 from manager.state.core.command import Action
 from manager.state.core.query import Rows, View
@@ -26,7 +26,7 @@ from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.cluster_network import find_network, network_to_api
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.rollouts import active_rollout, stable_service
-from skep.api.labels.tasks import required_task_version
+from skep.api.labels.tasks import get_min_wire_version
 from skep.api.types.assignments import (
     AssignedConfig,
     AssignedNetwork,
@@ -96,7 +96,7 @@ class NodeAssignments:
         old_counts: dict[AssignmentKey, int] = {}
         tasks, services = view.tasks, view.services
         for task_id in task_ids:
-            old, task = self._sent.get(task_id), self._task_if_assignable(tasks.get(task_id))
+            old, task = self._sent.get(task_id), self._get_assignable_task(tasks.get(task_id))
             new = None
             if task is not None:
                 task, missing_ids = self._driver_values.resolve(task, view)
@@ -104,9 +104,9 @@ class NodeAssignments:
                     continue
                 new = _to_sent_task(task, missing_ids)
             if old is not None:
-                self._count_dependencies(old, -1, old_counts)
+                self._adjust_ref_counts(old, -1, old_counts)
             if task is not None and new is not None:
-                self._count_dependencies(new, 1, old_counts)
+                self._adjust_ref_counts(new, 1, old_counts)
                 self._sent[task_id] = new if missing_ids or has_addresses(task) else _intern(new)
                 if old is None or _needs_resend(old, new):
                     items.append(_to_assigned_task(task, services.get(task.service_id), view))
@@ -122,7 +122,7 @@ class NodeAssignments:
             [*(item for item in objects if item is not None), *items], [*removed, *dropped]
         )
 
-    def _task_if_assignable(self, task: Task | None) -> Task | None:
+    def _get_assignable_task(self, task: Task | None) -> Task | None:
         """Return the task if it must be sent to the node."""
         if task is None or task.node_id != self._node_id or not (task.service_id or task.pull_for):
             return None  # a task without a service is a standalone container's attachment
@@ -130,7 +130,7 @@ class NodeAssignments:
             return None  # the agent is too old: it would ignore a label, or fail to decode it
         return task if task.status.State >= TaskState.ASSIGNED else None
 
-    def _count_dependencies(
+    def _adjust_ref_counts(
         self, sent: _SentTask, delta: int, old_counts: dict[AssignmentKey, int]
     ) -> None:
         for key in _list_dependencies(sent):
@@ -166,13 +166,13 @@ def must_notify_node(old: Task | None, new: Task, action: Action) -> bool:
 
 
 def _is_service_removed(task: Task, services: Rows[Service]) -> bool:
-    """Return whether a task is about to be stopped. Its secrets may already be gone."""
+    """Return whether a task's service was removed, in which case its secrets may be gone."""
     service = services.get(task.service_id)
     return service is not None and service.is_removed
 
 
 def _may_defer(sent: _SentTask | None, task: Task) -> bool:
-    """Return whether a task may be deferred, because its node has yet to write its secrets.
+    """Return whether sending a task may be delayed: its node has not written its secrets yet.
 
     A task that the node already has is always sent to a new session, or the node would remove it.
     """
@@ -206,7 +206,7 @@ def _get_required_version(spec: TaskSpec, labels: dict[str, str]) -> int:
     """Return the minimum wire version that a task requires. The result is cached per service."""
     key = id(spec), id(labels)
     if (cached := _required_versions.get(key)) is None:
-        cached = _required_versions.intern(key, (required_task_version(spec, labels), spec, labels))
+        cached = _required_versions.intern(key, (get_min_wire_version(spec, labels), spec, labels))
     return cached[0]
 
 
@@ -256,8 +256,8 @@ def _get_registry_auth(task: Task, service: Service | None, view: View) -> str:
     return service.registry_auth
 
 
-def _build_pulling_service(task: Task, view: View) -> Service:
-    """Return a stand-in service with the credentials and rights of an image pre-pull task."""
+def _build_prepull_service(task: Task, view: View) -> Service:
+    """Return a stand-in service with the credentials and permissions of a pre-pull task."""
     revision = view.stack_revisions.get(task.pull_for)
     for pull in revision.pulls if revision else ():
         if revision and pull.task_name == task.service_name:
@@ -272,7 +272,7 @@ def _build_pulling_service(task: Task, view: View) -> Service:
 
 def _to_assigned_task(task: Task, service: Service | None, view: View) -> AssignedTask:
     if task.pull_for:
-        service = _build_pulling_service(task, view)
+        service = _build_prepull_service(task, view)
     return AssignedTask(
         ID=task.id,
         ServiceID=task.service_id,
@@ -280,7 +280,7 @@ def _to_assigned_task(task: Task, service: Service | None, view: View) -> Assign
         ServiceLabels=task.service_labels,
         Slot=task.api_slot,
         NodeID=task.node_id,
-        Spec=with_kept_mounts(task),
+        Spec=rewrite_claimed_mounts(task),
         DesiredState=task.desired_state,
         Status=task.status,
         Networks=[

@@ -6,7 +6,7 @@ its service's load balancer may send connections to (`state/queries/targets.py`)
 
 This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
 target's weight (see `rollouts/core/traffic.py`) into `OverlayService.targets`, and the weights for
-the HTTP gateway into `OverlayService.http`. overlay_networks.py keeps the result.
+the HTTP gateway into `OverlayService.http`. overlay_networks.py stores the result in its feeds.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from manager.state.queries.scopes import find_hidden_alias
 from manager.state.queries.targets import is_member
 from skep.api.labels.ingress import health_port, is_local_only
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.labels.table.networks import EARLY_NAMES
+from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, OverlayService, canary_side_id
@@ -46,7 +46,7 @@ def has_early_targets(service: Service | None, network: Network) -> bool:
     """
     return (
         service is not None
-        and EARLY_NAMES.read(service.spec.Labels)
+        and DNS_EARLY.read(service.spec.Labels)
         and not network.spec.Ingress
         and not HTTP_TARGET_PORT.is_set(service.spec.Labels)
     )
@@ -101,7 +101,7 @@ def build_overlay_service(
 ) -> OverlayService | None:
     """Return a service with its VIPs and weighted targets; None if it is not on the network.
 
-    `endpoint_id` is a service id, or the id of the canary or stable side of the service's rollout.
+    `endpoint_id` identifies a service, or one *side* of its rollout: the canary or stable tasks.
     `tasks` are the service's targets on the network, sorted by id.
     """
     service_id, side = split_side_id(endpoint_id)
@@ -109,9 +109,10 @@ def build_overlay_service(
     if service is None or service.is_removed:
         return None
     if side:
-        # Nodes need the canary side to keep its share when they withdraw unreachable targets.
+        # Nodes need the list of canary tasks to preserve the canary's share of traffic when they
+        # drop unreachable targets.
         is_needed = not network.spec.Ingress or endpoint_id == canary_side_id(service_id)
-        return _build_side(view, service, endpoint_id, tasks) if is_needed else None
+        return _build_dns_only_service(view, service, endpoint_id, tasks) if is_needed else None
     targets = compute_target_weights(view, service, tasks)
     if not targets and has_early_targets(service, network):
         targets = {task.id: 1 for task in list_early_targets(view, service, network.id)}
@@ -122,10 +123,10 @@ def build_overlay_service(
     is_ingress = network.spec.Ingress
     return OverlayService(
         id=service.id,
-        names=(service.spec.Name, *_aliases(view, service, network)),
+        names=(service.spec.Name, *_iter_aliases(view, service, network)),
         addresses=addresses,
         targets=targets,
-        ports=tuple(_ingress_ports(service)) if is_ingress else (),
+        ports=tuple(_iter_ingress_ports(service)) if is_ingress else (),
         port_subnets=map_port_subnets(service) if is_ingress else {},
         is_local_only=is_local_only(service.spec),
         health_port=health_port(service.spec) if is_ingress else 0,
@@ -133,7 +134,7 @@ def build_overlay_service(
     )
 
 
-def _build_side(
+def _build_dns_only_service(
     view: View, service: Service, endpoint_id: str, targets: list[Task]
 ) -> OverlayService | None:
     """Return a DNS-only service that resolves to the canary or the stable tasks."""
@@ -167,7 +168,7 @@ def _build_member(
     )
 
 
-def _aliases(view: View, service: Service, network: Network) -> Iterable[str]:
+def _iter_aliases(view: View, service: Service, network: Network) -> Iterable[str]:
     hidden_alias = find_hidden_alias(view, service, network)
     return (
         alias
@@ -178,7 +179,7 @@ def _aliases(view: View, service: Service, network: Network) -> Iterable[str]:
     )
 
 
-def _ingress_ports(service: Service) -> Iterable[PortConfig]:
+def _iter_ingress_ports(service: Service) -> Iterable[PortConfig]:
     return (
         port
         for port in service.endpoint.Ports

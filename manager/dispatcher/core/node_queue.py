@@ -1,8 +1,8 @@
 """Rate-limit assignment updates: send them at once when idle, and batch them under load.
 
-Each message, with the status reports that follow it, costs far more than one more task in a
-message. So while many nodes wait and changes keep arriving, nodes are served at a limited rate, and
-their changes accumulate.
+An extra message, with the status reports that follow it, costs far more than an extra task in an
+existing message. So while many nodes wait and changes keep arriving, nodes are served at a limited
+rate, and their changes accumulate.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ BURST_NODE_COUNT: Final = 300
 _HIGH_LOAD_NODE_COUNT = 32
 # A burst of changes is over after this quiet period. It grows with the number of waiting nodes,
 # because a large deploy has longer gaps.
-_MIN_PAUSE_S = 0.2
-_PAUSE_PER_NODE_S = 0.0004
+_MIN_QUIET_PERIOD_S = 0.2
+_QUIET_PERIOD_PER_NODE_S = 0.0004
 # Throttle while status reports queue for this long: more assignments would add to the backlog.
 _MAX_REPORT_WAIT_S = 0.5
 _CONGESTED_NODES_PER_S = 10
-_PACED_TURN_S = 0.02
-# Per-lane limits for one turn, which keep it to a few milliseconds of work.
-_MAX_NODES_PER_TURN = 8
-_MAX_CHANGES_PER_TURN = 100
+_THROTTLE_DELAY_S = 0.02
+# Per-lane limits that keep one batch to a few milliseconds of work.
+_MAX_BATCH_NODES = 8
+_MAX_BATCH_CHANGES = 100
 _MAX_URGENT_SLOT = 100
 
 
 def is_urgent(old: Task | None, task: Task) -> bool:
-    """Return whether a change is urgent: all are, except a large service's creation or removal."""
+    """Return whether a change is urgent, that is, not part of a bulk task creation or removal."""
     if 0 < task.slot <= _MAX_URGENT_SLOT:
         return True
     if old is task or task.desired_state is TaskState.REMOVE:
@@ -76,12 +76,12 @@ class NodeQueue:
         urgent, bulk = self._urgent, self._bulk
         is_congested = bulk.is_loaded and report_wait_s > _MAX_REPORT_WAIT_S
         urgent_ids, urgent_delay_s = urgent.take(
-            now_s, URGENT_NODES_PER_S, is_paced=urgent.is_filling(now_s)
+            now_s, URGENT_NODES_PER_S, is_paced=urgent.is_in_burst(now_s)
         )
         bulk_ids, bulk_delay_s = bulk.take(
             now_s,
             _CONGESTED_NODES_PER_S if is_congested else BULK_NODES_PER_S,
-            is_paced=bulk.is_filling(now_s) or is_congested,
+            is_paced=bulk.is_in_burst(now_s) or is_congested,
         )
         return urgent_ids + bulk_ids, min(urgent_delay_s, bulk_delay_s)
 
@@ -103,23 +103,23 @@ class _Lane:
         self.waiting[node_id] = self.waiting.get(node_id, 0) + change_count
         self._has_new_changes = True
 
-    def is_filling(self, now_s: float) -> bool:
+    def is_in_burst(self, now_s: float) -> bool:
         """Return whether many nodes wait, and changes keep arriving."""
         if self._has_new_changes:
             self._has_new_changes, self._changed_s = False, now_s
-        pause_s = max(_MIN_PAUSE_S, len(self.waiting) * _PAUSE_PER_NODE_S)
-        return self.is_loaded and now_s < self._changed_s + pause_s
+        quiet_period_s = max(_MIN_QUIET_PERIOD_S, len(self.waiting) * _QUIET_PERIOD_PER_NODE_S)
+        return self.is_loaded and now_s < self._changed_s + quiet_period_s
 
     def take(self, now_s: float, nodes_per_s: int, *, is_paced: bool) -> tuple[list[str], float]:
-        """Return the nodes of one turn, and the seconds until the next turn."""
+        """Return the next batch of nodes, and the delay in seconds before the following batch."""
         refill = (now_s - self._refilled_s) * nodes_per_s
         self._tokens, self._refilled_s = min(self._tokens + refill, BURST_NODE_COUNT), now_s
         node_ids: list[str] = []
         change_count = 0
         while self.waiting:
             if is_paced and self._tokens < 1:
-                return node_ids, _PACED_TURN_S
-            if len(node_ids) == _MAX_NODES_PER_TURN or change_count >= _MAX_CHANGES_PER_TURN:
+                return node_ids, _THROTTLE_DELAY_S
+            if len(node_ids) == _MAX_BATCH_NODES or change_count >= _MAX_BATCH_CHANGES:
                 return node_ids, 0.0
             node_id, count = self.waiting.popitem(last=False)
             node_ids.append(node_id)

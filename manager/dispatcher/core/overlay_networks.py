@@ -6,12 +6,12 @@ tasks, so a node needs the node members of other nodes only once it has a task o
 The exception is its few probe partners.
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
-rebuilds the service with its canary and stable sides, because all weights may change together.
+rebuilds the service and its canary and stable endpoints, because all weights may change together.
 
 The *probe partners* of a node are the nodes that it probes even without tasks.
-A tunnel carries frames only between members that both nodes know. So partners get each other's
-addresses on the ingress network, and a blocked port is detected on joining. Nodes form a ring in
-the order of their ids, which makes the relation mutual, and limits a change to a few nodes.
+A tunnel carries frames only between members that both nodes know, so partners get each other's
+addresses on the ingress network. This detects a blocked port as soon as a node joins. Nodes form
+a ring ordered by id, which makes the relation symmetric and limits a change to a few nodes.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ from manager.state.queries.targets import is_member, is_target_of
 from skep.api.node_networks import is_node_local
 from skep.api.types.overlay import Member, probe_partner_id
 
-_PARTNERS_PER_SIDE: Final = 2
+_PARTNERS_PER_DIRECTION: Final = 2
 
 _TASKS_PER_STEP = 100
 
 
 class PartnerRing:
-    """The nodes that are up, each with its member on the ingress network."""
+    """Ring of the nodes that are up, ordered by id, with their ingress network members."""
 
     def __init__(self) -> None:
         self._node_ids: list[str] = []
@@ -80,7 +80,7 @@ class PartnerRing:
             return []
         ids = self._node_ids
         position = bisect_left(ids, node_id)
-        offsets = range(-_PARTNERS_PER_SIDE, _PARTNERS_PER_SIDE + 1)
+        offsets = range(-_PARTNERS_PER_DIRECTION, _PARTNERS_PER_DIRECTION + 1)
         return sorted({ids[(position + offset) % len(ids)] for offset in offsets} - {node_id})
 
 
@@ -146,7 +146,7 @@ class OverlayNetworks:
                     del readers[network_id]
 
     def refresh(self, view: View, network_id: str, dirty: DirtySet) -> Iterator[Collection[str]]:
-        """Update a network's feeds in small steps; each yields the nodes that it affects.
+        """Update a network's feeds in small steps, yielding the affected nodes after each step.
 
         Readers see no change until a feed's last step.
         """
@@ -221,7 +221,7 @@ def _read_services(
             yield
         has_other_targets = not weights.keys() >= feed.targets[service_id].keys()
         has_targets = has_other_targets or any(weights.values())
-        if has_early_targets(view.services.get(service_id), network) and not _keeps_target(
+        if has_early_targets(view.services.get(service_id), network) and not _has_healthy_target(
             view, network, service_id, feed.targets[service_id]
         ):
             full_reread_ids.add(service_id)  # early targets may have to be added or removed
@@ -230,7 +230,7 @@ def _read_services(
         else:
             current.targets[service_id] = weights
             dirty.members.update(id_ for id_ in weights if id_ not in feed.members)
-    targets: dict[str, list[Task]] = {}  # shared by a service and its canary and stable sides
+    targets: dict[str, list[Task]] = {}  # shared by a service and its rollout endpoints
     for endpoint_id in full_reread_ids:
         service_id, _ = split_side_id(endpoint_id)
         if service_id not in targets:
@@ -243,7 +243,9 @@ def _read_services(
         yield
 
 
-def _keeps_target(view: View, network: Network, service_id: str, sent_ids: Iterable[str]) -> bool:
+def _has_healthy_target(
+    view: View, network: Network, service_id: str, sent_ids: Iterable[str]
+) -> bool:
     """Return whether none of the sent targets is starting, and at least one is still healthy."""
     tasks = [*filter(None, map(view.tasks.get, islice(sent_ids, _TASKS_PER_STEP)))]
     return not any(map(is_starting, tasks)) and any(
@@ -263,13 +265,13 @@ def _read_targets(
 
 
 def _list_rollout_ids_to_resend(feed: Feed, view: View, service_id: str) -> set[str]:
-    """Return the ids of a service and of its canary and stable sides, to resend their weights.
+    """Return the ids of a service and its canary and stable endpoints, to resend their weights.
 
     The set is empty unless a rollout is active, or the feed still has the state of an earlier one.
     """
     ids = side_ids(service_id)
     route = feed.services[service_id].http if service_id in feed.services else None
-    has_sides = any(side_id in feed.services for side_id in ids) or (route and route.split)
-    if active_rollout(view, service_id) is None and not has_sides:
+    has_rollout_state = any(side_id in feed.services for side_id in ids) or (route and route.split)
+    if active_rollout(view, service_id) is None and not has_rollout_state:
         return set()
     return {service_id, *ids}

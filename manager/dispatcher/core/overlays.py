@@ -20,7 +20,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.targets import is_member, is_target
-from skep.api.labels.table.networks import EARLY_NAMES
+from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.types.gateway import gateway_id
 
 
@@ -68,8 +68,8 @@ def find_dirty_for_task(
     if not network_ids:  # a task never loses its networks
         return {}
     before, after = (
-        _overlay_fields(task if is_deleted else old),
-        _overlay_fields(None if is_deleted else task),
+        _get_overlay_fields(task if is_deleted else old),
+        _get_overlay_fields(None if is_deleted else task),
     )
     if before == after:
         return {}
@@ -84,22 +84,24 @@ def find_dirty_for_task(
 def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict[str, DirtySet]:
     """Return the objects that a node change makes dirty, by network id.
 
-    If a node's address changes, its members change too. A node that goes down, is unreachable or
-    returns may remove or add its tasks as targets.
+    If a node's address changes, its members change too. When a node goes down, becomes unreachable
+    or recovers, its tasks may be removed or added as targets.
     """
-    has_moved = old is None or node is None or old.data_path_address != node.data_path_address
+    has_new_address = old is None or node is None or old.data_path_address != node.data_path_address
     before, after = _list_node_members(old), _list_node_members(node)
     dirty: dict[str, DirtySet] = {}
-    are_all_dirty = has_moved or is_up(old) is not is_up(node)  # a down node is no probe partner
+    are_all_dirty = has_new_address or is_up(old) is not is_up(
+        node
+    )  # only up nodes are probe partners
     for network_id, member_id, _ in before | after if are_all_dirty else before ^ after:
         dirty.setdefault(network_id, DirtySet()).node_members.add(member_id)
     has_same_targets = is_up(old) is is_up(node) and may_get_traffic(old) is may_get_traffic(node)
-    if (changed := node or old) is None or (not has_moved and has_same_targets):
+    if (changed := node or old) is None or (not has_new_address and has_same_targets):
         return dirty
     for task in view.tasks.by(node=changed.id):
         for network in task.networks:
             dirty_set = dirty.setdefault(network.network_id, DirtySet())
-            if has_moved:
+            if has_new_address:
                 dirty_set.members.add(task.id)
             if task.service_id:
                 dirty_set.targets.setdefault(task.service_id, set()).add(task.id)
@@ -109,7 +111,7 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
 def add_global_tasks_of_down_nodes(
     view: View, node_ids: Iterable[str], dirty: Mapping[str, DirtySet]
 ) -> None:
-    """Add the global tasks of down nodes whose services are dirty: see `gets_traffic`."""
+    """Mark down nodes' global tasks dirty if their service has dirty targets (`gets_traffic`)."""
     for node_id in node_ids:
         for task in view.tasks.by(node=node_id):
             for network in () if task.slot else task.networks:
@@ -149,11 +151,11 @@ def find_all_dirty(view: View, ingress_id: str) -> Iterator[dict[str, DirtySet]]
         yield find_dirty_for_task(None, task) if task.networks else {}
 
 
-def _overlay_fields(task: Task | None) -> tuple[object, ...]:
+def _get_overlay_fields(task: Task | None) -> tuple[object, ...]:
     """Return the task fields that affect overlay networks, for detecting a change."""
     if task is None or not is_member(task):
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]
     names = get_container_id(task), has_hostname(task), has_slot_names(task)
-    is_early = is_starting(task) and EARLY_NAMES.read(task.service_labels)
+    is_early = is_starting(task) and DNS_EARLY.read(task.service_labels)
     return task.node_id, is_target(task), is_early, attachments, names

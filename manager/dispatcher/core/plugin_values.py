@@ -15,7 +15,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from manager.state.core.query import View
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.secret import Secret
 from manager.state.objects.task import Task
 from manager.state.queries.secret_versions import get_original_name
@@ -70,7 +70,7 @@ class DriverValues:
         if not ids:
             return task, ()
         missing_ids = [id_ for id_ in ids.values() if id_ not in self._values]
-        return replace(task, spec=with_versions(task.spec, ids)), missing_ids
+        return replace(task, spec=replace_version_ids(task.spec, ids)), missing_ids
 
     def track(self, task_id: str, view: View) -> Collection[ReuseScope]:
         """Update a task from the store; return the scopes that it has joined or left."""

@@ -1,6 +1,6 @@
 """Decide whether other nodes can still reach the tasks of a node that has no session.
 
-The evidence is the leader's probe of the node's machine, and the reports of its *peers*: the ready
+The evidence is the leader's probe of the node's host, and the reports of its *peers*: the ready
 nodes that share a network with its tasks, and so probe their tunnels to it.
 """
 
@@ -20,12 +20,12 @@ from skep.api.wire_version import supported_version
 WITHDRAWAL_DELAY_S: Final = 3.5
 """How long a node must be unreachable before the leader withdraws its tasks from traffic."""
 
-# A withdrawal lasts until the daemon is back, since a machine that answers again may have rebooted.
+# Tasks stay withdrawn until the daemon is back, since a host that answers again may have rebooted.
 # So a host that has answered a probe gets this longer delay to recover from a network fault.
 _HOST_UP_WITHDRAWAL_DELAY_S: Final = 30.0
 # In a large cluster, not every peer probes every node. If a host does not answer the leader's
 # probe, this many peer reports are enough to consider it unreachable.
-_CONCLUSIVE_REPORTS: Final = 3
+_MIN_FAILURE_REPORTS: Final = 3
 _FIRST_PROBING_VERSION: Final = 3
 
 
@@ -61,12 +61,12 @@ def has_nodes_without_probes(view: View) -> bool:
         is_live(node)
         and node.description.Engine.EngineVersion
         and has_engine(node.description)
-        and not _probes_paths(node)
+        and not _supports_probing(node)
         for node in view.nodes.scan()
     )
 
 
-def is_within_reach(
+def is_node_reachable(
     view: View,
     node_id: str,
     paths_to: Mapping[str, BrokenPath],
@@ -79,7 +79,7 @@ def is_within_reach(
     paths_to:  the broken paths to the node, keyed by the id of the reporting node.
     """
     reporters = {id_ for id_, path in paths_to.items() if path.fault.is_closed}
-    if not is_host_up and (has_older_nodes or len(reporters) >= _CONCLUSIVE_REPORTS):
+    if not is_host_up and (has_older_nodes or len(reporters) >= _MIN_FAILURE_REPORTS):
         return False
     if is_host_up and not reporters:
         return True
@@ -108,5 +108,5 @@ def _may_report(node: Node) -> bool:
     return node.status.State == NodeState.READY and has_engine(node.description)
 
 
-def _probes_paths(node: Node) -> bool:
+def _supports_probing(node: Node) -> bool:
     return supported_version(node.description) >= _FIRST_PROBING_VERSION

@@ -9,11 +9,11 @@ MAX_MISSED_HEARTBEATS = 3
 # With a heartbeat period at least this long, a broken connection has its own timeout: by default
 # 12.5 s after the last contact. That survives a 10 s network outage, yet expires before Docker
 # would have replaced a task.
-_MIN_TOLERANT_PERIOD_S = 5.0
-_LEAD_S = 2.5  # how much earlier than the heartbeat timeout a broken connection expires
+_MIN_PERIOD_FOR_GRACE_S = 5.0
+_EARLY_EXPIRY_S = 2.5  # a broken connection expires this long before the heartbeat timeout
 # How long it takes to detect that a connection's peer has stopped responding.
 _DETECTION_DELAY_S = 2.0
-# If more than this number and this fraction of connections are broken, the fault is probably in
+# If the broken connections exceed both this count and this fraction, the fault is probably in
 # this manager or the network. Nodes are then marked down only by the heartbeat timeout, because
 # rescheduling all their tasks at once would only add load.
 MASS_FAILURE_COUNT = 3
@@ -21,20 +21,21 @@ MASS_FAILURE_FRACTION = 0.25
 # Number of heartbeat periods after which a heartbeat is overdue.
 OVERDUE_PERIODS = 2
 # If a new leader awaits more nodes than this, some may be queued behind the others, or may have
-# backed off. Each registration then extends their deadline by `CROWD_TIMEOUTS` heartbeat timeouts.
+# backed off. Each registration then extends their deadline by the number of heartbeat timeouts
+# in `MASS_REGISTRATION_TIMEOUTS`.
 MASS_REGISTRATION_COUNT = 10
-CROWD_TIMEOUTS = 2
+MASS_REGISTRATION_TIMEOUTS = 2
 # Number of heartbeat timeouts after which a node expires despite congestion. The extension is
 # bounded, because anyone who can reach the manager's port could sustain the congestion.
 CONGESTED_TIMEOUTS = 10
 
 
-def compute_lost_grace_s(period_s: float) -> float:
+def compute_grace_period_s(period_s: float) -> float:
     """Return how long a node keeps its tasks after its connection has timed out."""
     timeout_s = period_s * MAX_MISSED_HEARTBEATS
     return (
-        timeout_s - _LEAD_S - _DETECTION_DELAY_S
-        if period_s >= _MIN_TOLERANT_PERIOD_S
+        timeout_s - _EARLY_EXPIRY_S - _DETECTION_DELAY_S
+        if period_s >= _MIN_PERIOD_FOR_GRACE_S
         else timeout_s
     )
 
@@ -54,7 +55,7 @@ class SessionTable:
     and they count as received.
 
     After a leader change, nodes are *awaited*: they have no session, and must register within the
-    heartbeat timeout. That shrinks to the grace period if the node is *suspected* because its
+    heartbeat timeout. A node gets only the grace period if it is *suspected*, which means that its
     manager is unreachable too. A node that announced a restart to the previous leader is never
     suspected, since its manager stops together with its daemon. While many nodes are awaited, each
     one that registers restarts the timeout of the others, which may be queued behind it.
@@ -114,7 +115,7 @@ class SessionTable:
         if not self.is_current(node_id, session_id) or node_id in self._absent_since:
             return
         self._absent_since[node_id] = now_s
-        if self.period_s >= _MIN_TOLERANT_PERIOD_S:
+        if self.period_s >= _MIN_PERIOD_FOR_GRACE_S:
             self._restart_timeout(node_id, now_s)
         if node_id not in self._paused:
             self._disconnected_since[node_id] = now_s
@@ -133,7 +134,7 @@ class SessionTable:
         ]
 
     def is_mass_failure(self, node_ids: Collection[str]) -> bool:
-        """Return whether so many nodes fail that the fault is this manager's or the network's."""
+        """Return whether so many nodes are failing that this manager or the network is at fault."""
         return len(node_ids) > max(
             MASS_FAILURE_COUNT, len(self._session_ids) * MASS_FAILURE_FRACTION
         )
@@ -202,7 +203,9 @@ class SessionTable:
         self._extend_on_mass_disconnect(now_s, is_behind=is_behind or was_congested)
         self._extend_on_mass_timeout(now_s)
         cutoff_s = now_s - self._timeout_s * (CONGESTED_TIMEOUTS if was_congested else 1)
-        is_progressing = now_s < self._last_progress_s + self._timeout_s * CROWD_TIMEOUTS
+        is_progressing = (
+            now_s < self._last_progress_s + self._timeout_s * MASS_REGISTRATION_TIMEOUTS
+        )
         overdue = [
             *_list_expired_nodes(self._last_heartbeat, cutoff_s),
             *(() if is_progressing else _list_expired_nodes(self._awaited_since, cutoff_s)),
@@ -242,10 +245,12 @@ class SessionTable:
         self._detected_immediately.discard(node_id)
 
     def _extend_on_mass_disconnect(self, now_s: float, *, is_behind: bool) -> None:
-        """Restart the grace time of broken connections while this manager may be the cause."""
-        lost = [node_id for node_id in self._disconnected_since if node_id in self._session_ids]
-        if is_behind or self.is_mass_failure(lost):
-            for node_id in lost:
+        """Restart the grace period of broken connections while this manager may be the cause."""
+        disconnected = [
+            node_id for node_id in self._disconnected_since if node_id in self._session_ids
+        ]
+        if is_behind or self.is_mass_failure(disconnected):
+            for node_id in disconnected:
                 self._disconnected_since[node_id] = now_s
 
     def _extend_on_mass_timeout(self, now_s: float) -> None:

@@ -10,9 +10,9 @@ from manager.orchestrator.core.reload_progress import record_progress
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import apply_status
 from skep.api.errors import Forbidden, InvalidArgument
-from skep.api.types.claims import KEEPS_UNNAMED_LABEL
+from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.api.unnamed_volumes import MAX_UNNAMED_VOLUMES, is_unnamed_volume
+from skep.api.unnamed_volumes import MAX_IMAGE_VOLUMES, is_anonymous_volume_name
 from skep.process.times import from_api_time, to_api_time
 
 _AGENT_STATES = frozenset(
@@ -79,7 +79,7 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
 
 def _select_unnamed(task: Task, volumes: list[str]) -> list[str] | None:
     """Return the reported volumes that belong to the task's slot; a node may claim no others."""
-    if KEEPS_UNNAMED_LABEL not in task.service_labels:
+    if KEEPS_ANONYMOUS_LABEL not in task.service_labels:
         return None
-    own = [name for name in volumes if is_unnamed_volume(task.service_name, task.slot, name)]
-    return own[: 2 * MAX_UNNAMED_VOLUMES] or None
+    own = [name for name in volumes if is_anonymous_volume_name(task.service_name, task.slot, name)]
+    return own[: 2 * MAX_IMAGE_VOLUMES] or None

@@ -21,7 +21,7 @@ from skep.api.labels.tasks import has_same_template
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 from skep.api.types.services import ServiceSpec
 
-_NEEDS_OVERLAY = "the gateway reaches tasks on overlay networks only"
+_NEEDS_OVERLAY_REASON = "the gateway reaches tasks on overlay networks only"
 _ROLLING_UPDATE_HINT = "make this change with the label skep.rollout.strategy=rolling"
 
 
@@ -53,7 +53,7 @@ def check_http_labels(spec: ServiceSpec) -> None:
         return
     parse_certificate_label(spec.Labels)
     if any(config.Target in NODE_LOCAL_NETWORKS for config in get_network_attachments(spec)):
-        raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY)
+        raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY_REASON)
 
 
 def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Service) -> list[str]:
@@ -69,7 +69,9 @@ def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Ser
         return []
     rollout = active_rollout(tx, service.id)
     if rollout is not None and current.hosts:
-        _check_host_network(previous_spec, stable_service(tx, service, rollout).spec, service.spec)
+        _check_common_network(
+            previous_spec, stable_service(tx, service, rollout).spec, service.spec
+        )
     if (
         previous is None
         or previous.port == current.port
@@ -87,7 +89,7 @@ def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Ser
     ]
 
 
-def _check_host_network(
+def _check_common_network(
     previous_spec: ServiceSpec, stable: ServiceSpec, canary: ServiceSpec
 ) -> None:
     """Reject host names if a rollout's stable and canary tasks have no network in common."""
@@ -101,16 +103,16 @@ def _check_host_network(
 
 
 def check_hosts(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
-    """Reject a spec that conflicts over a host name, or over port 80 or 443.
+    """Reject a spec with a host name conflict, or with a conflict on port 80 or 443.
 
-    Errors:  Conflict; InvalidSpec if the gateway can join none of the service's networks.
+    Errors:  Conflict; InvalidSpec if the gateway cannot join any of the service's networks.
     """
     if (
         HTTP_TARGET_PORT.is_set(spec.Labels)
         and get_network_attachments(spec)
         and not list_overlays(tx, spec)
     ):
-        raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY)
+        raise HTTP_TARGET_PORT.error(_NEEDS_OVERLAY_REASON)
     hosts, ports = _get_host_paths(spec), _find_conflicting_ports(spec)
     if hosts and ports:
         raise GatewayPortTaken(ports[0], spec.Name, spec.Name)

@@ -42,7 +42,7 @@ def load_root_cas(state: View | Transaction, label: Label[str], name: str) -> st
     return "".join(root.public_bytes(Encoding.PEM).decode() for root in roots)
 
 
-def check_changed_cas(view: View, labels: Mapping[str, str]) -> None:
+def check_ca_label_changes(view: View, labels: Mapping[str, str]) -> None:
     """Reject a changed CA label unless it refers to valid certificates. Errors: InvalidSpec."""
     stored = get_swarm_labels(view)
     for label in CA_LABELS:
@@ -50,8 +50,8 @@ def check_changed_cas(view: View, labels: Mapping[str, str]) -> None:
             load_root_cas(view, label, label.parse(labels))
 
 
-def check_ca_labels(tx: Transaction, name: str) -> None:
-    """Reject a change of the secret or config `name` that would invalidate a label.
+def check_ca_references(tx: Transaction, name: str) -> None:
+    """Reject a change to the secret or config `name` that would invalidate a CA label.
 
     Errors:  InvalidArgument.
     """

@@ -28,10 +28,14 @@ _CLOCK_SKEW_NS: Final = 5 * MINUTE_NS
 
 def list_defects(bundle: CertificateBundle, now_ns: int) -> list[str]:
     """Return the reasons why all clients reject a certificate."""
-    is_about_to_start = now_ns < bundle.not_before_ns <= now_ns + _CLOCK_SKEW_NS
-    validity_error = "" if is_about_to_start else describe_validity_error(bundle, now_ns)
+    is_within_skew = now_ns < bundle.not_before_ns <= now_ns + _CLOCK_SKEW_NS
+    validity_error = "" if is_within_skew else describe_validity_error(bundle, now_ns)
     chain = _parse_chain(bundle.pem)
-    defects = [validity_error, _check_usage(chain[0]), _check_issuer(chain, now_ns)]
+    defects = [
+        validity_error,
+        _describe_usage_defect(chain[0]),
+        _describe_issuer_defect(chain, now_ns),
+    ]
     return list(filter(None, defects))
 
 
@@ -41,7 +45,7 @@ def list_caveats(bundle: CertificateBundle) -> list[str]:
 
 
 def find_regression(old: CertificateBundle, new: CertificateBundle, now_ns: int) -> str:
-    """Return why clients that accept `old` would reject `new`; "" if there is no certain reason."""
+    """Return why clients that accept `old` would certainly reject `new`, or ""."""
     if old.pem == new.pem or list_defects(old, now_ns):
         return ""
     if defects := list_defects(new, now_ns):
@@ -74,7 +78,7 @@ def _parse_chain(pem: bytes) -> Sequence[x509.Certificate]:
     return x509.load_pem_x509_certificates(pem)
 
 
-def _check_usage(leaf: x509.Certificate) -> str:
+def _describe_usage_defect(leaf: x509.Certificate) -> str:
     purposes = _find_extension(leaf, x509.ExtendedKeyUsage)
     allowed = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
     if purposes is not None and allowed.isdisjoint(purposes):
@@ -85,8 +89,8 @@ def _check_usage(leaf: x509.Certificate) -> str:
     return ""
 
 
-def _check_issuer(chain: Sequence[x509.Certificate], now_ns: int) -> str:
-    """Check only the leaf's direct issuer, since clients may build other paths from there."""
+def _describe_issuer_defect(chain: Sequence[x509.Certificate], now_ns: int) -> str:
+    """Describe a defect of the leaf's direct issuer; clients may build other paths beyond it."""
     leaf = chain[0]
     if _is_self_issued(leaf) or len(chain) == 1 or _is_self_issued(issuer := chain[1]):
         return ""
@@ -114,7 +118,7 @@ def _iter_caveats(bundle: CertificateBundle, chain: Sequence[x509.Certificate]) 
     if is_p521 or isinstance(key, ed25519.Ed25519PublicKey):
         yield "has a key that some browsers do not support: use RSA, P-256 or P-384"
     usage = _find_extension(leaf, x509.KeyUsage)
-    if usage and not usage.digital_signature and not _check_usage(leaf):
+    if usage and not usage.digital_signature and not _describe_usage_defect(leaf):
         yield "lacks the key usage digitalSignature, which browsers require"
     if _lacks_issuer(chain) and _has_issuer_url(leaf):
         yield "has no intermediate certificate: unless a root signed it, use the full chain"

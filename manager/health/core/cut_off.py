@@ -1,4 +1,4 @@
-"""Decide which nodes count as cut off, for the scheduler and for updates."""
+"""Decide which nodes are *cut off* (partitioned from peers), for scheduling and service updates."""
 
 from __future__ import annotations
 
@@ -9,28 +9,28 @@ from msgspec.structs import replace
 
 from manager.allocator.core.network_keys import is_encrypted
 from manager.health.core.graph import blame_nodes, build_links
-from manager.scheduler.core.cut_off import NONE_CUT_OFF, CutOffNodes
+from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes
 from manager.state.core.query import View
 from skep.api.types.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeState
 
-CONFIRM_S: Final = 3.0
-RELEASE_S: Final = 5.0
-"""Delay before a node stops counting as cut off. It covers resending a report in a new session."""
+CONFIRM_DELAY_S: Final = 3.0
+CLEAR_DELAY_S: Final = 5.0
+"""Delay before a node stops counting as cut off, so that a new session can resend its report."""
 
 
 def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes:
-    """Return the ready nodes that are blamed for paths which lose all packets."""
+    """Return the ready nodes that are blamed for paths with total packet loss."""
     if not any(report.broken_paths for report in reports.values()):
-        return NONE_CUT_OFF
+        return NO_CUT_OFF_NODES
     ready_ids = {node.id for node in view.nodes.scan() if node.status.State == NodeState.READY}
     reports = {node_id: reports[node_id] for node_id in reports.keys() & ready_ids}
 
     def is_closed(path: BrokenPath) -> bool:
         return path.node_id in ready_ids and path.fault.is_closed
 
-    plain_links = build_links(reports, lambda path: is_closed(path) and not path.is_encrypted)
-    node_ids = frozenset(blame_nodes(view, plain_links, len(ready_ids)))
+    unencrypted_links = build_links(reports, lambda path: is_closed(path) and not path.is_encrypted)
+    node_ids = frozenset(blame_nodes(view, unencrypted_links, len(ready_ids)))
     if not any(path.is_encrypted for report in reports.values() for path in report.broken_paths):
         return CutOffNodes(node_ids=node_ids)
     links = build_links(reports, is_closed)
@@ -50,8 +50,8 @@ class CutOffTracker:
     """
 
     def __init__(self) -> None:
-        self.suspected = self.confirmed = NONE_CUT_OFF
-        self._plain, self._encrypted = _DelayedSet(), _DelayedSet()
+        self.suspected = self.confirmed = NO_CUT_OFF_NODES
+        self._plain, self._encrypted = _DebouncedSet(), _DebouncedSet()
 
     def update(self, present: CutOffNodes, now_s: float) -> None:
         """Record the nodes that are cut off at this time."""
@@ -66,8 +66,8 @@ class CutOffTracker:
         )
 
 
-class _DelayedSet:
-    """A set with hysteresis: an id enters after `CONFIRM_S`, and leaves after `RELEASE_S`."""
+class _DebouncedSet:
+    """A set with hysteresis: ids enter after `CONFIRM_DELAY_S` and leave after `CLEAR_DELAY_S`."""
 
     def __init__(self) -> None:
         self._present_since_s: dict[str, float] = {}
@@ -76,9 +76,11 @@ class _DelayedSet:
     def update(self, ids: frozenset[str], now_s: float) -> frozenset[str]:
         self._present_since_s = {id_: self._present_since_s.get(id_, now_s) for id_ in ids}
         for id_, since_s in self._present_since_s.items():
-            if id_ in self._last_seen_s or now_s - since_s >= CONFIRM_S:
+            if id_ in self._last_seen_s or now_s - since_s >= CONFIRM_DELAY_S:
                 self._last_seen_s[id_] = now_s
         self._last_seen_s = {
-            id_: seen_s for id_, seen_s in self._last_seen_s.items() if now_s - seen_s < RELEASE_S
+            id_: seen_s
+            for id_, seen_s in self._last_seen_s.items()
+            if now_s - seen_s < CLEAR_DELAY_S
         }
         return frozenset(self._last_seen_s)

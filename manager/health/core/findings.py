@@ -18,7 +18,7 @@ from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_up
 from skep.api.labels.certificate import list_host_names
-from skep.api.path_remedies import PATH_REASONS, describe_remedy
+from skep.api.path_remedies import REASON_BY_FAULT, describe_remedy
 from skep.api.types.node_health import BrokenPath, HealthReport, NodeProblem, PathFault
 from skep.api.types.nodes import NodeState
 from skep.api.types.overview import Finding
@@ -29,7 +29,7 @@ _MAX_FINDINGS: Final = 10
 _FAULTS: Final = tuple(PathFault)
 
 _MAX_SEPARATE_NODES: Final = 3
-_LEADERS_CLOCK: Final = NodeProblem(
+_LEADER_CLOCK_PROBLEM: Final = NodeProblem(
     reason="clock-offset",
     message="it is the leader, and its clock differs from those of most nodes, so certificates and "
     "tokens may be refused: synchronize the clocks, as with `timedatectl set-ntp true`",
@@ -54,32 +54,34 @@ def check_paths(view: View, reports: Mapping[str, HealthReport]) -> Iterator[Fin
     for node_id, peer_ids in blame_nodes(view, links, len(nodes)).items():
         groups.setdefault(peer_ids, []).append(node_id)
     for peer_ids, node_ids in [*groups.items()][:_MAX_FINDINGS]:
-        yield _report_group(nodes, links, node_ids, peer_ids)
+        yield _build_group_finding(nodes, links, node_ids, peer_ids)
     if others := [id_ for node_ids in [*groups.values()][_MAX_FINDINGS:] for id_ in node_ids]:
         names = [nodes[node_id].display_name for node_id in others]
         path = _choose_path(links[others[0]].values())
         message = f"{join_names(names)} also cannot reach some nodes: {describe_remedy(path)}"
         yield FindingSubject("cluster").report(
-            Level.ERROR, PATH_REASONS[path.fault], message, suggest_doctor(names[0])
+            Level.ERROR, REASON_BY_FAULT[path.fault], message, format_doctor_command(names[0])
         )
 
 
-def _report_group(
+def _build_group_finding(
     nodes: Mapping[str, Node], links: BrokenLinks, node_ids: list[str], peer_ids: Collection[str]
 ) -> Finding:
     path = _choose_path([links[node_ids[0]][peer_id] for peer_id in sorted(peer_ids)])
-    side = join_names([_describe_node(nodes[node_id]) for node_id in node_ids])
+    blamed_names = join_names([_describe_node(nodes[node_id]) for node_id in node_ids])
     peers = join_names([_describe_node(nodes[peer_id]) for peer_id in peer_ids])
     if len(peer_ids) > 1 and len(node_ids) + len(peer_ids) == len(nodes):
         peers = f"all {len(peer_ids)} other nodes, {peers}"
     if len(node_ids) == 1 < len(peer_ids) and path.fault.is_closed:
-        message = f"{side} is cut off, and cannot reach {peers}"
+        message = f"{blamed_names} is cut off, and cannot reach {peers}"
     else:
-        message = f"{side} cannot reach {peers}"
+        message = f"{blamed_names} cannot reach {peers}"
     name = nodes[node_ids[0]].display_name
     subject = FindingSubject("node", name) if len(node_ids) == 1 else FindingSubject("cluster")
     message += f": {describe_remedy(path)}"
-    return subject.report(Level.ERROR, PATH_REASONS[path.fault], message, suggest_doctor(name))
+    return subject.report(
+        Level.ERROR, REASON_BY_FAULT[path.fault], message, format_doctor_command(name)
+    )
 
 
 def _choose_path(paths: Collection[BrokenPath]) -> BrokenPath:
@@ -94,14 +96,14 @@ def _describe_node(node: Node) -> str:
 def check_node_problems(
     view: View, reports: Mapping[str, HealthReport], leader_id: str, *, shows_text: bool
 ) -> Iterator[Finding]:
-    """Report each node's problems. A problem that many nodes share is one finding.
+    """Report each node's problems, merging a problem that many nodes share into one finding.
 
     shows_text: the user may read the nodes' messages, which can name any scope's objects.
     """
     names_by_problem: dict[NodeProblem, list[str]] = {}
-    for node_id, report in _blame_leaders_clock(view, reports, leader_id).items():
+    for node_id, report in _attribute_clock_offset(view, reports, leader_id).items():
         if (node := view.nodes.get(node_id)) is not None:
-            for problem in report.problems if shows_text else _hide_text(report):
+            for problem in report.problems if shows_text else _redact_problems(report):
                 names_by_problem.setdefault(problem, []).append(node.display_name)
     for problem, names in names_by_problem.items():
         if problem.reason == "network-starting" and not _has_public_service(view):
@@ -109,12 +111,14 @@ def check_node_problems(
         level = Level.ERROR if problem.is_error else Level.WARNING
         if len(names) > _MAX_SEPARATE_NODES:
             message = f"{join_names(names)}: {problem.message}"
-            command = suggest_doctor(min(names))
+            command = format_doctor_command(min(names))
             yield FindingSubject("cluster").report(level, problem.reason, message, command)
             continue
         for name in names:
             subject = FindingSubject("node", name)
-            yield subject.report(level, problem.reason, problem.message, suggest_doctor(name))
+            yield subject.report(
+                level, problem.reason, problem.message, format_doctor_command(name)
+            )
 
 
 def _has_public_service(view: View) -> bool:
@@ -123,7 +127,7 @@ def _has_public_service(view: View) -> bool:
     return any(s.endpoint.Ports or list_host_names(s.spec.Labels) for s in services)
 
 
-def _blame_leaders_clock(
+def _attribute_clock_offset(
     view: View, reports: Mapping[str, HealthReport], leader_id: str
 ) -> Mapping[str, HealthReport]:
     """Attribute a clock offset to the leader if most nodes report the same offset from it."""
@@ -131,7 +135,7 @@ def _blame_leaders_clock(
         problem
         for report in reports.values()
         for problem in report.problems
-        if problem.reason == _LEADERS_CLOCK.reason
+        if problem.reason == _LEADER_CLOCK_PROBLEM.reason
     )
     if not offsets or not leader_id:
         return reports
@@ -144,10 +148,10 @@ def _blame_leaders_clock(
         for node_id, report in reports.items()
     }
     own = blamed.get(leader_id, HealthReport())
-    return blamed | {leader_id: replace(own, problems=(*own.problems, _LEADERS_CLOCK))}
+    return blamed | {leader_id: replace(own, problems=(*own.problems, _LEADER_CLOCK_PROBLEM))}
 
 
-def _hide_text(report: HealthReport) -> list[NodeProblem]:
+def _redact_problems(report: HealthReport) -> list[NodeProblem]:
     hidden = (
         replace(p, message=f"it has a problem ({p.reason}): ask the cluster's administrator")
         for p in report.problems
@@ -155,6 +159,6 @@ def _hide_text(report: HealthReport) -> list[NodeProblem]:
     return [*dict.fromkeys(hidden)]
 
 
-def suggest_doctor(hostname: str) -> str:
+def format_doctor_command(hostname: str) -> str:
     """Return the command that checks a node. The node chose its name, so it is quoted."""
     return f"skep doctor -H {shlex.quote(f'ssh://{sanitize_line(hostname)}')}"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, HealthReport, limit_report
+from skep.api.types.node_health import MIN_LINK_MTU, BrokenPath, HealthReport, sanitize_report
 
 
 class LinkMtus:
@@ -47,7 +47,7 @@ class HealthReports:
 
     def put(self, node_id: str, report: HealthReport) -> None:
         """Replace a node's report."""
-        report = limit_report(report)
+        report = sanitize_report(report)
         paths = tuple(path for path in report.broken_paths if path.node_id != node_id)
         report = replace(report, broken_paths=paths)
         previous = self.latest.get(node_id, _HEALTHY)

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from manager.identity.core.settings import get_issuer
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import is_terminal
@@ -44,7 +44,7 @@ class TokenRefused(Forbidden):
 def authorize_token(
     view: View, node_id: str, task_id: str, audience: str, lifetime_s: int
 ) -> TokenRequest:
-    """Return the token that a node requests; a lifetime of 0 selects the maximum.
+    """Authorize a node's request for a token; a lifetime of 0 selects the maximum.
 
     Errors:  TokenRefused, InvalidArgument.
     """
@@ -74,13 +74,13 @@ def list_audiences(view: View, task: Task) -> dict[str, int]:
 
 
 def has_leased_secret(view: View, task: Task) -> bool:
-    """Return whether a task's node logs in to Vault for it."""
-    secrets = map(view.secrets.get, secret_and_config_ids(task.spec))
+    """Return whether a task uses a leased secret, for which its node must log in to Vault."""
+    secrets = map(view.secrets.get, list_secret_and_config_ids(task.spec))
     return any(secret is not None and is_leased(secret.spec) for secret in secrets)
 
 
 def _is_live(task: Task) -> bool:
-    """Return whether a task should run. Withholding its status does not keep it live."""
+    """Return whether a task should run. A node cannot keep it live by not reporting its exit."""
     return (
         bool(task.service_id)
         and task.desired_state <= TaskState.COMPLETE
@@ -108,7 +108,7 @@ def get_stack(owner: str, labels: Mapping[str, str]) -> str:
 
 
 def describe_task(task: Task, owner: str, hostname: str) -> dict[str, str]:
-    """Return the subject of a task's token. Errors: InvalidArgument."""
+    """Return the claims that identify a task in its token. Errors: InvalidArgument."""
     stack = get_stack(owner, task.service_labels)
     return {
         "sub": _format_subject("service", stack, task.service_name),
@@ -124,7 +124,7 @@ def describe_task(task: Task, owner: str, hostname: str) -> dict[str, str]:
 
 
 def build_sync_request(stack: str) -> TokenRequest:
-    """Return the token with which the leader reads the synced secrets of one stack."""
+    """Return the request for the token that the leader uses to read a stack's synced secrets."""
     subject = {"sub": _format_subject("sync", stack), "kind": "sync", "stack": stack}
     return TokenRequest(subject, SYNC_AUDIENCE)
 
@@ -132,7 +132,7 @@ def build_sync_request(stack: str) -> TokenRequest:
 def _format_subject(*names: str) -> str:
     """Return the `sub` claim, with `!` before each capital letter.
 
-    Vault ignores the case of `sub`, so the stacks `Shop` and `shop` would share their rights.
+    Vault ignores the case of `sub`, so the stacks `Shop` and `shop` would share their permissions.
     """
     return re.sub("[A-Z]", r"!\g<0>", ":".join(names))
 

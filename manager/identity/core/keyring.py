@@ -59,22 +59,22 @@ class KeyStep(Struct, frozen=True):
 
 
 def find_key(state: View | Transaction, key_state: State) -> SigningKey | None:
-    """Return the pending or the active key."""
+    """Return the key in the given state, PENDING or ACTIVE; None if there is none."""
     return next((key for key in state.signing_keys if key.state is key_state), None)
 
 
-def iter_steps(state: View | Transaction) -> Iterator[KeyStep]:
+def iter_timed_batches(state: View | Transaction) -> Iterator[KeyStep]:
     """Yield the scheduled steps, in no particular order."""
     cluster = next(iter(state.clusters), None)
     if cluster is None:
         return
     active, pending = find_key(state, State.ACTIVE), find_key(state, State.PENDING)
     rotation_ns = get_rotation_ns(cluster)
-    notice_ns = DAY_NS if rotation_ns is None else min(DAY_NS, rotation_ns // 2)
+    prepublish_ns = DAY_NS if rotation_ns is None else min(DAY_NS, rotation_ns // 2)
     if pending is not None:
-        yield KeyStep(KeyAction.ACTIVATE, pending.since_ns + notice_ns, pending)
+        yield KeyStep(KeyAction.ACTIVATE, pending.since_ns + prepublish_ns, pending)
     elif active is not None and rotation_ns is not None:
-        yield KeyStep(KeyAction.PUBLISH, active.since_ns + rotation_ns - notice_ns)
+        yield KeyStep(KeyAction.PUBLISH, active.since_ns + rotation_ns - prepublish_ns)
     elif active is None and is_configured(cluster):
         yield KeyStep(KeyAction.PUBLISH, 0)
     for key in state.signing_keys:
@@ -83,18 +83,18 @@ def iter_steps(state: View | Transaction) -> Iterator[KeyStep]:
 
 
 def compute_end_ns(view: View, key: SigningKey) -> int | None:
-    """Return when a key is due to leave its state; None if never."""
+    """Return the time of a key's next scheduled state change; None if there is none."""
     cluster = next(iter(view.clusters))
     if key.state is State.ACTIVE:
         if (pending := find_key(view, State.PENDING)) is not None:
             return compute_end_ns(view, pending)
         rotation_ns = get_rotation_ns(cluster)
         return None if rotation_ns is None else key.since_ns + rotation_ns
-    return next(step.due_ns for step in iter_steps(view) if step.key == key)
+    return next(step.due_ns for step in iter_timed_batches(view) if step.key == key)
 
 
 def publish_key(tx: Transaction, new_key: SigningKey) -> SigningKey:
-    """Store a new key, unless one is pending; return the key that signs next."""
+    """Store a new key, unless one is pending; return the next signing key."""
     if pending := find_key(tx, State.PENDING):
         return pending
     state = State.ACTIVE if find_key(tx, State.ACTIVE) is None else State.PENDING
@@ -114,16 +114,16 @@ def activate_key(tx: Transaction, key_id: str) -> None:
 
 
 def hold_key(tx: Transaction, key_id: str, reason: str) -> None:
-    """Record why a pending key does not sign yet."""
+    """Record why the activation of a pending key is on hold."""
     key = tx.signing_keys.get(key_id)
     if key is not None and key.state is State.PENDING and key.hold_reason != reason:
         tx.signing_keys.update(replace(key, hold_reason=reason))
 
 
 def rotate_keys(tx: Transaction, new_key: SigningKey, *, is_now: bool, is_revoking: bool) -> None:
-    """Start a rotation on request.
+    """Start a manual key rotation.
 
-    is_now:       activate the pending key, or else the new key.
+    is_now:       immediately activate the pending key, or the new key if none is pending.
     is_revoking:  activate the new key, and remove all others, since any of them may have leaked.
     Errors:       Conflict.
     """

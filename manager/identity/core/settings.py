@@ -30,11 +30,11 @@ def get_rotation_ns(cluster: Cluster) -> int | None:
 
 
 def is_configured(cluster: Cluster) -> bool:
-    """Return whether an outside party may fetch the keys before the first token exists."""
+    """Return whether an issuer URL or Vault is set, so keys may be fetched before any token."""
     return any(label.is_set(cluster.spec.Labels) for label in (IDENTITY_ISSUER, VAULT_ADDRESS))
 
 
-def load_settings(view: View) -> VaultSettings:
+def load_vault_settings(view: View) -> VaultSettings:
     """Return the Vault settings, with the CA certificates loaded. Errors: InvalidSpec."""
     settings = parse_settings(get_swarm_labels(view))
     if settings is None:
@@ -45,8 +45,8 @@ def load_settings(view: View) -> VaultSettings:
     return replace(settings, ca_pem=load_root_cas(view, VAULT_CA, settings.ca_name).encode())
 
 
-def get_settings_inputs(view: View) -> object:
-    """Return a value that changes whenever the settings do, and is cheaper to compute."""
+def get_vault_cache_key(view: View) -> object:
+    """Return a cache key for the Vault settings, which is cheaper to compute than they are."""
     labels = get_swarm_labels(view)
     name = VAULT_CA.read(labels)
     ca = (view.secrets.find(name=name) or view.configs.find(name=name)) if name else None

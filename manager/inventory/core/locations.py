@@ -25,7 +25,7 @@ from skep.api.types.tasks import TaskState
 _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED)
 
 _MAX_SEARCHED_COPIES: Final = 32
-"""With more copies, search only the nodes that a slot has used, to keep scale-ups fast."""
+"""Above this many copies, search only the nodes that a slot has used, to keep scale-ups fast."""
 
 
 class VolumeCopy(Struct, frozen=True, kw_only=True):
@@ -43,7 +43,7 @@ class VolumeCopy(Struct, frozen=True, kw_only=True):
 
     @property
     def is_local(self) -> bool:
-        """Whether the data is certainly on this node alone."""
+        """Whether the data is known to exist only on this node."""
         return self.storage == VolumeStorage.LOCAL
 
 
@@ -54,7 +54,7 @@ def locate_volume(
 
     stack:  the stack that mounts it. Another scope's volume with this name is ignored.
     tasks:  the tasks of the slot or services that mount the volume. They order the copies, and
-            reveal copies that a node has not reported, such as a node of release 0.3.0.
+            reveal unreported copies, for example on a node that runs release 0.3.0.
     """
     state = state.unfiltered
     used = locate_used_copies(state, name, tasks)
@@ -98,7 +98,7 @@ def _find_copy(state: View | Transaction, name: str, task: Task) -> VolumeCopy |
         return None
     used_ns = task.running_ns or (task.ended_ns if task.status.State in _EXITED_STATES else 0)
     volume = state.node_volumes.get(node_volume_id(task.node_id, name))
-    if volume is None and _was_removed(state, task):
+    if volume is None and _has_newer_full_report(state, task):
         return None
     return VolumeCopy(
         node_id=task.node_id,
@@ -109,7 +109,7 @@ def _find_copy(state: View | Transaction, name: str, task: Task) -> VolumeCopy |
     )
 
 
-def _was_removed(state: View | Transaction, task: Task) -> bool:
+def _has_newer_full_report(state: View | Transaction, task: Task) -> bool:
     """Return whether the node has reported all its volumes since the task ended."""
     inventory = find_inventory(state, task.node_id)
     if inventory is None or not inventory.is_complete or task.status.State <= TaskState.RUNNING:
@@ -122,7 +122,7 @@ def _get_recency(copy: VolumeCopy) -> tuple[int, str]:
 
 
 def list_data_nodes(state: View | Transaction, task: Task) -> list[str]:
-    """Return the nodes that have a task's writable volumes, the best first.
+    """Return the nodes that have a task's writable volumes, in order of preference.
 
     Nodes are ranked by the slot's most recent use, then by volume count, then by newest volume.
     """
@@ -144,10 +144,10 @@ def locate_slot_copies(
     state: View | Transaction, stack: str, name: str, slot_tasks: Iterable[Task]
 ) -> list[VolumeCopy]:
     """Return the copies of a volume that may hold a slot's data, most recently used first."""
-    is_common = state.unfiltered.node_volumes.count(volume=name) > _MAX_SEARCHED_COPIES
+    has_many_copies = state.unfiltered.node_volumes.count(volume=name) > _MAX_SEARCHED_COPIES
     copies = (
         locate_used_copies(state, name, slot_tasks)
-        if is_common
+        if has_many_copies
         else locate_volume(state, stack, name, slot_tasks)
     )
     return [c for c in copies if c.storage not in (VolumeStorage.SHARED, VolumeStorage.MEMORY)]

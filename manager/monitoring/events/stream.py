@@ -15,7 +15,7 @@ from manager.monitoring.events.core.cursor import (
     CursorTracker,
     EventPosition,
     parse_cursor,
-    to_key,
+    to_short_id,
 )
 from manager.monitoring.events.core.filters import StreamQuery
 from manager.monitoring.events.core.updates import Update, apply_updates, build_gap, get_node_name
@@ -48,7 +48,7 @@ def find_start(env: EventsEnv, cursor_text: str, since_ns: int | None) -> Cursor
     Errors:  InvalidArgument.
     """
     view, now_ns = env.store.view(), env.clock.now_ns()
-    cluster_key, end = to_key(get_cluster(view.clusters).id), EventPosition(view.version + 1)
+    cluster_key, end = to_short_id(get_cluster(view.clusters).id), EventPosition(view.version + 1)
     if not cursor_text:
         if since_ns is None:
             return Cursor(cluster_key, end, now_ns)

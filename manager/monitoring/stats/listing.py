@@ -37,11 +37,11 @@ _TASKS_PER_STEP = 250
 
 async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeStats]:
     """Yield the statistics of the nodes that match. Errors: InvalidFilter."""
-    names = NameFilters(query.filters)
+    name_filters = NameFilters(query.filters)
     async for nodes in iter_batches(view.cluster.nodes):
         time_slice = TimeSlice()
         for node in nodes:
-            if names.matches(node.id, node.description.Hostname, node.spec.Labels):
+            if name_filters.matches(node.id, node.description.Hostname, node.spec.Labels):
                 yield render_node(view, node, await sum_tasks(view, time_slice, node=node.id))
 
 
@@ -50,11 +50,11 @@ async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[Ser
 
     Errors:  InvalidFilter, NoSuchService, AmbiguousRef.
     """
-    names = NameFilters(query.filters, ("service", "stack"))
+    name_filters = NameFilters(query.filters, ("service", "stack"))
     async for services in iter_batches(_select_services(view.cluster, query.filters)):
         time_slice = TimeSlice()
         for service in services:
-            if names.matches(service.id, service.spec.Name, service.spec.Labels):
+            if name_filters.matches(service.id, service.spec.Name, service.spec.Labels):
                 yield render_service(service, await sum_tasks(view, time_slice, service=service.id))
 
 
@@ -63,10 +63,12 @@ async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskSt
 
     Errors:  InvalidFilter, NoSuchService, NoSuchNode, AmbiguousRef.
     """
-    names = NameFilters(query.filters, ("node", "service", "stack"))
+    name_filters = NameFilters(query.filters, ("node", "service", "stack"))
     since_s = view.now_s - query.history_s
     async for batch in iter_batches(_select_tasks(view.cluster, query.filters)):
-        tasks = [task for task in batch if names.matches(task.id, task.name, task.service_labels)]
+        tasks = [
+            task for task in batch if name_filters.matches(task.id, task.name, task.service_labels)
+        ]
         for task, sample in sample_running_tasks(view.stats, tasks, view.now_s):
             yield render_task(view, task, sample)
         for task in tasks if query.history_s else ():
@@ -95,8 +97,8 @@ async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> Task
     """Return the totals of the running tasks that match the index `keys` (see `Rows.by`)."""
     rows, total = view.cluster.tasks, TaskSum()
     tasks = map(rows.require, rows.list_ids(**keys))
-    while step := list(islice(tasks, _TASKS_PER_STEP)):
-        for task, sample in sample_running_tasks(view.stats, step, view.now_s):
+    while task_batch := list(islice(tasks, _TASKS_PER_STEP)):
+        for task, sample in sample_running_tasks(view.stats, task_batch, view.now_s):
             total.add(task, sample)
         await time_slice.yield_if_over()
     return total
@@ -115,9 +117,9 @@ async def render_usage_metrics(view: StatsView) -> bytes:
 
 
 def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:
-    """Yield the services that the filters `service` and `stack` allow."""
-    named = [resolve_service(cluster.services, ref) for ref in filters.get("service", ())]
-    services: Iterable[Service] = {service.id: service for service in named}.values()
+    """Yield the services that match the `service` and `stack` filters."""
+    requested = [resolve_service(cluster.services, ref) for ref in filters.get("service", ())]
+    services: Iterable[Service] = {service.id: service for service in requested}.values()
     stacks = filters.get("stack", ())
     for service in services or cluster.services:
         is_in_stacks = not stacks or get_owner(service) in stacks
@@ -126,7 +128,7 @@ def _select_services(cluster: View, filters: Filters) -> Iterator[Service]:
 
 
 def _select_tasks(cluster: View, filters: Filters) -> Iterator[Task]:
-    """Yield the tasks that the filters `node`, `service` and `stack` allow; `id` narrows them."""
+    """Yield the tasks that match the `node`, `service` and `stack` filters; prefilter by `id`."""
     node_ids = {resolve(NODES, cluster.nodes, ref).id for ref in filters.get("node", ())}
     services = _select_services(cluster, filters)
     prefixes = filters.get("id", ())

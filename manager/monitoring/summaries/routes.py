@@ -49,7 +49,7 @@ Env = Annotated[MonitoringEnv, Depends(get_cluster_env)]
 router = APIRouter()
 
 _SelectionT = TypeVar("_SelectionT", bound=StrEnum)
-_STACK = (str, "Only this stack.")
+_STACK_PARAMETER = (str, "Only this stack.")
 _OPERATIONS: Final = {operation.name: operation for operation in OPERATIONS}
 
 
@@ -80,20 +80,24 @@ async def list_stack_summaries(
     request: Request, env: Env, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of stacks by name."""
-    _authorize(request, env, "StackInspect", query.text("ref"))
-    return JsonResponse(await summarize_stacks(env, cache, _parse(query)))
+    _authorize_ref(request, env, "StackInspect", query.text("ref"))
+    return JsonResponse(await summarize_stacks(env, cache, _parse_query(query)))
 
 
 @router.get(
     "/cluster/summary/services",
-    openapi_extra=_describe_list(SummaryPage[ServiceSummary], "name or image", stack=_STACK),
+    openapi_extra=_describe_list(
+        SummaryPage[ServiceSummary], "name or image", stack=_STACK_PARAMETER
+    ),
 )
 async def list_service_summaries(
     request: Request, env: Env, cache: Indexes, query: Query
 ) -> JsonResponse:
     """List a page of services by name."""
-    _authorize(request, env, "ServiceInspect", query.text("ref"))
-    return JsonResponse(await summarize_services(env, cache, _parse(query), query.text("stack")))
+    _authorize_ref(request, env, "ServiceInspect", query.text("ref"))
+    return JsonResponse(
+        await summarize_services(env, cache, _parse_query(query), query.text("stack"))
+    )
 
 
 @router.get(
@@ -102,7 +106,7 @@ async def list_service_summaries(
         SummaryPage[TaskSummary],
         "name, image, node or error",
         service=(str, "Only this service."),
-        stack=_STACK,
+        stack=_STACK_PARAMETER,
         node=(str, "Only this node."),
         secret=(str, "Only tasks with any version of this secret. Needs the right to inspect it."),
         state=(TaskSelection, "The tasks to list; all by default."),
@@ -119,9 +123,9 @@ async def list_task_summaries(
         secret=query.text("secret"),
         state=_parse_state(query, TaskSelection),
     )
-    _authorize(request, env, "TaskInspect", query.text("ref"))
-    _authorize(request, env, "SecretUsage", criteria.secret)
-    return JsonResponse(await summarize_tasks(env, cache, _parse(query), criteria))
+    _authorize_ref(request, env, "TaskInspect", query.text("ref"))
+    _authorize_ref(request, env, "SecretUsage", criteria.secret)
+    return JsonResponse(await summarize_tasks(env, cache, _parse_query(query), criteria))
 
 
 @router.get(
@@ -134,9 +138,9 @@ async def list_task_summaries(
 )
 async def list_node_summaries(request: Request, env: Env, query: Query) -> JsonResponse:
     """List a page of nodes by name, managers first."""
-    _authorize(request, env, "NodeInspect", query.text("ref"))
+    _authorize_ref(request, env, "NodeInspect", query.text("ref"))
     state = _parse_state(query, NodeSelection)
-    return JsonResponse(await summarize_nodes(env, _parse(query), state))
+    return JsonResponse(await summarize_nodes(env, _parse_query(query), state))
 
 
 @router.get(
@@ -144,17 +148,17 @@ async def list_node_summaries(request: Request, env: Env, query: Query) -> JsonR
 )
 async def list_secret_summaries(request: Request, env: Env, query: Query) -> JsonResponse:
     """List a page of secrets by name, each in its current version."""
-    _authorize(request, env, "SecretInspect", query.text("ref"))
-    return JsonResponse(await summarize_secrets(env, _parse(query)))
+    _authorize_ref(request, env, "SecretInspect", query.text("ref"))
+    return JsonResponse(await summarize_secrets(env, _parse_query(query)))
 
 
-def _authorize(request: Request, env: MonitoringEnv, operation_name: str, ref: str) -> None:
-    checked = get_access_request(request.scope)
-    if ref and checked is not None and checked.rights is not UNRESTRICTED:
-        _authorize_as(env, checked, operation_name, ref)
+def _authorize_ref(request: Request, env: MonitoringEnv, operation_name: str, ref: str) -> None:
+    access_request = get_access_request(request.scope)
+    if ref and access_request is not None and access_request.rights is not UNRESTRICTED:
+        _authorize_as(env, access_request, operation_name, ref)
 
 
-def _parse(query: Arguments) -> SummaryQuery:
+def _parse_query(query: Arguments) -> SummaryQuery:
     return SummaryQuery(
         search=query.text("search").casefold(),
         ref=query.text("ref"),

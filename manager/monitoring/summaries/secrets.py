@@ -14,12 +14,12 @@ from manager.secrets.core.label_references import SWARM_REFERRER
 from manager.secrets.core.usage import (
     LabelUses,
     collect_label_uses,
+    get_specs_by_role,
     list_services_using,
-    list_sides,
 )
 from manager.secrets.sources import find_source
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.tables import SECRETS
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
@@ -71,8 +71,8 @@ def _count_services(view: View, label_uses: LabelUses, secret: Secret) -> int:
     names = {
         service.spec.Name
         for service in list_services_using(view, ids)
-        for spec in list_sides(view, service).values()
-        if not ids.isdisjoint(secret_and_config_ids(spec.TaskTemplate))
+        for spec in get_specs_by_role(view, service).values()
+        if not ids.isdisjoint(list_secret_and_config_ids(spec.TaskTemplate))
     }
     names.update(referrer for id_ in ids for referrer, _ in label_uses.get(id_, ()))
     return len(names - {SWARM_REFERRER})

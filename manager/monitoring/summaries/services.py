@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
+from manager.monitoring.summaries.steps import iter_timed_batches, render_page, select_by_name
 from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.queries import get_mode_name
@@ -51,7 +51,7 @@ async def summarize_stacks(
             require_revisions(view, query.ref)
             names.add(query.ref)
         else:
-            async for step in iter_steps(view.services.by(label=NAMESPACE_LABEL)):
+            async for step in iter_timed_batches(view.services.by(label=NAMESPACE_LABEL)):
                 names.update(s.spec.Labels[NAMESPACE_LABEL] for s in step if not s.is_removed)
         stacks = await select_by_name(sorted(names), query.matches, str)
         render = partial(_render_stack, view, index)

@@ -13,14 +13,14 @@ from skep.process.time_slice import TimeSlice
 
 T = TypeVar("T")
 
-_ITEMS_PER_STEP: Final = 500
+_BATCH_SIZE: Final = 500
 
 
-async def iter_steps(items: Iterable[T]) -> AsyncIterator[list[T]]:
-    """Yield the items in batches. Unlike `iter_batches`, pause only when a time slice is over."""
+async def iter_timed_batches(items: Iterable[T]) -> AsyncIterator[list[T]]:
+    """Yield the items in batches. Unlike `iter_batches`, pause only when a time slice expires."""
     iterator, time_slice = iter(items), TimeSlice()
-    while step := list(islice(iterator, _ITEMS_PER_STEP)):
-        yield step
+    while batch := list(islice(iterator, _BATCH_SIZE)):
+        yield batch
         await time_slice.yield_if_over()
 
 
@@ -29,8 +29,8 @@ async def select_by_name(
 ) -> list[T]:
     """Return the matching items in the natural order of their names. The sort is stable."""
     keyed: list[tuple[str, T]] = []
-    async for step in iter_steps(items):
-        keyed += [(to_natural_key(get_name(item)), item) for item in step if matches(item)]
+    async for batch in iter_timed_batches(items):
+        keyed += [(to_natural_key(get_name(item)), item) for item in batch if matches(item)]
     keyed.sort(key=itemgetter(0))
     return [item for _, item in keyed]
 

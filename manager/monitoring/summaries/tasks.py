@@ -10,7 +10,7 @@ from itertools import chain, islice
 from msgspec import Struct
 
 from manager.monitoring.summaries.services import find_services
-from manager.monitoring.summaries.steps import iter_steps, render_page, select_by_name
+from manager.monitoring.summaries.steps import iter_timed_batches, render_page, select_by_name
 from manager.orchestrator.core.dirty import SideClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.reporting.search import SummaryQuery, get_image
@@ -18,7 +18,7 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import resolve_versions
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.tables import NODES
 from manager.state.objects.owners import get_owner
 from manager.state.objects.task import Task
@@ -35,7 +35,7 @@ _MAX_REGROUPED_TASKS = 1000
 
 
 class TaskCriteria(Struct, frozen=True, kw_only=True):
-    """The filters of a list of tasks. The caller checks the right to inspect `secret`."""
+    """Task list filters. The caller must check for permission to inspect `secret`."""
 
     service: str = ""
     stack: str = ""
@@ -47,10 +47,10 @@ class TaskCriteria(Struct, frozen=True, kw_only=True):
 async def summarize_tasks(
     env: ClusterEnv, indexes: TaskIndexCache, query: SummaryQuery, criteria: TaskCriteria
 ) -> SummaryPage[TaskSummary]:
-    """Return a page of the tasks of services. Errors: a NotFound subclass, AmbiguousRef."""
+    """Return a page of service tasks. Errors: a NotFound subclass, AmbiguousRef."""
     async with indexes.open(env.store) as (view, full_index):
-        versions = _get_version_numbers(view, criteria.secret)
-        ids = _find_ids(view, query.ref, criteria.node, versions)
+        versions = _get_secret_versions(view, criteria.secret)
+        ids = _find_task_ids(view, query.ref, criteria.node, versions)
         index = (
             full_index
             if ids is None or len(ids) > _MAX_REGROUPED_TASKS
@@ -62,8 +62,8 @@ async def summarize_tasks(
             lambda service: service.spec.Name,
         )
         groups = [index.get(service.id).select(criteria.state) for service in services]
-        is_by_recency = criteria.state is TaskSelection.PROBLEMS
-        entries = heapq.merge(*groups, key=get_recency_key) if is_by_recency else chain(*groups)
+        sort_by_recency = criteria.state is TaskSelection.PROBLEMS
+        entries = heapq.merge(*groups, key=get_recency_key) if sort_by_recency else chain(*groups)
         if ids is None and not query.search:
             total = sum(map(len, groups))
             matches = await _filter(islice(entries, min(query.offset + query.limit, total)))
@@ -71,17 +71,17 @@ async def summarize_tasks(
             matches = await _filter(entries, query.search, ids)
             total = len(matches)
     tasks = [view.tasks.require(entry.id) for entry in query.select_page(matches)]
-    get_sides = cache(partial(_classify_sides, view))
-    return await render_page(tasks, total, partial(_render, view, get_sides, versions))
+    get_classifier = cache(partial(_build_canary_classifier, view))
+    return await render_page(tasks, total, partial(_render, view, get_classifier, versions))
 
 
-def _get_version_numbers(view: View, secret: str) -> dict[str, int]:
+def _get_secret_versions(view: View, secret: str) -> dict[str, int]:
     versions = resolve_versions(view.unfiltered, SECRET, secret) if secret else []
     return {version.id: version.records[-1].number for version in versions}
 
 
-def _find_ids(view: View, ref: str, node: str, versions: Mapping[str, int]) -> set[str] | None:
-    """Return the ids that these filters allow, in any scope; None if no filter is set."""
+def _find_task_ids(view: View, ref: str, node: str, versions: Mapping[str, int]) -> set[str] | None:
+    """Return the ids of matching tasks, regardless of access scope; None if no filter is set."""
     tasks, id_sets = view.unfiltered.tasks, []
     if ref:
         id_sets.append({resolve_task(view.tasks, ref).id})
@@ -96,13 +96,13 @@ async def _filter(
     entries: Iterable[TaskEntry], search: str = "", ids: set[str] | None = None
 ) -> Sequence[TaskEntry]:
     matches: list[TaskEntry] = []
-    async for step in iter_steps(entries):
-        allowed = step if ids is None else [entry for entry in step if entry.id in ids]
+    async for batch in iter_timed_batches(entries):
+        allowed = batch if ids is None else [entry for entry in batch if entry.id in ids]
         matches += [entry for entry in allowed if search in entry.searchable] if search else allowed
     return matches
 
 
-def _classify_sides(view: View, service_id: str) -> SideClassifier | None:
+def _build_canary_classifier(view: View, service_id: str) -> SideClassifier | None:
     if (rollout := active_rollout(view, service_id)) is None:
         return None
     service = view.services.require(service_id)
@@ -111,14 +111,16 @@ def _classify_sides(view: View, service_id: str) -> SideClassifier | None:
 
 def _render(
     view: View,
-    get_sides: Callable[[str], SideClassifier | None],
+    get_classifier: Callable[[str], SideClassifier | None],
     versions: Mapping[str, int],
     task: Task,
 ) -> TaskSummary:
     status, node = get_displayed_status(task, view), view.nodes.get(task.node_id)
-    sides = get_sides(task.service_id)
+    classifier = get_classifier(task.service_id)
     # During a reload the spec already names the new version, so check the delivered ids first.
-    content_ids = (*list_notified_ids(task), *secret_and_config_ids(task.spec)) if versions else ()
+    content_ids = (
+        (*list_notified_ids(task), *list_secret_and_config_ids(task.spec)) if versions else ()
+    )
     return TaskSummary(
         ID=task.id,
         Name=task.slot_name,
@@ -127,7 +129,7 @@ def _render(
         Node=task.node_id if node is None else node.display_name,
         NodeID=task.node_id,
         Image=get_image(task.spec),
-        Side="" if sides is None else "canary" if sides.is_canary(task) else "stable",
+        Side="" if classifier is None else "canary" if classifier.is_canary(task) else "stable",
         State=status.State.value,
         DesiredState=task.desired_state.value,
         Message=status.Message,

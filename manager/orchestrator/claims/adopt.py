@@ -1,13 +1,13 @@
-"""Adopt existing data: claim the node that has it, so that its tasks stay there."""
+"""Adopt existing data: create claims that pin its tasks to the node that holds it."""
 
 from __future__ import annotations
 
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.adoption import (
+    join_nodes,
     list_mounting_tasks,
-    list_nodes_in_use,
     list_nodes_with_copy,
-    name_nodes,
+    list_running_node_ids,
 )
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
 from manager.orchestrator.claims.core.homes import (
@@ -42,16 +42,17 @@ from skep.api.types.tasks import TaskState
 async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimStatus]:
     """Create claims for a service's data, or for one volume, and return them.
 
-    If no node is given, each volume needs a single copy. Tasks that use another copy are replaced.
+    If no node is given, each volume must already have a claim or exist on only one node. Tasks
+    that use a copy on another node are replaced.
     Errors:  NotFound, InvalidArgument, Conflict, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
     def change(tx: Transaction) -> set[str]:
         node = resolve(NODES, tx.nodes, node_ref) if node_ref else None
-        data = _list_data(tx, name, env.rights)
+        data = _list_adoptable_mounts(tx, name, env.rights)
         homes = [(user, mount, _choose_node(tx, name, user, mount, node)) for user, mount in data]
-        _check_one_node_for_each_slot(tx, name, homes)
-        claims = [claim for home in homes for claim in _claim(tx, *home)]
+        _check_one_node_per_slot(tx, name, homes)
+        claims = [claim for home in homes for claim in _claim_mount(tx, *home)]
         for claim in claims:
             _stop_tasks_elsewhere(tx, claim)
         return {claim.name for claim in claims}
@@ -60,10 +61,10 @@ async def adopt(env: ClusterEnv, name: str, node_ref: str = "") -> list[ClaimSta
     return [claim for claim in list_claims(env) if claim.Name in names]
 
 
-def _list_data(
+def _list_adoptable_mounts(
     tx: Transaction, name: str, rights: Rights | Unrestricted
 ) -> list[tuple[VolumeUser, DataMount]]:
-    """Return the writable mounts of the service `name`, by slot, or else the volume `name`."""
+    """Return the writable mounts of each slot of service `name`; fall back to volume `name`."""
     service = tx.services.find(name=name)
 
     def may_claim(stack: str) -> bool:
@@ -108,44 +109,44 @@ def _choose_node(
     if node is not None:
         is_volume = mount.kind is not DataKind.FOLDER
         if is_volume and node.id not in copies and has_volume(tx, node.id, mount.source) is False:
-            where = f"; it is on {name_nodes(tx, copies)}" if copies else ""
+            where = f"; it is on {join_nodes(tx, copies)}" if copies else ""
             raise Conflict(f"node {node.display_name} has not reported {data}{where}")
         return node
     homes = {claim.node_id for claim in find_mount_claims(tx, user, mount)}
     if len(homes) == 1 and (home := tx.nodes.get(*homes)) and (home.id in copies or not copies):
         return home
-    in_use = list_nodes_in_use(tx, tasks)
+    in_use = list_running_node_ids(tx, tasks)
     candidates = copies or in_use  # a plugin's volume may be on every node
     if not candidates:
         raise Conflict(f"no node is known to have {data}: use `skep claim adopt {name} NODE`")
     if len(candidates) > 1:
-        listed = ", ".join(
-            name_nodes(tx, [node_id]) + (" (in use now)" if node_id in in_use else "")
+        node_list = ", ".join(
+            join_nodes(tx, [node_id]) + (" (in use now)" if node_id in in_use else "")
             for node_id in candidates
         )
         raise Conflict(
-            f"{data} is on several nodes, the last used first: {listed}; name the one that has "
+            f"{data} is on several nodes, the last used first: {node_list}; name the one that has "
             f"the data: `skep claim adopt {mount.source if mount.is_per_slot else name} NODE`"
         )
     return tx.nodes.require(candidates[0])
 
 
-def _check_one_node_for_each_slot(
+def _check_one_node_per_slot(
     tx: Transaction, name: str, homes: list[tuple[VolumeUser, DataMount, Node]]
 ) -> None:
-    common = {node.id for _, mount, node in homes if not mount.is_per_slot}
+    shared_node_ids = {node.id for _, mount, node in homes if not mount.is_per_slot}
     by_slot: dict[int, set[str]] = {}
     for user, _, node in homes:
-        by_slot.setdefault(user.slot, {*common}).add(node.id)
+        by_slot.setdefault(user.slot, {*shared_node_ids}).add(node.id)
     for node_ids in by_slot.values():
         if len(node_ids) > 1:
             raise Conflict(
-                f"one task of service {name} needs data from {name_nodes(tx, sorted(node_ids))}: "
+                f"one task of service {name} needs data from {join_nodes(tx, sorted(node_ids))}: "
                 f"copy all of it to one node, and use `skep claim adopt {name} NODE`"
             )
 
 
-def _claim(tx: Transaction, user: VolumeUser, mount: DataMount, node: Node) -> list[Claim]:
+def _claim_mount(tx: Transaction, user: VolumeUser, mount: DataMount, node: Node) -> list[Claim]:
     claims = find_mount_claims(tx, user, mount)
     move_claims(tx, [claim for claim in claims if claim.node_id != node.id], node)
     if not any(mount.source in claim.sources for claim in claims):
@@ -157,6 +158,6 @@ def _stop_tasks_elsewhere(tx: Transaction, claim: Claim) -> None:
     """Stop tasks that use a copy on another node. Their replacements run on the claim's node."""
     for service in list_claim_services(tx, claim):
         for task in filter(is_member, tx.tasks.by(service=service.id)):
-            is_following = any(other.id == claim.id for other in list_task_claims(tx, task))
-            if is_following and task.node_id != claim.node_id and service.job is None:
+            uses_claim = any(other.id == claim.id for other in list_task_claims(tx, task))
+            if uses_claim and task.node_id != claim.node_id and service.job is None:
                 apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))

@@ -43,7 +43,7 @@ _MAX_SLOT_DIGITS = 9
 
 
 class NoSuchClaim(NotFound):
-    """No slot, volume or folder with this name has a claim."""
+    """No slot, volume or host directory with this name has a claim."""
 
     def __init__(self, name: str) -> None:
         super().__init__(
@@ -141,7 +141,7 @@ def resolve_claims(state: State, name: str) -> list[Claim]:
 
 def render_claim(view: View, claim: Claim) -> ClaimStatus:
     """Return a claim with the state of its tasks."""
-    state, reason = _describe_source(view, claim) if claim.source else _describe_slot(view, claim)
+    state, reason = _get_source_state(view, claim) if claim.source else _get_slot_state(view, claim)
     return ClaimStatus(
         Name=claim.name,
         Service=claim.service_name,
@@ -164,8 +164,8 @@ def _list_slot_claims(state: State, name: str) -> list[Claim]:
         claims = state.claims.by(unnamed=f"{service_name}.{slot}")
     else:
         claims = list_followed_claims(state, user.in_slot(slot))
-    own = state.claims.get(claim_id(service_name, slot))
-    return [*filter(None, [own]), *(claim for claim in claims if claim.source)]
+    slot_claim = state.claims.get(claim_id(service_name, slot))
+    return [*filter(None, [slot_claim]), *(claim for claim in claims if claim.source)]
 
 
 def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
@@ -189,16 +189,16 @@ def _resolve_or_claim(tx: Transaction, name: str) -> list[Claim]:
 
 
 def _record_release(tx: Transaction, claim: Claim) -> None:
-    """Keep the next deploy from adopting the volumes that a user has just released."""
+    """Store tombstones, so that the next deploy does not adopt the volumes just released."""
     if tx.schema < FIELDS[Claim]["source"]:
         return
     for volume in claim.volumes:
         if not volume.startswith("/") and not tx.claims.count(source=volume):
-            record_id = source_claim_id(claim.realm, volume)
-            store_claim(tx, Claim(id=record_id, owner=claim.owner, source=volume))
+            tombstone_id = source_claim_id(claim.realm, volume)
+            store_claim(tx, Claim(id=tombstone_id, owner=claim.owner, source=volume))
 
 
-def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
+def _get_slot_state(view: View, claim: Claim) -> tuple[ClaimState, str]:
     service = view.services.find(name=claim.service_name)
     if service is None:
         return ClaimState.UNUSED, "the service was removed"
@@ -206,10 +206,10 @@ def _describe_slot(view: View, claim: Claim) -> tuple[ClaimState, str]:
         return ClaimState.UNUSED, "the service is no longer stateful"
     if claim.slot > get_replicas(service.spec):
         return ClaimState.UNUSED, "the service was scaled down"
-    return _describe_tasks(view, _list_tasks(view, claim))
+    return _get_tasks_state(view, _list_tasks(view, claim))
 
 
-def _describe_source(view: View, claim: Claim) -> tuple[ClaimState, str]:
+def _get_source_state(view: View, claim: Claim) -> tuple[ClaimState, str]:
     tasks = _list_tasks(view, claim)
     live = [
         task
@@ -223,10 +223,10 @@ def _describe_source(view: View, claim: Claim) -> tuple[ClaimState, str]:
         for task in live
         if task.status.State is TaskState.RUNNING and is_up(view.nodes.get(task.node_id))
     ]
-    return _describe_tasks(view, running or tasks)
+    return _get_tasks_state(view, running or tasks)
 
 
-def _describe_tasks(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
+def _get_tasks_state(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
     tasks = sorted(tasks, key=lambda task: -task.meta.created_ns)
     if serving := find_serving_task(view, tasks):
         return ClaimState.RUNNING, f"its node is down, {describe_serving(serving)}"
@@ -248,7 +248,7 @@ def _stop_claim_tasks(tx: Transaction, claim: Claim) -> list[str]:
         task
         for service in list_claim_services(tx, claim)
         for task in tx.tasks.by(one_off=service.id)
-        if _follows(tx, task, claim)
+        if _uses_claim(tx, task, claim)
     )
     stopped = []
     for task in filter(is_member, [*_list_tasks(tx, claim), *one_offs]):
@@ -288,9 +288,9 @@ def _list_tasks(state: State, claim: Claim) -> list[Task]:
         task
         for service in services
         for task in state.tasks.by(service=service.id)
-        if _follows(state, task, claim)
+        if _uses_claim(state, task, claim)
     ]
 
 
-def _follows(state: State, task: Task, claim: Claim) -> bool:
+def _uses_claim(state: State, task: Task, claim: Claim) -> bool:
     return any(other.id == claim.id for other in list_task_claims(state, task))

@@ -34,7 +34,7 @@ from skep.api.types.nodes import NodeAvailability
 
 
 def find_anchors(view: View, tasks: Iterable[Task]) -> dict[str, Task]:
-    """Map the id of each anchored task on these tasks' nodes to its anchor."""
+    """Return the anchor of each task that must stay on the nodes of `tasks`, keyed by task id."""
     anchors: dict[str, Task] = {}
     for node in filter(None, map(view.nodes.get, {task.node_id for task in tasks})):
         if is_down_but_serving(node) and is_temporarily_down(node):
@@ -58,13 +58,15 @@ def describe_awaited_node(view: View | Transaction, service: Service) -> str:
     if not nodes or is_withheld(view, ABSENT_DAEMON_UPDATES):
         return ""
     # Both checks scan tasks, and this runs at every reconciliation, so do the cheaper one first.
-    is_small = view.tasks.count(service=service.id) <= sum(
+    is_service_scan_cheaper = view.tasks.count(service=service.id) <= sum(
         view.tasks.count(node=n.id) for n in nodes
     )
-    if is_small and not _has_old_tasks(view, service):
+    if is_service_scan_cheaper and not _has_outdated_tasks(view, service):
         return ""
     reason = _describe_anchored_peer(view, service, nodes)
-    return reason if reason and (is_small or _has_old_tasks(view, service)) else ""
+    return (
+        reason if reason and (is_service_scan_cheaper or _has_outdated_tasks(view, service)) else ""
+    )
 
 
 def _describe_anchored_peer(view: View | Transaction, service: Service, nodes: list[Node]) -> str:
@@ -72,7 +74,7 @@ def _describe_anchored_peer(view: View | Transaction, service: Service, nodes: l
     for node in nodes:
         for task in _list_serving_tasks(view, node.id):
             is_peer = network_ids & _list_private_networks(view, task)
-            if is_peer and task.service_id != service.id and _cannot_leave(view, task):
+            if is_peer and task.service_id != service.id and _is_pinned(view, task):
                 return (
                     f"{node.display_name} to reconnect, since {task.service_name}.{task.slot} "
                     "there cannot answer new tasks until then"
@@ -80,7 +82,7 @@ def _describe_anchored_peer(view: View | Transaction, service: Service, nodes: l
     return ""
 
 
-def _has_old_tasks(view: View | Transaction, service: Service) -> bool:
+def _has_outdated_tasks(view: View | Transaction, service: Service) -> bool:
     """Return whether a service has serving tasks that an update would replace."""
     tasks = ((task, view.nodes.get(task.node_id)) for task in view.tasks.by(service=service.id))
     return any(
@@ -97,7 +99,7 @@ def _list_serving_tasks(view: View | Transaction, node_id: str) -> list[Task]:
 def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
     tasks = _list_serving_tasks(view, node_id)
     networks = {task.id: _list_private_networks(view, task) for task in tasks}
-    pending = [(task, task) for task in tasks if networks[task.id] and _cannot_leave(view, task)]
+    pending = [(task, task) for task in tasks if networks[task.id] and _is_pinned(view, task)]
     seen_ids = {task.id for task, _ in pending}
     anchors: dict[str, Task] = {}
     while pending:
@@ -111,12 +113,16 @@ def _find_anchors_on_node(view: View, node_id: str) -> dict[str, Task]:
 
 
 def _list_private_networks(view: View | Transaction, task: Task) -> set[str]:
-    """Return the overlay networks on which other tasks can call a task."""
-    networks = (view.networks.get(own.network_id) for own in task.networks if own.addresses)
+    """Return the ids of the non-ingress overlay networks on which a task is reachable."""
+    networks = (
+        view.networks.get(attachment.network_id)
+        for attachment in task.networks
+        if attachment.addresses
+    )
     return {network.id for network in networks if network and not network.spec.Ingress}
 
 
-def _cannot_leave(view: View | Transaction, task: Task) -> bool:
+def _is_pinned(view: View | Transaction, task: Task) -> bool:
     service = view.services.get(task.service_id)
     if service is not None and (is_stateful(service.spec) or has_claims(view, service)):
         return True

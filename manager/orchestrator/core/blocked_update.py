@@ -32,7 +32,7 @@ from manager.volumes.core import placement
 from skep.api.types.services import UpdateState, UpdateStatus
 from skep.process.times import SECOND_NS
 
-_BLOCKED = "start-first cannot start a new task while the old task"
+_BLOCKED_PREFIX = "start-first cannot start a new task while the old task"
 STRANDED_REASON: Final = "all new tasks are on nodes that are cut off from their networks"
 
 _BLOCKED_SEPARATOR: Final = "; blocked: "
@@ -54,12 +54,14 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
     if not is_start_first or service.job is not None or active_rollout(view, service.id):
         return ""
     sample = build_sample_task(service)
-    return _explain_volume(view, service, sample) or _explain_full_nodes(view, service, sample)
+    return _explain_volume_conflict(view, service, sample) or _explain_full_nodes(
+        view, service, sample
+    )
 
 
-def explain_lack_of_room(view: View | Transaction, service: Service) -> str:
+def explain_no_capacity(view: View | Transaction, service: Service) -> str:
     """Return why an old task leaves no room for a new task on any node; "" if one has room."""
-    return _find_conflict(view, service, build_sample_task(service))
+    return _find_capacity_conflict(view, service, build_sample_task(service))
 
 
 def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
@@ -86,22 +88,22 @@ def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
     return STRANDED_REASON
 
 
-def _explain_volume(view: View | Transaction, service: Service, sample: Task) -> str:
+def _explain_volume_conflict(view: View | Transaction, service: Service, sample: Task) -> str:
     if list_cluster_mounts(sample.spec):
         for old in _find_outdated_tasks(view, service).values():
             if name := placement.find_contested_volume(view, old, sample):
-                return f"{_BLOCKED} has the volume {name}: use --update-order stop-first"
+                return f"{_BLOCKED_PREFIX} has the volume {name}: use --update-order stop-first"
     return ""
 
 
 def _explain_full_nodes(view: View | Transaction, service: Service, sample: Task) -> str:
-    cause = _find_conflict(view, service, sample)
+    cause = _find_capacity_conflict(view, service, sample)
     is_global = service.spec.Mode.Global is not None
     remedy = "use --update-order stop-first" + ("" if is_global else ", or add a node")
-    return cause and f"{_BLOCKED} {cause}: {remedy}"
+    return cause and f"{_BLOCKED_PREFIX} {cause}: {remedy}"
 
 
-def _find_conflict(view: View | Transaction, service: Service, sample: Task) -> str:
+def _find_capacity_conflict(view: View | Transaction, service: Service, sample: Task) -> str:
     ports = host_ports(sample.endpoint.Spec.Ports)
     requirements = replace(build_requirements(sample), ports=ports)
     pipeline = FilterPipeline(requirements)
@@ -171,7 +173,7 @@ def get_wait_reason(status: UpdateStatus | None) -> str:
     return "" if status is None else status.Message.partition(_WAITING_SEPARATOR)[2]
 
 
-def remove_reason(status: UpdateStatus) -> UpdateStatus:
-    """Return a status whose message has no reason."""
+def strip_status_reason(status: UpdateStatus) -> UpdateStatus:
+    """Return the status with any blocked or wait reason stripped from its message."""
     message = status.Message.partition(_BLOCKED_SEPARATOR)[0].partition(_WAITING_SEPARATOR)[0]
     return replace(status, Message=message)

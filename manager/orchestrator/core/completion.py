@@ -1,4 +1,4 @@
-"""The label `skep.may-exit`, which lets the tasks of a non-job service run to completion."""
+"""The `skep.may-exit` label, which lets the tasks of a non-job service run to completion."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from skep.api.types.tasks import NODE_RESTARTED, RestartCondition, TaskState, Ta
 from skep.api.wire_version import supported_version
 from skep.process.times import SECOND_NS
 
-_REPORTS_SHUTDOWNS_VERSION: Final = 3
-_FIRST_REPORTS_NS: Final = 30 * SECOND_NS
+_MIN_SHUTDOWN_REPORT_VERSION: Final = 3
+_RECONNECT_WINDOW_NS: Final = 30 * SECOND_NS
 
 
 def has_completed(task: Task) -> bool:
@@ -28,7 +28,7 @@ def has_completed(task: Task) -> bool:
     )
 
 
-def correct_completion(
+def reclassify_completion(
     task: Task, status: TaskStatus, node: Node | None, *, connected_ns: int, now_ns: int
 ) -> TaskStatus:
     """Change an older node's COMPLETE status to FAILED if a node shutdown may have caused it.
@@ -41,9 +41,9 @@ def correct_completion(
         and MAY_EXIT.read(task.service_labels)
         and task.status.State is TaskState.RUNNING
         and task.running_ns < connected_ns
-        and now_ns - connected_ns < _FIRST_REPORTS_NS
+        and now_ns - connected_ns < _RECONNECT_WINDOW_NS
         and node is not None
-        and supported_version(node.description) < _REPORTS_SHUTDOWNS_VERSION
+        and supported_version(node.description) < _MIN_SHUTDOWN_REPORT_VERSION
     ):
         return replace(status, State=TaskState.FAILED, Err=f"task: {NODE_RESTARTED}")
     return status

@@ -19,7 +19,7 @@ from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
-from manager.state.core.secret_references import without_versions
+from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -41,7 +41,7 @@ from skep.api.types.tasks import TaskSpec, TaskState
 
 _STACK_LABEL: Final = "com.docker.stack.namespace"
 
-_KEPT_RELEASES: Final = 12
+_MAX_RECORDED_RELEASES: Final = 12
 _DIGEST_LENGTH: Final = 16
 _ROLLBACK_STATES: Final = (
     UpdateState.ROLLBACK_STARTED,
@@ -68,7 +68,7 @@ def uses_new_syntax(spec: ServiceSpec) -> bool:
 
 
 class Dependents:
-    """The services that depend on other services, by the names of their dependencies."""
+    """An index from a service name to the services that depend on it."""
 
     def __init__(self) -> None:
         self._names_by_id: dict[str, set[str]] = {}
@@ -122,7 +122,7 @@ def check_cycles(tx: Transaction, service: Service) -> None:
 class DependencyWait(NamedTuple):
     """The reason why a service's new tasks wait; "" if they do not.
 
-    has_unmet_conditions:  a dependency is not ready, even if the current release ignores that.
+    has_unmet_conditions:  a dependency is not ready, whether or not the new tasks wait for it.
     """
 
     reason: str
@@ -131,7 +131,7 @@ class DependencyWait(NamedTuple):
 
 
 def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
-    """Return the dependencies, or else the node, that a service's new tasks wait for.
+    """Return why a service's new tasks must wait: for unmet dependencies, or for a down node.
 
     Dependencies order deploys and updates. A release that has run never waits for them again.
     Any update also waits for a down node whose tasks could not reach the new tasks (anchors.py).
@@ -225,14 +225,14 @@ def list_dependencies_on(view: View | Transaction, service: Service) -> list[Dep
     ]
 
 
-def compute_release(template: TaskSpec) -> str:
+def compute_release_digest(template: TaskSpec) -> str:
     """Return the digest of a template's release."""
-    release = replace(without_versions(template), ForceUpdate=0, Placement=None)
+    release = replace(clear_version_ids(template), ForceUpdate=0, Placement=None)
     return hashlib.sha256(msgspec.json.encode(release, order="sorted")).hexdigest()[:_DIGEST_LENGTH]
 
 
 def has_started(view: View | Transaction, service: Service) -> bool:
-    """Return whether a service's current release has run; for a job, its current run."""
+    """Return whether a service's current release, or a job's current run, has started."""
     tasks = view.tasks.by(service=service.id)
     if service.job is not None and not SCHEDULE.is_set(service.spec.Labels):
         return any(t.running_ns and t.job_iteration == service.job.iteration for t in tasks)
@@ -240,7 +240,7 @@ def has_started(view: View | Transaction, service: Service) -> bool:
     status = service.update_status
     if started and status is not None and status.State in _ROLLBACK_STATES:
         return True
-    return compute_release(service.spec.TaskTemplate) in started
+    return compute_release_digest(service.spec.TaskTemplate) in started
 
 
 def list_unstarted_versions(view: View, service: Service) -> frozenset[int]:
@@ -250,12 +250,14 @@ def list_unstarted_versions(view: View, service: Service) -> frozenset[int]:
     if service.job is not None:
         return frozenset(() if has_started(view, service) else templates)
     started = _list_started_releases(service, tasks)
-    return frozenset(v for v, spec in templates.items() if compute_release(spec) not in started)
+    return frozenset(
+        v for v, spec in templates.items() if compute_release_digest(spec) not in started
+    )
 
 
 def find_unrecorded_release(view: View, service: Service) -> str:
-    """Return the current release if it has run, and the service has yet to record that."""
-    release = compute_release(service.spec.TaskTemplate)
+    """Return the current release if it has run but is not yet recorded as started, else ""."""
+    release = compute_release_digest(service.spec.TaskTemplate)
     if release in service.started_releases or view.schema < FIELDS[Service]["started_releases"]:
         return ""
     started = _list_started_releases(service, view.tasks.by(service=service.id))
@@ -265,9 +267,9 @@ def find_unrecorded_release(view: View, service: Service) -> str:
 def with_started_release(service: Service, release: str) -> Service:
     """Return a copy of the service with the release recorded as started."""
     others = [other for other in service.started_releases if other != release]
-    return replace(service, started_releases=[*others, release][-_KEPT_RELEASES:])
+    return replace(service, started_releases=[*others, release][-_MAX_RECORDED_RELEASES:])
 
 
 def _list_started_releases(service: Service, tasks: Iterable[Task]) -> set[str]:
     templates = {task.spec_version: task.spec for task in tasks if task.running_ns}
-    return {*service.started_releases, *map(compute_release, templates.values())}
+    return {*service.started_releases, *map(compute_release_digest, templates.values())}

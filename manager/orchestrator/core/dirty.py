@@ -11,7 +11,7 @@ from manager.orchestrator.claims.core.labels import is_stateful, is_stateful_tas
 from manager.orchestrator.core.new_task import NO_ENDPOINT
 from manager.orchestrator.core.reload_progress import get_reload_error
 from manager.scheduler.core.constraint import is_met, parse_constraints
-from manager.state.core.secret_references import secret_and_config_ids, without_versions
+from manager.state.core.secret_references import clear_version_ids, list_secret_and_config_ids
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -124,9 +124,9 @@ def has_older_versions(service: Service, task: Task) -> bool:
     """Return whether a task differs from its service only in secret or config versions."""
     template = service.spec.TaskTemplate
     return (
-        secret_and_config_ids(task.spec) != secret_and_config_ids(template)
+        list_secret_and_config_ids(task.spec) != list_secret_and_config_ids(template)
         and task.endpoint.Spec == (service.spec.EndpointSpec or NO_ENDPOINT)
-        and without_versions(task.spec) == without_versions(template)
+        and clear_version_ids(task.spec) == clear_version_ids(template)
         and has_same_task_labels(task.service_labels, service.spec.Labels)
     )
 
@@ -141,8 +141,8 @@ def differs_beyond_versions(canary: ServiceSpec, stable: ServiceSpec) -> bool:
     if not has_same_task_labels(canary.Labels, stable.Labels):
         return True
     canary_spec, stable_spec = (
-        without_versions(canary.TaskTemplate),
-        without_versions(stable.TaskTemplate),
+        clear_version_ids(canary.TaskTemplate),
+        clear_version_ids(stable.TaskTemplate),
     )
     return _without_placement(canary_spec) != _without_placement(stable_spec)
 

@@ -99,9 +99,10 @@ class ServiceDraft:
                 self._slots = None
 
     def include_batch(self, keys: Iterable[SlotKey]) -> list[SlotKey]:
-        """Include the slots that a step fills or removes, and return them.
+        """Add a batch of slots to the draft, to be filled or removed, and return the batch.
 
-        A large service is limited to `MAX_SLOTS_PER_PASS` slots, and is then reconciled again.
+        For a large service, a batch has at most `MAX_SLOTS_PER_PASS` slots, and a full batch
+        schedules another reconciliation.
         """
         limit = None if self.view.omitted is None else MAX_SLOTS_PER_PASS
         batch = list(islice(keys, limit))
@@ -151,7 +152,7 @@ class ServiceDraft:
         )
 
     def _list_slot_ids(self, key: SlotKey) -> list[str]:
-        """Return the ids of a slot's tasks. Unlike `slots`, they stay valid when states change."""
+        """Return the ids of a slot's tasks, from a cache that survives changes of task state."""
         if self._slot_ids[0] != len(self._tasks):
             ids = {key: [task.id for task in tasks] for key, tasks in self.slots().items()}
             self._slot_ids = len(self._tasks), ids
@@ -187,7 +188,7 @@ class ServiceDraft:
     def service_for(self, task: Task) -> Service:
         """Return the version of the service that a task belongs to: current or stable."""
         stable = self.view.stable
-        return self.service if stable is None or self._sides.is_canary(task) else stable
+        return self.service if stable is None or self._canary_classifier.is_canary(task) else stable
 
     def is_held(self, spec_version: int) -> bool:
         """Return whether the tasks of a spec version wait for the service's dependencies."""
@@ -195,7 +196,7 @@ class ServiceDraft:
             return bool(self.view.unmet_dependencies)
         return spec_version in self.view.held_versions
 
-    def successor_for(self, task: Task) -> Service:
+    def get_restart_version(self, task: Task) -> Service:
         """Return the service version to use when a task is restarted or rescheduled.
 
         While an update waits for dependencies, the task keeps its own version, so that the old
@@ -214,7 +215,7 @@ class ServiceDraft:
         return replace(service, spec=spec, spec_version=task.spec_version)
 
     @cached_property
-    def _sides(self) -> SideClassifier:
+    def _canary_classifier(self) -> SideClassifier:
         stable = self.view.stable
         return SideClassifier(self.service, stable.spec if stable else None, self.nodes.get)
 
@@ -226,7 +227,7 @@ class ServiceDraft:
         return [[task for task in tasks if task not in canaries], canaries]
 
     def sides(self) -> list[tuple[list[Task], ...]]:
-        """Return the slots of each side, in order. Outside of a rollout, there is one side."""
+        """Return each slot's tasks in two groups, stable and canary; one outside of a rollout."""
         slots = self.slots()
         sides_by_slot = [self.split_by_side(slots[key]) for key in sorted(slots, key=slot_order)]
         return list(zip(*sides_by_slot, strict=True))

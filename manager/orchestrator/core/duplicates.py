@@ -15,16 +15,18 @@ def stop_duplicates(draft: ServiceDraft) -> None:
     """Stop all but one of a slot's running tasks.
 
     An old task and its replacement are not duplicates. They overlap during a start-first update,
-    while a task moves to another node for a drain or to balance the load, when a lease ends,
+    while a drain or rebalancing moves a task to another node, when a lease is about to expire,
     and while the old task's node is down but still serving.
     """
     for tasks in draft.slots().values():
         runnable = [task for task in tasks if draft.is_runnable(task)]
         if len(runnable) < 2:
             continue
-        ending_ids = {task.ending_task_id for task in runnable}
+        expiring_ids = {task.ending_task_id for task in runnable}
         runnable = [
-            t for t in runnable if t.id not in ending_ids and not may_serve_until_replaced(draft, t)
+            t
+            for t in runnable
+            if t.id not in expiring_ids and not may_serve_until_replaced(draft, t)
         ]
         dirty = [task for task in runnable if _is_dirty(draft, task)]
         clean = [
@@ -38,19 +40,19 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         for group in (*draft.split_by_side(clean), *draft.split_by_side(dirty)):
             ranked = sorted(group, key=_keep_order)
             for task in ranked[1:]:
-                is_redundant = _is_waiting_copy(task, ranked[0])
+                is_redundant = _is_unneeded_replacement(task, ranked[0])
                 draft.set_desired_state(
                     task, TaskState.REMOVE if is_redundant else TaskState.SHUTDOWN
                 )
 
 
-def _is_waiting_copy(task: Task, kept: Task) -> bool:
+def _is_unneeded_replacement(task: Task, kept: Task) -> bool:
     """Return whether a task is an unstarted replacement for a task whose node has reconnected.
 
     Such a task is deleted: as the slot's newest task, it would keep showing a stale wait reason.
     """
-    is_copy = task.replaced_task_id == kept.id and task.spec_version == kept.spec_version
-    return is_copy and task.desired_state is TaskState.READY
+    is_replacement = task.replaced_task_id == kept.id and task.spec_version == kept.spec_version
+    return is_replacement and task.desired_state is TaskState.READY
 
 
 def _keep_order(task: Task) -> tuple[bool, int]:

@@ -1,6 +1,6 @@
 """Replace tasks whose leased secrets are about to expire, using the service's update policy.
 
-A node reports `LEASE_ENDING` for a task that cannot reload its credentials at runtime. The
+A node reports `LEASE_EXPIRING` for a task that cannot reload its credentials at runtime. The
 replacement has the same spec. It blocks the batch until it runs, so if Vault fails, the remaining
 tasks keep running. Nothing here counts as an update of the service.
 """
@@ -24,31 +24,34 @@ from manager.orchestrator.drain.core.moves import RETRY_DELAY_NS
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
-from skep.api.types.tasks import LEASE_ENDING, TaskState
+from skep.api.types.tasks import LEASE_EXPIRING, TaskState
 from skep.process.times import SECOND_NS
 
 _BUDGET_POLL_NS: Final = SECOND_NS
 
 
-def replace_ending_tasks(draft: ServiceDraft) -> None:
-    """Replace tasks whose leases end, oldest first. In a rollout, each side has its own batches."""
-    if not any(task.ending_task_id or has_ending_lease(task) for task in draft.tasks):
+def replace_tasks_with_expiring_leases(draft: ServiceDraft) -> None:
+    """Replace tasks whose leases are about to expire, oldest first.
+
+    In a rollout, stable and canary tasks are replaced in separate batches.
+    """
+    if not any(task.ending_task_id or has_expiring_lease(task) for task in draft.tasks):
         return
     _stop_replaced_tasks(draft)
     policy = draft.get_update_policy()
     for side in draft.sides():
         idle = [tasks for tasks in side if not _is_busy(draft, tasks, policy)]
-        ending = [task for tasks in idle if (task := _find_ending_task(draft, tasks))]
-        ending.sort(key=lambda task: task.running_ns)
+        expiring = [task for tasks in idle if (task := _find_task_to_replace(draft, tasks))]
+        expiring.sort(key=lambda task: task.running_ns)
         busy_count = len(side) - len(idle)
         capacity = max(policy.parallelism - busy_count, 0) if policy.parallelism else None
-        for task in ending[:capacity]:
+        for task in expiring[:capacity]:
             _replace(draft, task, policy)
 
 
-def has_ending_lease(task: Task) -> bool:
-    """Return whether a running task's node has reported that its lease ends."""
-    return task.status.State is TaskState.RUNNING and task.status.Message == LEASE_ENDING
+def has_expiring_lease(task: Task) -> bool:
+    """Return whether a running task's node has reported that its lease is about to expire."""
+    return task.status.State is TaskState.RUNNING and task.status.Message == LEASE_EXPIRING
 
 
 def _stop_replaced_tasks(draft: ServiceDraft) -> None:
@@ -79,10 +82,10 @@ def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> 
     return draft.now_ns < until_ns
 
 
-def _find_ending_task(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
-    """Return a slot's task if its lease ends, and nothing else is replacing it."""
+def _find_task_to_replace(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
+    """Return a slot's task if its lease is about to expire and nothing else is replacing it."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
-    if len(runnable) != 1 or not has_ending_lease(runnable[0]):
+    if len(runnable) != 1 or not has_expiring_lease(runnable[0]):
         return None
     return runnable[0] if is_up(draft.nodes.get(runnable[0].node_id)) else None
 
@@ -99,8 +102,8 @@ def _replace(draft: ServiceDraft, task: Task, policy: UpdateSettings) -> None:
             is_replacement=True,
         )
         return
-    stop_count = count_update_stops(draft)
-    if stop_count is not None and stop_count <= len(list_handovers(draft, draft.tasks)):
+    max_stops = count_update_stops(draft)
+    if max_stops is not None and max_stops <= len(list_handovers(draft, draft.tasks)):
         draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
     else:
         replace_stop_first(draft, [task], version=version, ending_task_id=task.id)

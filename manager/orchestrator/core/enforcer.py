@@ -14,7 +14,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.task_state import is_active_on_node
 from skep.api.labels.host_access import is_allowed_by, list_privileges
-from skep.api.labels.tasks import required_task_version
+from skep.api.labels.tasks import get_min_wire_version
 from skep.api.types.tasks import Placement, TaskState
 from skep.api.wire_version import supported_version
 
@@ -41,7 +41,7 @@ def enforce_constraints(
     for task in sorted(tasks, key=lambda task: (task.meta.created_ns, task.id)):
         if not is_active_on_node(task):
             continue
-        if required_task_version(task.spec, task.service_labels) > supported_version(
+        if get_min_wire_version(task.spec, task.service_labels) > supported_version(
             node.description
         ):
             rejected.append(RejectTask(task.id, AGENT_TOO_OLD))

@@ -3,9 +3,10 @@
     node down ──► create the replacement ──► it is healthy ──► stop the old task
                     meanwhile, the old task keeps serving traffic
 
-A task with data cannot overlap with its replacement, which waits for the data as in any stop-first
-handover. If the node returns first, the replacement is a duplicate, and the old task stays. A task
-with a claim also keeps its desired state while its node is unreachable: stopping it gains nothing.
+A task with persistent volumes cannot overlap with its replacement, which waits for the volumes as
+in any stop-first replacement. If the node reconnects first, the replacement is a duplicate, and the
+old task stays. A task that a volume claim pins to its node also keeps its desired state while the
+node is unreachable, since stopping it gains nothing.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from skep.api.types.tasks import RestartCondition, TaskState
 def may_serve_until_replaced(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task on a down node keeps serving until its replacement is running."""
     node = draft.nodes.get(task.node_id)
-    if node is None or is_up(node) or not (node.is_serving or _may_await_node(draft, task)):
+    if node is None or is_up(node) or not (node.is_serving or _may_wait_for_node(draft, task)):
         return False
     if not task.slot or task.desired_state is not TaskState.RUNNING or not is_healthy(task):
         return False
@@ -37,12 +38,12 @@ def may_overlap(draft: ServiceDraft, task: Task) -> bool:
 
 
 def has_claim(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task's data binds it to its node."""
+    """Return whether a volume claim pins a task to its node."""
     return is_stateful(draft.service_for(task).spec) or draft.view.has_claims
 
 
-def _may_await_node(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task is bound to its node, and would be restarted after a power cut."""
+def _may_wait_for_node(draft: ServiceDraft, task: Task) -> bool:
+    """Return whether a task is pinned to its node, and would be restarted after a power loss."""
     if not draft.view.may_hand_over or not has_claim(draft, task):
         return False
     policy = restart_policy(task.spec)

@@ -1,9 +1,9 @@
 """Stop-first replacement of a task: the new task is prepared before the old task stops.
 
     create the replacement ──► it can start ──► stop the old task ──► start the replacement
-      the old task runs on       on a node, with its image and secrets; dependencies are met
+      the old task still runs    it has a node, its image and secrets; dependencies are met
 
-Updates, rollbacks, rotations and drains all replace a task this way, unless they start it first.
+Updates, rollbacks, rotations and drains all replace a task this way, unless they use start-first.
 The replacement names the old task in `replaced_task_id`, which keeps it in READY, and lets the
 scheduler count the resources that the old task will free.
 """
@@ -17,7 +17,7 @@ from manager.orchestrator.core.failover import may_overlap, may_serve_until_repl
 from manager.orchestrator.core.restart import is_delayed
 from manager.orchestrator.drain.core import budget
 from manager.orchestrator.drain.core.lifecycle import is_healthy, is_moving_tasks
-from manager.scheduler.core.filters import is_lack_of_room
+from manager.scheduler.core.filters import mentions_lack_of_capacity
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_cluster_mounts
@@ -65,7 +65,7 @@ def fall_back_to_stop_first(
     draft: ServiceDraft, old_tasks: list[Task], new: Task, version: Service | None = None
 ) -> bool:
     """Fall back to stop-first if a start-first replacement does not fit; return True if so."""
-    if new.replaced_task_id or not _lacks_room(new) or _must_defer(draft, old_tasks, version):
+    if new.replaced_task_id or not _lacks_capacity(new) or _must_defer(draft, old_tasks, version):
         return False
     draft.set_desired_state(new, TaskState.SHUTDOWN)
     replace_stop_first(draft, old_tasks, version=version, ending_task_id=new.ending_task_id)
@@ -78,7 +78,7 @@ def list_handovers(draft: ServiceDraft, tasks: list[Task]) -> list[tuple[Task, T
 
 
 def hand_over(draft: ServiceDraft) -> None:
-    """Stop old tasks whose replacements are ready, within the budget. Drains are excluded.
+    """Stop old tasks whose replacements are ready, within the disruption budget; skip drains.
 
     A task on a down node cannot be stopped, so it keeps serving until its replacement is healthy.
     """
@@ -89,19 +89,19 @@ def hand_over(draft: ServiceDraft) -> None:
             and can_start(draft, old, new)
         ):
             draft.set_desired_state(new, TaskState.RUNNING)
-    due = [
+    stoppable = [
         old
         for old, new in list_handovers(draft, draft.tasks)
         if can_start(draft, old, new)
         and not (new.drained_node_id and is_moving_tasks(draft.nodes.get(old.node_id)))
     ]
-    stop_count = budget.count_update_stops(draft) if due else None
-    for old in due:
-        if stop_count is not None and budget.is_available(draft, old):
-            if stop_count <= 0:
+    max_stops = budget.count_update_stops(draft) if stoppable else None
+    for old in stoppable:
+        if max_stops is not None and budget.is_available(draft, old):
+            if max_stops <= 0:
                 draft.wake_at(draft.now_ns + _BUDGET_POLL_NS)
                 continue
-            stop_count -= 1
+            max_stops -= 1
         draft.set_desired_state(old, TaskState.SHUTDOWN)
 
 
@@ -148,12 +148,12 @@ def _must_defer(draft: ServiceDraft, old_tasks: list[Task], version: Service | N
     )
 
 
-def _lacks_room(task: Task) -> bool:
-    return is_refused_by_scheduler(task) and is_lack_of_room(task.status.Err)
+def _lacks_capacity(task: Task) -> bool:
+    return is_refused_by_scheduler(task) and mentions_lack_of_capacity(task.status.Err)
 
 
 def _waits_for_cluster_volume(old: Task, new: Task) -> bool:
     """Return whether a replacement is unschedulable until the old task releases its volumes."""
     needed = {mount.Source for mount in list_cluster_mounts(new.spec)}
     held = {mount.Source for mount in list_cluster_mounts(old.spec)}
-    return bool(needed & held) and _lacks_room(new)
+    return bool(needed & held) and _lacks_capacity(new)

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from manager.state.core.query import View
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import get_original_name
@@ -35,23 +35,26 @@ def with_current_secrets(
 
     Versions that an unfinished update has introduced are rolled back: they may be why it fails.
     """
-    current_ids = _index_by_name(view, service.spec)
+    current_ids = _index_secret_ids(view, service.spec)
     status = service.update_status
     if status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED):
         current_ids |= {
             name: version_id
-            for name, version_id in _index_by_name(view, service.previous_spec).items()
+            for name, version_id in _index_secret_ids(view, service.previous_spec).items()
             if name in current_ids
         }
     new_ids = {}
-    for name, old_id in _index_by_name(view, target).items():
+    for name, old_id in _index_secret_ids(view, target).items():
         current = view.secrets.find(name=name)
         new_ids[old_id] = current_ids.get(name, old_id if current is None else current.id)
-    return _with_ids(target, new_ids)
+    return _with_secret_ids(target, new_ids)
 
 
 def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpec:
-    """Return the spec that undoes a service's last update. A pure rotation is fully reverted."""
+    """Return the spec that undoes a service's last update.
+
+    If that update only rotated secrets, the secrets are rolled back too.
+    """
     previous = service.previous_spec
     assert previous is not None
     if not keeps_secrets(view, service):
@@ -60,13 +63,15 @@ def find_rollback_spec(view: View | Transaction, service: Service) -> ServiceSpe
     return previous if has_same_tasks(kept, service.spec) else kept
 
 
-def with_rotations_of(
+def with_canary_secrets(
     view: View | Transaction, canary: ServiceSpec, stable: ServiceSpec
 ) -> ServiceSpec:
     """Return a rollout's stable spec with the canary's secret versions, if nothing else differs."""
-    current_ids = _index_by_name(view, canary)
-    old_ids = _index_by_name(view, stable)
-    rotated = _with_ids(stable, {id_: current_ids.get(name, id_) for name, id_ in old_ids.items()})
+    current_ids = _index_secret_ids(view, canary)
+    old_ids = _index_secret_ids(view, stable)
+    rotated = _with_secret_ids(
+        stable, {id_: current_ids.get(name, id_) for name, id_ in old_ids.items()}
+    )
     return rotated if has_same_tasks(rotated, canary) else stable
 
 
@@ -74,11 +79,11 @@ def describe_kept_secrets(
     view: View | Transaction, earlier: ServiceSpec, restored: ServiceSpec
 ) -> list[str]:
     """Return a warning for each secret that a rollback to the spec `earlier` has not restored."""
-    kept = _index_by_name(view, restored)
+    kept = _index_secret_ids(view, restored)
     return [
         f"secret {name} was not rolled back: the service keeps the value of the later rotation. "
         "`skep service rollback --to REVISION --restore-secrets` returns to a revision's value"
-        for name, version_id in _index_by_name(view, earlier).items()
+        for name, version_id in _index_secret_ids(view, earlier).items()
         if kept.get(name, version_id) != version_id
     ]
 
@@ -89,8 +94,8 @@ def list_secret_references(spec: ServiceSpec | None) -> list[SecretReference]:
     return [] if container is None else container.Secrets
 
 
-def _index_by_name(view: View | Transaction, spec: ServiceSpec | None) -> dict[str, str]:
-    """Return the id of each secret, by name. Skip references pinned to an older version."""
+def _index_secret_ids(view: View | Transaction, spec: ServiceSpec | None) -> dict[str, str]:
+    """Return a spec's secret ids by name, skipping references pinned to an older version."""
     return {
         reference.SecretName: reference.SecretID
         for reference in list_secret_references(spec)
@@ -99,8 +104,8 @@ def _index_by_name(view: View | Transaction, spec: ServiceSpec | None) -> dict[s
     }
 
 
-def _with_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
+def _with_secret_ids(spec: ServiceSpec, new_ids: Mapping[str, str]) -> ServiceSpec:
     changed = {old_id: new_id for old_id, new_id in new_ids.items() if old_id != new_id}
     if not changed:
         return spec
-    return replace(spec, TaskTemplate=with_versions(spec.TaskTemplate, changed))
+    return replace(spec, TaskTemplate=replace_version_ids(spec.TaskTemplate, changed))

@@ -1,11 +1,11 @@
 """Decide whether a task may run beside its replacement (start-first), or must stop first.
 
-    `with_safe_order`          any update stops first if claimed data allows only one writer
-    `starts_first_by_default`  an update without an order, in a stack with the defaults of 0.4.0
-    `explain_stop_first`       a drain, which also follows the label `skep.drain.order`
+    `with_safe_order`          forces stop-first if a claimed volume allows only one writer
+    `starts_first_by_default`  decides for an update with no order, under the 0.4.0 stack defaults
+    `explain_stop_first`       decides for a drain, which also honours the label `skep.drain.order`
 
-The order is chosen whenever a task is replaced, and is not written into the spec: it then follows
-every later change of the service, also by `docker service update`.
+The order is chosen whenever a task is replaced, and is not stored in the spec, so that it reflects
+all later changes to the service, including those made with `docker service update`.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from manager.orchestrator.claims.core.homes import (
     VolumeUser,
     find_mount_claims,
     get_service_user,
-    list_unnamed_claims,
+    list_anonymous_claims,
     may_have_claims,
     needs_home,
 )
@@ -97,7 +97,7 @@ def explain_no_overlap(view: View | Transaction, service: Service) -> str:
         return reason
     if order:
         return "its update order is stop-first"
-    return "" if takes_traffic(spec) or has_several_replicas(spec) else "it has no port"
+    return "" if receives_traffic(spec) or has_several_replicas(spec) else "it has no port"
 
 
 def explain_conflict(view: View | Transaction, service: Service) -> str:
@@ -118,9 +118,9 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
         if get_volume_use(mount) is VolumeUse.SHARED or mount.Source in _CLOCK_FILES:
             continue
         is_volume = mount.Type.lower() == "volume"
-        is_unnamed = is_volume and not mount.Source and mount.ReadOnly is not True
+        is_anonymous = is_volume and not mount.Source and mount.ReadOnly is not True
         is_data = (is_volume or mount.Type.lower() in ("", "bind")) and mount.Source not in shared
-        if is_unnamed or (is_data and _may_share_data(mount)):
+        if is_anonymous or (is_data and _may_share_data(mount)):
             name = mount.Source or f"at {mount.Target}"
             return f"it writes to the volume {name}" if is_volume else f"it writes to {name}"
     return ""
@@ -152,7 +152,7 @@ def check_overlap(state: State, service: Service, user: VolumeUser | None = None
     strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
     if user is None or (strategy is Strategy.ROLLING and not _asks_for_start_first(spec)):
         return []
-    if not (source := _find_exclusive(state, service, user)):
+    if not (source := _find_exclusive_mount(state, service, user)):
         return []
     is_named = any(m.source == source and m.kind is DataKind.VOLUME for m in user.in_slot(1).mounts)
     remedy = (
@@ -160,28 +160,30 @@ def check_overlap(state: State, service: Service, user: VolumeUser | None = None
         if is_named
         else "if each task may start with its own, give the service the label skep.stateful=false"
     )
-    harm = f"would run two tasks on {describe_data(source)}"
+    hazard = f"would run two tasks on {describe_data(source)}"
     if strategy is not Strategy.ROLLING:
-        raise InvalidSpec(f"a {strategy} rollout {harm}: use rolling updates; or, {remedy}")
-    return [f"its old task stops first, since the order start-first {harm}: {remedy}"]
+        raise InvalidSpec(f"a {strategy} rollout {hazard}: use rolling updates; or, {remedy}")
+    return [f"its old task stops first, since the order start-first {hazard}: {remedy}"]
 
 
 def find_exclusive_source(state: State, service: Service) -> str:
-    """Return a node-bound volume or directory that allows only one writer; "" if none."""
+    """Return a node-local volume or bind mount source that allows only one writer; "" if none."""
     user = get_service_user(state, service) if may_have_claims(state, service) else None
-    return "" if user is None else _find_exclusive(state, service, user)
+    return "" if user is None else _find_exclusive_mount(state, service, user)
 
 
-def _find_exclusive(state: State, service: Service, user: VolumeUser) -> str:
+def _find_exclusive_mount(state: State, service: Service, user: VolumeUser) -> str:
     if user.spec.Mode.Replicated is None:
         return ""
     slot = user.in_slot(1)
     for mount in slot.mounts:
-        has_home = needs_home(state, slot, mount) or find_mount_claims(state, slot, mount)
-        if has_home and _is_exclusive(state, service, mount):
+        is_pinned = needs_home(state, slot, mount) or find_mount_claims(state, slot, mount)
+        if is_pinned and _is_exclusive(state, service, mount):
             return mount.source
     declared = {mount.source for mount in slot.mounts}
-    image_volumes = (c.source for c in list_unnamed_claims(state, slot) if c.source not in declared)
+    image_volumes = (
+        c.source for c in list_anonymous_claims(state, slot) if c.source not in declared
+    )
     return next(image_volumes, "")
 
 
@@ -204,7 +206,7 @@ def _asks_for_start_first(spec: ServiceSpec) -> bool:
 def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
     """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
 
-    needs_label: the cluster's compatibility level lets tasks overlap only with the label.
+    needs_label: at the cluster's compatibility level, overlap requires `skep.drain.order`.
     """
     if is_stateful(spec):
         return "its slot is bound to a volume of this node"
@@ -212,20 +214,20 @@ def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = 
         return f"it writes to the volume {volume}"
     if (order := DRAIN_ORDER.find(spec.Labels)) is not None:
         return "" if order is UpdateOrder.START_FIRST else f"its label {DRAIN_ORDER} is {order}"
-    reason = _explain_default_order(spec, old)
+    reason = _explain_default_stop_first(spec, old)
     return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
 
 
-def _explain_default_order(spec: ServiceSpec, old: TaskSpec) -> str:
+def _explain_default_stop_first(spec: ServiceSpec, old: TaskSpec) -> str:
     if mounts := list_cluster_mounts(old):
         return f"it mounts the cluster volume {mounts[0].Source}"
     if path := find_written_source("bind", spec.TaskTemplate, old):
         return f"it writes to {path}"
     if spec.UpdateConfig is not None:
-        # Only a stack with the defaults of 0.4.0 stores a config without an order.
+        # Only a stack that uses the 0.4.0 defaults stores an update config without an order.
         is_default = not spec.UpdateConfig.Order and NAMESPACE_LABEL in spec.Labels
         is_start_first = spec.UpdateConfig.Order == UpdateOrder.START_FIRST or (
-            is_default and takes_traffic(spec)
+            is_default and receives_traffic(spec)
         )
         return "" if is_start_first else "its update order is stop-first"
     return "" if _may_have_clients(spec) else "it has no port and no network"
@@ -260,13 +262,14 @@ def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
 def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
     """Return the volumes that an application server and its worker write at the same time.
 
-    Such a program expects other writers. A database that shares its volume, as with a backup, does
-    not. So the other writer must be a non-job service with the same image that does not depend on
-    `service`, and `service` must have an HTTP port, or depend on a service such as its database.
+    Such an application tolerates concurrent writers; a database that shares its volume with a
+    backup service does not. To tell them apart, the other writer must be a non-job service with the
+    same image that does not depend on `service`, and `service` must either have an HTTP port, or
+    publish a port and depend on another service, such as its database.
     """
     spec = service.spec
     is_client = any(other.job is None for other in _list_dependencies(view, spec))
-    if not (HTTP_TARGET_PORT.is_set(spec.Labels) or (is_client and takes_traffic(spec))):
+    if not (HTTP_TARGET_PORT.is_set(spec.Labels) or (is_client and receives_traffic(spec))):
         return set()
     return {
         mount.Source
@@ -280,7 +283,7 @@ def find_shared_sources(view: View | Transaction, service: Service) -> set[str]:
     }
 
 
-def takes_traffic(spec: ServiceSpec) -> bool:
+def receives_traffic(spec: ServiceSpec) -> bool:
     """Return whether a service publishes a port, or has an HTTP port."""
     return HTTP_TARGET_PORT.is_set(spec.Labels) or bool(
         spec.EndpointSpec and spec.EndpointSpec.Ports
@@ -314,4 +317,4 @@ def _may_share_data(mount: Mount) -> bool:
 
 
 def _may_have_clients(spec: ServiceSpec) -> bool:
-    return takes_traffic(spec) or bool(get_network_attachments(spec))
+    return receives_traffic(spec) or bool(get_network_attachments(spec))

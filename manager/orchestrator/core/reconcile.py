@@ -6,7 +6,7 @@ from manager.orchestrator.core.actions import DeleteService, ReconcilePlan, Reco
 from manager.orchestrator.core.canaries import restore_global, roll_out, roll_out_global
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.duplicates import stop_duplicates
-from manager.orchestrator.core.ending_leases import replace_ending_tasks
+from manager.orchestrator.core.ending_leases import replace_tasks_with_expiring_leases
 from manager.orchestrator.core.global_ import add_global_tasks, stop_ineligible_tasks
 from manager.orchestrator.core.handover import hand_over
 from manager.orchestrator.core.jobs import (
@@ -49,7 +49,7 @@ def reconcile(view: ServiceView, now_ns: int, new_id: NewId) -> ReconcilePlan:
         _create_missing_tasks(draft)
         _replace_outdated_tasks(draft)
     if view.service.job is None:
-        replace_ending_tasks(draft)
+        replace_tasks_with_expiring_leases(draft)
     if not is_global and view.service.job is None:
         move_drained_tasks(draft)
     hand_over(draft)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.task import Task, TaskReload
 from skep.api.types.tasks import NODE_RESTARTED, UNHEALTHY, TaskSpec, TaskState
 
@@ -33,7 +33,7 @@ def record_progress(task: Task, now_ns: int) -> Task:
     if reload is None:
         return task
     if report is not None and report.Number == reload.number and not report.Err:
-        reload = replace(reload, notified_ids=secret_and_config_ids(task.spec))
+        reload = replace(reload, notified_ids=list_secret_and_config_ids(task.spec))
         if report.IsHealthy and not reload.healthy_ns:
             reload = replace(reload, healthy_ns=now_ns)
     if not reload.failed_ns and (task.status.Err == UNHEALTHY or get_reload_error(task)):
@@ -48,7 +48,9 @@ def get_reload_number(task: Task) -> int:
 
 def list_notified_ids(task: Task) -> list[str]:
     """Return the secret and config ids that a task received at startup or in its last reload."""
-    return secret_and_config_ids(task.spec) if task.reload is None else task.reload.notified_ids
+    return (
+        list_secret_and_config_ids(task.spec) if task.reload is None else task.reload.notified_ids
+    )
 
 
 def get_reload_error(task: Task) -> str:

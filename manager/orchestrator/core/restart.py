@@ -4,7 +4,7 @@ An ended task is replaced according to its restart policy. A task is *displaced*
 down, drained or removed, and is then replaced regardless of its policy. If no other node is
 eligible, it stays assigned to the down node, where its container may still be running. Healthy
 tasks leave a drained node gradually (drain/core/moves.py), and are displaced at the drain deadline.
-Tasks of a down node that other nodes still reach serve until they are replaced (failover.py).
+If other nodes can still reach a down node, its tasks keep serving until replaced (failover.py).
 
 A replacement is created immediately in the same slot (replica), so that it is scheduled and pulls
 its image. It then waits in READY until `--restart-delay` has elapsed and the old task has stopped.
@@ -62,12 +62,15 @@ def restart_tasks(draft: ServiceDraft) -> None:
     In a rollout, a canary task is replaced by a canary task, and a stable task by a stable task.
     """
     for tasks in draft.slots().values():
-        for side in _split_slot(draft, tasks):
-            _restart_slot(draft, side)
+        for group in _split_slot(draft, tasks):
+            _restart_slot(draft, group)
 
 
 def _split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
-    """Group the tasks that can replace each other. A task that awaits dependencies cannot."""
+    """Split a slot's tasks into groups that are restarted independently.
+
+    Canary tasks, and tasks that wait for dependencies, cannot stand in for the other tasks.
+    """
     if not draft.view.unmet_dependencies or draft.view.stable is not None:
         return draft.split_by_side(tasks)
     held = [task for task in tasks if draft.is_held(task.spec_version)]
@@ -84,7 +87,8 @@ def _restart_slot(draft: ServiceDraft, tasks: list[Task]) -> None:
             continue
         if may_serve_until_replaced(draft, task) and not has_healthy_successor(draft, tasks):
             if task.id in draft.view.anchored_task_ids:
-                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)  # poll the anchor's service
+                # A task pinned to this node could not reach a replacement (anchors.py), so wait.
+                draft.wake_at(draft.now_ns + _ANCHOR_POLL_NS)
             elif not has_live_task and not _has_failover_failed(draft, task, tasks[-1]):
                 reschedule(draft, task, TaskState.READY, task.id)
             has_live_task = True
@@ -158,14 +162,14 @@ def start_waiting_tasks(draft: ServiceDraft) -> None:
             if task.desired_state is not TaskState.READY:
                 continue
             if draft.is_held(task.spec_version):
-                _explain_wait(draft, task)
+                _record_wait_reason(draft, task)
                 continue
             if _must_wait(draft, task, tasks):
                 continue
             draft.set_desired_state(task, draft.target_state)
 
 
-def _explain_wait(draft: ServiceDraft, task: Task) -> None:
+def _record_wait_reason(draft: ServiceDraft, task: Task) -> None:
     """Show the missing dependency in `docker service ps`, if nothing else delays the task."""
     reason = f"waits for {draft.view.unmet_dependencies}"
     has_new_reason = draft.view.unmet_dependencies and task.status.Err != reason
@@ -237,7 +241,7 @@ def _has_node_for_replacement(draft: ServiceDraft, task: Task) -> bool:
 
 
 def _restart(draft: ServiceDraft, task: Task) -> None:
-    policy, version = restart_policy(task.spec), draft.successor_for(task)
+    policy, version = restart_policy(task.spec), draft.get_restart_version(task)
     has_same_spec = task.spec_version == version.spec_version
     restart_times_ns = (
         [*task.restart_times_ns, draft.now_ns][-MAX_RESTART_HISTORY:] if has_same_spec else []
@@ -297,7 +301,7 @@ def reschedule(
     draft: ServiceDraft, task: Task, desired: TaskState, replaced_task_id: str = ""
 ) -> None:
     """Replace a task on another node immediately; this does not count as an attempt."""
-    version = draft.successor_for(task)
+    version = draft.get_restart_version(task)
     has_same_spec = task.spec_version == version.spec_version
     node = draft.nodes.get(task.node_id)
     is_drained = node is not None and node.drain is not None and node.drain.state.is_active

@@ -1,7 +1,7 @@
 """Replace or reload tasks that use an outdated secret or config, in rollouts and in jobs.
 
-For other services, the rolling updater does this. A *side* of a rollout is either its canary tasks
-or its stable tasks.
+For other services, the rolling updater does this. A rollout's canary tasks and stable tasks, its
+two *sides*, are rotated separately.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from skep.api.types.tasks import TaskState
 
 
 def rotate_rollout_tasks(draft: ServiceDraft) -> None:
-    """Replace tasks that use outdated secrets. Each replacement stays on the same side.
+    """Replace tasks that use outdated secrets: canary tasks by canary, and stable tasks by stable.
 
     The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
     and the stable tasks are each replaced in batches of `--update-parallelism`.
@@ -25,8 +25,8 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
         _rotate_side(draft, side)
 
 
-def holds_rotation(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether one side of an up-to-date slot still counts against the parallelism."""
+def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    """Return whether a slot's rotated canary or stable task still counts toward parallelism."""
     if not tasks or (tasks[-1].reload is None and not tasks[-1].attempt):
         return False
     return occupies_batch_slot(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
@@ -41,11 +41,11 @@ def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
         outdated = [task for task in runnable if _is_outdated(draft, task)]
         current = [task for task in runnable if task not in outdated]
         if not outdated:
-            busy_count += holds_rotation(draft, tasks)
+            busy_count += occupies_rotation_batch(draft, tasks)
         elif any(task.status.State is TaskState.RUNNING for task in current):
             for task in outdated:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
-        elif current or _is_replacement_finished(draft, tasks[-1]):
+        elif current or _has_replacement_exited(draft, tasks[-1]):
             busy_count += 1
         else:
             waiting.append(outdated[0])
@@ -60,7 +60,7 @@ def _is_outdated(draft: ServiceDraft, task: Task) -> bool:
     return is_stale(draft.service_for(task), task, draft.nodes.get(task.node_id))
 
 
-def _is_replacement_finished(draft: ServiceDraft, newest: Task) -> bool:
+def _has_replacement_exited(draft: ServiceDraft, newest: Task) -> bool:
     """Return whether the replacement task has ended, and will not be restarted."""
     return not _is_outdated(draft, newest) and is_finished(newest, draft.now_ns)
 

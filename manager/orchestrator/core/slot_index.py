@@ -21,11 +21,11 @@ from msgspec.structs import replace
 from manager.orchestrator.core.canaries import has_finished_canary
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key, task_order
-from manager.orchestrator.core.ending_leases import has_ending_lease
+from manager.orchestrator.core.ending_leases import has_expiring_lease
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.restart import is_finished
-from manager.orchestrator.core.secret_rotation import holds_rotation
+from manager.orchestrator.core.secret_rotation import occupies_rotation_batch
 from manager.orchestrator.core.updater import RunningUpdate, get_running_update
 from manager.orchestrator.core.view import ServiceView
 from manager.orchestrator.drain.core.lifecycle import is_healthy
@@ -137,7 +137,7 @@ def _try_omit(
     tasks = omitted.load(key)
     updated = None if update is None else update.find_task(draft, tasks)
     # A task of the running update can still fail it within `--update-monitor`.
-    is_monitored = update and updated and not update.has_passed(draft, updated)
+    is_monitored = update and updated and not update.has_passed_monitoring(draft, updated)
     replaces_ending_lease = any(task.ending_task_id for task in tasks)
     if is_monitored or replaces_ending_lease or _has_waiting_replacement(draft, tasks):
         return False
@@ -194,7 +194,7 @@ def _try_omit_in_rollout(
 def _is_side_settled(draft: ServiceDraft, tasks: list[Task]) -> bool:
     """Return whether a side has at most one runnable task, which is up to date and may stay."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
-    if len(runnable) > 1 or holds_rotation(draft, tasks):
+    if len(runnable) > 1 or occupies_rotation_batch(draft, tasks):
         return False
     return all(
         _may_stay(draft, task)
@@ -232,7 +232,7 @@ def _may_stay(draft: ServiceDraft, task: Task) -> bool:
 def _is_starting_or_healthy(task: Task) -> bool:
     if task.status.State.rank < TaskState.RUNNING.rank:
         return True
-    return is_healthy(task) and not has_ending_lease(task)
+    return is_healthy(task) and not has_expiring_lease(task)
 
 
 def _may_be_updated_now(draft: ServiceDraft, task: Task) -> bool:

@@ -1,4 +1,4 @@
-"""Change a service's spec, keeping the old spec for rollback and the autoscaled replica count."""
+"""Change a service's spec: save the old spec for rollback, and keep an autoscaled replica count."""
 
 from __future__ import annotations
 
@@ -49,9 +49,9 @@ def keep_count(service: Service | None, spec: ServiceSpec) -> ServiceSpec:
     if policy is None:
         return spec
     replicas = get_replicas(spec if service is None else service.spec)
-    return with_count(spec, replicas if policy.is_paused else policy.clamp(replicas))
+    return with_replica_count(spec, replicas if policy.is_paused else policy.clamp(replicas))
 
 
-def with_count(spec: ServiceSpec, replicas: int) -> ServiceSpec:
+def with_replica_count(spec: ServiceSpec, replicas: int) -> ServiceSpec:
     """Return the spec of a replicated service with this number of replicas."""
     return replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=replicas)))

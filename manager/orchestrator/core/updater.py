@@ -4,7 +4,7 @@ A slot is the position of one replica. `--update-order` decides whether the old 
 the new task starts first; either way, the old task runs until the new one can start (handover.py).
 A slot is busy while its new task starts, and then for `--update-delay`.
 A task that ends within `--update-monitor` of its start is a failure, which can trigger
-`--update-failure-action`. A task that only needs other secrets may be reloaded instead, and then
+`--update-failure-action`. A task that only needs new secrets may be reloaded instead, and then
 counts as its own replacement.
 
 All progress is derived from the tasks. An update therefore continues under a new leader, and a
@@ -24,7 +24,7 @@ from manager.orchestrator.core.blocked_update import (
     explain_stranded,
     format_blocked_reason,
     format_wait_reason,
-    remove_reason,
+    strip_status_reason,
 )
 from manager.orchestrator.core.completion import has_completed
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
@@ -79,7 +79,7 @@ class RunningUpdate(Struct, frozen=True):
         """Return the task that the update has created or reloaded in a slot."""
         return _find_task_created_by_update(draft, tasks, self.started_ns)
 
-    def has_passed(self, draft: ServiceDraft, task: Task) -> bool:
+    def has_passed_monitoring(self, draft: ServiceDraft, task: Task) -> bool:
         """Return whether an updated task still runs after the update delay and monitor period."""
         until_ns = get_ready_ns(task) + max(self.policy.delay_ns, self.policy.monitor_ns)
         is_running = task.status.State is TaskState.RUNNING and not is_reloading(task)
@@ -99,10 +99,10 @@ def update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
     if status is None:
-        _cancel_replacements_of_other_order(draft)
+        _cancel_on_order_change(draft)
     _include_next_slots(draft)
     _cancel_starting_replacements(draft)
-    _stop_predecessors_of_completed(draft)
+    _stop_tasks_replaced_by_completed(draft)
     _fall_back_if_unschedulable(draft)
     slots = _classify_slots(draft)
     _stop_replaced_tasks(draft, slots)
@@ -122,7 +122,7 @@ def update(draft: ServiceDraft) -> None:
     policy = draft.get_update_policy(is_rollback=is_rollback)
     progress = _measure_progress(draft, slots, policy, from_api_time(status.StartedAt or ""))
     dirty_count = len(dirty_keys) + len(draft.omitted.outdated)
-    if _handle_failures(draft, progress, dirty_count, policy, remove_reason(status)):
+    if _handle_failures(draft, progress, dirty_count, policy, strip_status_reason(status)):
         return
     reason = draft.view.blocked_update
     if dirty_keys and not _replace_batch(draft, slots, dirty_keys, progress, policy):
@@ -135,7 +135,7 @@ def update(draft: ServiceDraft) -> None:
     suffix = format_blocked_reason(reason) if reason else _describe_wait(draft, slots)
     status = _report_reason(draft, status, suffix)
     if is_done:
-        _complete_update(draft, progress, remove_reason(status))
+        _complete_update(draft, progress, strip_status_reason(status))
 
 
 def is_updating(service: Service) -> bool:
@@ -167,7 +167,7 @@ def _include_next_slots(draft: ServiceDraft) -> None:
 
 def _report_reason(draft: ServiceDraft, status: UpdateStatus, suffix: str) -> UpdateStatus:
     """Append a reason to the update's message, or remove an earlier one; return the status."""
-    message = remove_reason(status).Message + suffix
+    message = strip_status_reason(status).Message + suffix
     if message != status.Message:
         status = replace(status, Message=message)
         draft.add_action(SetUpdateStatus(draft.service.id, status))
@@ -175,23 +175,23 @@ def _report_reason(draft: ServiceDraft, status: UpdateStatus, suffix: str) -> Up
 
 
 def _describe_wait(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> str:
-    """Return the status message suffix to use if no replacement of a running task can start."""
+    """Return a status message suffix that explains the wait if all replacements are blocked."""
     suffixes = []
     for key in sorted((key for key, s in slots.items() if s.dirty and s.clean), key=slot_order):
         old, new = slots[key].dirty[0], slots[key].clean[-1]
         if new.status.State >= TaskState.RUNNING or not budget.is_available(draft, old):
             continue
         if new.replaced_task_id and can_start(draft, old, new):
-            stop_count = budget.count_update_stops(draft)
-            is_held = stop_count is not None and stop_count <= 0
-            suffixes.append(format_blocked_reason(_BUDGET_REASON) if is_held else "")
+            max_stops = budget.count_update_stops(draft)
+            is_blocked = max_stops is not None and max_stops <= 0
+            suffixes.append(format_blocked_reason(_BUDGET_REASON) if is_blocked else "")
         else:
             reason = explain_wait(draft, new)
             suffixes.append(reason and format_wait_reason(new.slot_name, reason))
     return suffixes[0] if suffixes and all(suffixes) else ""
 
 
-def _cancel_replacements_of_other_order(draft: ServiceDraft) -> None:
+def _cancel_on_order_change(draft: ServiceDraft) -> None:
     """Cancel waiting replacements that were created under a different `--update-order`."""
     is_start_first = draft.get_update_policy().is_start_first
     if not any(t.replaced_task_id or is_refused_by_scheduler(t) for t in draft.tasks):
@@ -210,7 +210,7 @@ def _cancel_starting_replacements(draft: ServiceDraft) -> None:
     if not draft.view.awaits_node:
         return
     for slot in _classify_slots(draft).values():
-        for task in slot.clean if _has_running_task(slot) else ():
+        for task in slot.clean if _has_healthy_old_task(slot) else ():
             if task.desired_state is TaskState.RUNNING and task.status.State < TaskState.RUNNING:
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
 
@@ -307,7 +307,7 @@ def _stop_replaced_tasks(draft: ServiceDraft, slots: dict[SlotKey, _Slot]) -> No
                 draft.set_desired_state(task, TaskState.SHUTDOWN)
 
 
-def _stop_predecessors_of_completed(draft: ServiceDraft) -> None:
+def _stop_tasks_replaced_by_completed(draft: ServiceDraft) -> None:
     """Stop old tasks whose replacements have completed before they were seen running."""
     for *older, last in draft.slots().values():
         if older and has_completed(last) and not _is_dirty(draft, last):
@@ -353,8 +353,8 @@ def _measure_progress(
 
 def _is_unreachable(draft: ServiceDraft, key: SlotKey, task: Task) -> bool:
     """Return whether a slot can only proceed on a node that is down; the update does not wait."""
-    is_bound = isinstance(key, str) or is_reloading(task)
-    return is_bound and is_temporarily_down(draft.nodes.get(task.node_id))
+    is_pinned = isinstance(key, str) or is_reloading(task)
+    return is_pinned and is_temporarily_down(draft.nodes.get(task.node_id))
 
 
 def _find_task_created_by_update(
@@ -423,7 +423,7 @@ def _handle_failures(
 
 
 def _describe_task(task: Task) -> str:
-    """Return a task's id and, if its node reported one, the reason of its failure."""
+    """Return a task's id and, if its node reported one, the reason for its failure."""
     reason = get_reload_error(task) or task.status.Err
     return f"{task.id}: {reason}" if reason else task.id
 
@@ -437,23 +437,25 @@ def _replace_batch(
 ) -> bool:
     """Update as many slots as the policy allows, starting with slots that have no running task.
 
-    Returns False if only the service's budget keeps the update from proceeding.
+    Returns False if the update is blocked solely by the service's disruption budget.
     """
-    stop_count = None if policy.is_start_first else budget.count_update_stops(draft)
-    if stop_count is not None:
-        stop_count -= len(list_handovers(draft, draft.tasks))
+    max_stops = None if policy.is_start_first else budget.count_update_stops(draft)
+    if max_stops is not None:
+        max_stops -= len(list_handovers(draft, draft.tasks))
     busy_count = progress.busy
     capacity = policy.parallelism - progress.busy - progress.delayed
-    ordered = sorted(dirty_keys, key=lambda key: (_has_running_task(slots[key]), slot_order(key)))
+    ordered = sorted(
+        dirty_keys, key=lambda key: (_has_healthy_old_task(slots[key]), slot_order(key))
+    )
     for key in ordered if not policy.parallelism else ordered[: max(capacity, 0)]:
         slot = slots[key]
         if try_reload(draft, slot.dirty, draft.service):
             busy_count += 1
             continue
-        if stop_count is not None and any(budget.is_available(draft, task) for task in slot.dirty):
-            if stop_count <= 0:
+        if max_stops is not None and any(budget.is_available(draft, task) for task in slot.dirty):
+            if max_stops <= 0:
                 return busy_count > 0
-            stop_count -= 1
+            max_stops -= 1
         busy_count += 1
         if slot.dirty and not policy.is_start_first:
             replace_stop_first(draft, slot.dirty)
@@ -467,7 +469,7 @@ def _replace_batch(
     return True
 
 
-def _has_running_task(slot: _Slot) -> bool:
+def _has_healthy_old_task(slot: _Slot) -> bool:
     return any(map(is_healthy, slot.dirty))
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from msgspec import Struct, field
 
 from manager.orchestrator.core.omitted_slots import OmittedSlots
-from manager.scheduler.core.cut_off import NONE_CUT_OFF, CutOffNodes
+from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
@@ -27,7 +27,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
     awaits_node:         the unmet dependency is a node whose daemon is down (anchors.py).
     held_versions:       the earlier spec versions whose tasks wait for dependencies too.
-    started_release:     the current release, if it has run and the service should store that.
+    started_release:     the digest of a release that has run but is not yet recorded as started.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
@@ -35,12 +35,12 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_store_crashes:   all managers can read a task's `crashes`.
     drains_stop_first:   the compatibility level makes drains stop-first unless a label overrides.
     may_hand_over:       all managers can read a task's `replaced_task_id`.
-    has_new_defaults:    the service's stack has the defaults of release 0.4.0.
+    has_new_defaults:    the service's stack uses the 0.4.0 defaults.
     overlaps_by_default: updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
-    has_claims:          a claim applies to the service, so its tasks cannot leave their nodes.
-    cut_off:             the nodes whose tasks other nodes cannot reach now.
+    has_claims:          the service has volume claims, which pin its tasks to their nodes.
+    cut_off:             the nodes whose tasks are currently unreachable from other nodes.
     anchored_task_ids:   the tasks that must stay on a down but serving node (anchors.py).
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
@@ -68,6 +68,6 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     waits_for_ports: bool = False
     pinned_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
-    cut_off: CutOffNodes = NONE_CUT_OFF
+    cut_off: CutOffNodes = NO_CUT_OFF_NODES
     anchored_task_ids: frozenset[str] = frozenset()
     omitted: OmittedSlots | None = None

@@ -1,7 +1,7 @@
-"""Warn before a task moves away from a local volume that no claim ties it to.
+"""Warn before a task is moved to another node and leaves an unclaimed local volume behind.
 
-core/exposure.py  selects the volumes without a home, from the inventory and the claims
+core/exposure.py  finds volumes not pinned to a node, using the volume inventory and the claims
 core/hazards.py   describes the risks of an update or a drain
 
-`skep status` shows these risks, and services/volumes.py puts them into a service's page.
+`skep status` shows these risks, and services/volumes.py adds them to a service's page.
 """

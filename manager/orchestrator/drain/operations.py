@@ -9,10 +9,13 @@ from typing import Final
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.overlap import explain_stop_first
 from manager.orchestrator.data_loss.core.exposure import get_node_name, is_live
-from manager.orchestrator.data_loss.core.hazards import predict_idle_moves, predict_moves
+from manager.orchestrator.data_loss.core.hazards import (
+    predict_idle_service_hazards,
+    predict_move_hazards,
+)
 from manager.orchestrator.drain.core.lifecycle import request_drain
 from manager.orchestrator.drain.core.status import describe_drain
-from manager.orchestrator.drain.rehearsal import Outcome, rehearse_drain
+from manager.orchestrator.drain.rehearsal import Outcome, simulate_drain
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, slot_key
@@ -74,7 +77,7 @@ def build_plan(
     view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
 ) -> DrainPlan:
     """Return the drain plan for the tasks that are visible in `view`."""
-    outcome = rehearse_drain(view, node_ids, request, now_ns)
+    outcome = simulate_drain(view, node_ids, request, now_ns)
     tasks = [task for node_id in node_ids for task in view.tasks.by(node=node_id)]
     leaving = [task for task in tasks if task.service_id and is_live(task)]
     leaving.sort(key=lambda task: (_get_round(outcome, task), task.service_name, task.slot))
@@ -88,8 +91,8 @@ def build_plan(
     placed = [task for task in successors.values() if task is not None and task.node_id]
     return DrainPlan(
         Hazards=[
-            *predict_moves(view, placed),
-            *predict_idle_moves(outcome.view, tasks),
+            *predict_move_hazards(view, placed),
+            *predict_idle_service_hazards(outcome.view, tasks),
             *_iter_downtimes(leaving, moves),
         ],
         Moves=moves,

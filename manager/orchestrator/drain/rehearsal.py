@@ -42,7 +42,10 @@ _MAX_IDLE_ROUNDS: Final = 30
 
 @dataclass(frozen=True, slots=True)
 class Stop:
-    """A simulated task stop. was_replaced: another task in its slot was already running."""
+    """A simulated task stop.
+
+    was_replaced:  another task in the same slot was already running.
+    """
 
     round: int
     was_replaced: bool
@@ -57,11 +60,11 @@ class Outcome:
     stops: dict[str, Stop] = field(default_factory=dict)
 
 
-def rehearse_drain(
+def simulate_drain(
     view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
 ) -> Outcome:
     """Return the outcome of draining these nodes together. Slow in a large cluster."""
-    return _Rehearsal(view.unfiltered, node_ids, now_ns).run(request)
+    return _DrainSimulation(view.unfiltered, node_ids, now_ns).run(request)
 
 
 class _DraftView(View):
@@ -79,7 +82,7 @@ class _DraftView(View):
         return {}
 
 
-class _Rehearsal:
+class _DrainSimulation:
     def __init__(self, view: View, node_ids: Sequence[str], now_ns: int) -> None:
         self._node_ids = node_ids
         self._draft = StoreDraft(view.state)
@@ -91,13 +94,13 @@ class _Rehearsal:
         tasks = (task for node_id in node_ids for task in view.tasks.by(node=node_id))
         self._service_ids = {task.service_id for task in tasks if not task.ended_ns} - {""}
         self._new_ids = (f"rehearsed{number:016}" for number in count())
-        self._wakes_ns: dict[str, int] = {}
+        self._wake_times_ns: dict[str, int] = {}
         self._visited_count = 0
 
     def run(self, request: DrainRequest) -> Outcome:
         self._start(request)
         self._advance_drains()  # the deadline may have passed already
-        due_ids, idle_count = self._service_ids, 0
+        due_ids, idle_rounds = self._service_ids, 0
         for number in range(_MAX_ROUNDS):
             for service_id in sorted(due_ids):
                 self._orchestrate(service_id)
@@ -106,14 +109,14 @@ class _Rehearsal:
                 self._run_tasks(service_id, number)
             has_advanced = self._advance_drains()
             changed_ids = self._publish_changes()
-            is_running = any(is_draining(self._nodes[node_id]) for node_id in self._node_ids)
-            if not is_running or self._visited_count > _MAX_VISITED_TASKS:
+            is_any_draining = any(is_draining(self._nodes[node_id]) for node_id in self._node_ids)
+            if not is_any_draining or self._visited_count > _MAX_VISITED_TASKS:
                 break
             now_ns = self._tx.now_ns + _ROUND_NS
             due_ids = changed_ids if changed_ids and not has_advanced else self._service_ids
-            idle_count = 0 if changed_ids or has_advanced else idle_count + 1
-            if idle_count > 1:
-                now_ns = max(now_ns, self._find_next_time_ns(idle_count))
+            idle_rounds = 0 if changed_ids or has_advanced else idle_rounds + 1
+            if idle_rounds > 1:
+                now_ns = max(now_ns, self._find_next_time_ns(idle_rounds))
             self._tx = Transaction(self._draft, now_ns)
         return self._outcome
 
@@ -137,7 +140,7 @@ class _Rehearsal:
         view = build_service_view(self._view, service_id, self._nodes)
         self._visited_count += len(view.tasks)
         plan = reconcile(view, tx.now_ns, self._new_ids.__next__)
-        self._wakes_ns[service_id] = plan.wake_ns
+        self._wake_times_ns[service_id] = plan.wake_ns
         apply_actions(tx, plan.actions)
         for task in tx.tasks.by(service=service_id):
             if task.status.State is TaskState.NEW:
@@ -168,7 +171,7 @@ class _Rehearsal:
             if state is TaskState.COMPLETE and not is_leaving:
                 state = TaskState.RUNNING  # otherwise a long job would run all of its tasks
             if state > TaskState.RUNNING and is_leaving:
-                self._outcome.stops.setdefault(task.id, self._describe_stop(task, number))
+                self._outcome.stops.setdefault(task.id, self._build_stop(task, number))
             if state > task.status.State and is_up(self._nodes.get(task.node_id)):
                 container = task.status.ContainerStatus or ContainerStatus()
                 status = TaskStatus(State=state, ContainerStatus=container)
@@ -176,7 +179,7 @@ class _Rehearsal:
                 if state > TaskState.RUNNING:
                     self._release_volumes(task)
 
-    def _describe_stop(self, task: Task, number: int) -> Stop:
+    def _build_stop(self, task: Task, number: int) -> Stop:
         slot = self._view.tasks.by(slot=slot_key(task.service_id, task.slot))
         drain = self._nodes[task.node_id].drain
         return Stop(
@@ -193,7 +196,7 @@ class _Rehearsal:
             if tasks := {id_: w for id_, w in publication.tasks.items() if id_ != task.id}:
                 publications[task.node_id] = replace(publication, tasks=tasks)
             self._tx.volumes.update(replace(volume, publications=publications))
-            self._scheduler.note_volume_change()
+            self._scheduler.on_volume_changed()
 
     def _advance_drains(self) -> bool:
         tx, has_advanced = self._tx, False
@@ -215,11 +218,11 @@ class _Rehearsal:
                 self._scheduler.remove_task(old)
         return service_ids
 
-    def _find_next_time_ns(self, idle_count: int) -> int:
+    def _find_next_time_ns(self, idle_rounds: int) -> int:
         """Return the time of the next timer or deadline."""
         drains = filter(None, (self._nodes[node_id].drain for node_id in self._node_ids))
         times_ns = [
             *(drain.deadline_ns for drain in drains if drain.state is DrainState.MOVING),
-            *(self._wakes_ns.values() if idle_count <= _MAX_IDLE_ROUNDS else ()),
+            *(self._wake_times_ns.values() if idle_rounds <= _MAX_IDLE_ROUNDS else ()),
         ]
         return min((time_ns for time_ns in times_ns if time_ns > self._tx.now_ns), default=0)

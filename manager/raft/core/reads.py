@@ -1,7 +1,7 @@
 """Linearizable reads with ReadIndex, on the leader (Raft thesis §6.4).
 
-A read is safe once each member of a quorum was still in the leader's term after the read began.
-With `thrifty_reads`, two rules save messages:
+A read is safe once a quorum has confirmed the leader's term after the read began.
+With `thrifty_reads`, two optimizations reduce the number of messages:
 
 - A follower that asks for a read index counts towards the quorum. It discards the reply if it has
   reached a later term, so accepting the reply proves as much as acknowledging a heartbeat.
@@ -24,7 +24,7 @@ def handle_read_index(state: RaftState, request: Message) -> None:
     if not state.has_committed_in_term():
         # Before this term's first commit, the commit index may be behind an earlier leader's.
         state.reads.before_first_commit.append(request)
-    elif is_only_voter(state) or _has_lease(state) or _is_quorum_with_reader(state, request):
+    elif is_only_voter(state) or _has_lease(state) or _is_quorum_with_requester(state, request):
         _respond(state, request, state.log.committed)
     else:
         _request_acks(state, state.reads.add(request, state.log.committed, state.id))
@@ -48,22 +48,22 @@ def handle_heartbeat_ack(state: RaftState, sender: int, context: bytes) -> None:
 
 
 def is_only_voter(state: RaftState) -> bool:
-    """Return whether this member alone is a quorum."""
+    """Return whether this member is the only voter, and thus a quorum by itself."""
     return state.tracker.is_singleton() and state.id in state.tracker.config.voters
 
 
-def _is_quorum_with_reader(state: RaftState, request: Message) -> bool:
+def _is_quorum_with_requester(state: RaftState, request: Message) -> bool:
     members = {state.id: True, request.sender: True}
-    return request.sender != state.id and _is_thrifty_quorum(state, members)
+    return request.sender != state.id and _may_use_thrifty_quorum(state, members)
 
 
-def _is_thrifty_quorum(state: RaftState, members: dict[int, bool]) -> bool:
+def _may_use_thrifty_quorum(state: RaftState, members: dict[int, bool]) -> bool:
     return state.config.thrifty_reads and state.tracker.tally_votes(members) is VoteResult.WON
 
 
 def _request_acks(state: RaftState, context: bytes) -> None:
     quorum = state.reads.last_quorum
-    if not _is_thrifty_quorum(state, quorum):
+    if not _may_use_thrifty_quorum(state, quorum):
         broadcast_heartbeat(state, context)
         return
     for id_ in state.tracker.ids:

@@ -1,8 +1,8 @@
 """Canary analysis: run a rollout's smoke test, Prometheus checks and webhook.
 
-Each step of a rollout sends a percentage of the traffic, its share, to the canary for some time.
-The checks run periodically during that time. A failed check fails the rollout; an inconclusive
-check pauses it.
+Each rollout step sends a percentage of the traffic (the canary weight, `Rollout.share`) to the
+canary. The checks run periodically during the step. A failed check fails the rollout; an
+inconclusive check pauses it.
 """
 
 from __future__ import annotations
@@ -59,13 +59,13 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-_ALL_TRAFFIC_PERCENT = 100
+_FULL_WEIGHT = 100
 PASSED = Verdict()
 _SMOKE_POLL_S = 0.5
 
 
 class AnalysisLoop:
-    """Runs the checks of rollouts at their interval."""
+    """Runs each rollout's checks at its analysis interval."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class AnalysisLoop:
         self._metrics_provider = metrics_provider
         self._connections = connections
         self._check_results = check_results
-        self._due_s: dict[str, float] = {}
+        self._next_run_s: dict[str, float] = {}
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
@@ -97,13 +97,15 @@ class AnalysisLoop:
             # may take a long time.
             and (may_fail_on_checks(rollout) if rollout.is_global else is_monitored(rollout))
         ]
-        self._due_s = {service_id: self._due_s.get(service_id, 0.0) for service_id in service_ids}
+        self._next_run_s = {
+            service_id: self._next_run_s.get(service_id, 0.0) for service_id in service_ids
+        }
 
     def on_event(self, event: StoreEvent) -> None:
-        """Make a rollout due immediately if its state or its analysis settings have changed."""
+        """Schedule an immediate analysis if a rollout's state or analysis settings have changed."""
         old, new = event.old, event.object
         if old is not None and (old.since_ns, old.analysis) != (new.since_ns, new.analysis):
-            self._due_s.pop(new.id, None)
+            self._next_run_s.pop(new.id, None)
             for name in result_names(old) - result_names(new):
                 self._check_results.discard(new, name)
         self.resync(self._store.view())
@@ -111,20 +113,22 @@ class AnalysisLoop:
     async def reconcile(self) -> float:
         """Run the analyses that are due; return the seconds until the next one."""
         now_s = self._clock.now_s()
-        due = [service_id for service_id, due_s in self._due_s.items() if due_s <= now_s]
+        due = [service_id for service_id, due_s in self._next_run_s.items() if due_s <= now_s]
         await asyncio.gather(*map(self._analyse, due))
-        return min(self._due_s.values(), default=NEVER) - self._clock.now_s()
+        return min(self._next_run_s.values(), default=NEVER) - self._clock.now_s()
 
     async def _analyse(self, service_id: str) -> None:
         view = self._store.view()
         rollout = view.rollouts.get(service_id)
         if rollout is None or rollout.analysis is None:
             return  # the rollout has changed since it was scheduled
-        self._due_s[service_id] = self._clock.now_s() + rollout.analysis.interval_ns / SECOND_NS
+        self._next_run_s[service_id] = (
+            self._clock.now_s() + rollout.analysis.interval_ns / SECOND_NS
+        )
         try:
             verdict = await self._evaluate(view, rollout, rollout.analysis)
             if verdict is None:
-                self._due_s[service_id] = self._clock.now_s() + _SMOKE_POLL_S
+                self._next_run_s[service_id] = self._clock.now_s() + _SMOKE_POLL_S
                 return
             if reason := verdict.failure or verdict.inconclusive:
                 log.warning("rollout.analysed", service_id=service_id, why=sanitize_line(reason))
@@ -190,12 +194,12 @@ class AnalysisLoop:
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
     ) -> CheckOutcome:
         name = result_name(check)
-        if rollout.share == _ALL_TRAFFIC_PERCENT and uses_stable(check):
+        if rollout.share == _FULL_WEIGHT and uses_stable(check):
             return build_skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.require(rollout.id)
         canary_tasks, stable_tasks = (
-            [task for task in side if is_member(task)]
-            for side in split_canary_and_stable(view, service)
+            [task for task in tasks if is_member(task)]
+            for tasks in split_canary_and_stable(view, service)
         )
         values = []
         for query in (check.left, check.right):

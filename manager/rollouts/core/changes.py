@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.canaries import list_rollout_nodes
 from manager.orchestrator.core.dirty import SideClassifier, differs_beyond_versions, is_dirty
-from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
+from manager.orchestrator.core.kept_secrets import keeps_secrets, with_canary_secrets
 from manager.orchestrator.core.reload_planning import is_reload
 from manager.rollouts.core.history import with_result
 from manager.rollouts.core.machine import Verdict, apply_analysis
@@ -31,9 +31,9 @@ from manager.state.queries.compatibility import is_withheld
 from manager.state.queries.revisions import get_revision, record_revision, revisions_of
 from manager.state.queries.rollouts import (
     active_rollout,
-    as_revision,
     describe,
     is_halted,
+    service_at_revision,
     stable_service,
 )
 from manager.state.queries.secret_versions import describe_older_versions
@@ -80,7 +80,7 @@ def record_service_change(
 def _copy_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
     """Copy a superseded rollout's secret rotation to the stable side, so it survives an abort."""
     revision = get_revision(tx, after, stable)
-    spec = with_rotations_of(tx, before.spec, revision.spec)
+    spec = with_canary_secrets(tx, before.spec, revision.spec)
     if spec != revision.spec and differs_beyond_versions(after.spec, spec):
         # Use a negative spec version, which cannot collide with the service's own spec versions.
         tx.revisions.update(replace(revision, spec=spec, spec_version=-after.spec_version))
@@ -213,7 +213,7 @@ def _stop_discarded_tasks(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState
 ) -> None:
     """Stop the stable tasks of a completed rollout, or the canary tasks of an aborted one."""
-    canary = as_revision(service, get_revision(tx, service, rollout.canary))
+    canary = service_at_revision(service, get_revision(tx, service, rollout.canary))
     canary_tasks, stable_tasks = split_canary_and_stable(tx, canary)
     tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:

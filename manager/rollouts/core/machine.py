@@ -24,7 +24,7 @@ from manager.state.queries.rollouts import desired_canaries, is_kept_for_inspect
 from skep.api.errors import Conflict
 from skep.process.printable import sanitize_line
 
-_REQUESTS_POLL_NS = 500_000_000
+_POLL_INTERVAL_NS = 500_000_000
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
@@ -102,11 +102,11 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
 def _resume_if_enough_requests(
     rollout: Rollout, verdict: Verdict, now_ns: int
 ) -> tuple[Rollout, int]:
-    """With `resume=auto`, resume a rollout paused for lack of requests once it has enough."""
-    if not rollouts.lacks_requests(rollout) or not _auto_resumes(rollout):
+    """Resume a rollout paused for too few requests once enough arrive, if `resume=auto`."""
+    if not rollouts.has_too_few_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
-        return rollout, now_ns + _REQUESTS_POLL_NS
+        return rollout, now_ns + _POLL_INTERVAL_NS
     return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns
 
 
@@ -127,7 +127,7 @@ def _wait_for_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tup
 
 
 def is_monitored(rollout: Rollout) -> bool:
-    """Return whether the rollout is holding, baking, or paused without a failed canary."""
+    """Return whether the rollout is holding, baking, or paused but not by a failure."""
     if rollout.state is RolloutState.PAUSED:
         return not is_kept_for_inspection(rollout)
     return rollout.state in (RolloutState.HOLDING, RolloutState.BAKING)
@@ -136,7 +136,7 @@ def is_monitored(rollout: Rollout) -> bool:
 def may_fail_on_checks(rollout: Rollout) -> bool:
     """Return whether a failed check can fail the rollout in its current state.
 
-    This is the case while it is monitored, and while a step starts and the canary has traffic.
+    This is true while it is monitored, and while a step is starting if the canary has traffic.
     """
     return is_monitored(rollout) or (rollout.state is RolloutState.STARTING and rollout.share > 0)
 
@@ -144,8 +144,8 @@ def may_fail_on_checks(rollout: Rollout) -> bool:
 def needs_smoke_test(rollout: Rollout) -> bool:
     """Return whether the rollout has a smoke test, and this attempt has not yet passed it."""
     has_test = rollout.analysis is not None and bool(rollout.analysis.smoke)
-    is_passed = rollout.checked_ns > 0 and rollout.checked_ns >= rollout.attempt_started_ns
-    return has_test and rollout.step == 0 and not is_passed
+    has_passed = rollout.checked_ns > 0 and rollout.checked_ns >= rollout.attempt_started_ns
+    return has_test and rollout.step == 0 and not has_passed
 
 
 def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
@@ -158,13 +158,13 @@ def _advance_starting(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tupl
         return advance(holding, counts, now_ns)
     due_ns = rollout.since_ns + rollout.deadline_ns
     if now_ns < due_ns:
-        return _raise_global_share(rollout, counts), due_ns
+        return _increase_global_share(rollout, counts), due_ns
     desired = desired_canaries(rollout, counts.replicas)
     reason = f"only {counts.ready} of {desired} new tasks became ready in time"
     return _fail(rollout, reason, now_ns), 0
 
 
-def _raise_global_share(rollout: Rollout, counts: TaskCounts) -> Rollout:
+def _increase_global_share(rollout: Rollout, counts: TaskCounts) -> Rollout:
     """Raise the canary weight of a global service as nodes switch to the canary version.
 
     Otherwise the remaining stable nodes would be overloaded.
@@ -189,7 +189,7 @@ def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
         return rollout
     if rollout.state is RolloutState.PAUSED:
         return _apply_analysis_while_paused(rollout, verdict, now_ns)
-    if now_ns < _end_ns(rollout) or verdict.is_pending:
+    if now_ns < _step_end_ns(rollout) or verdict.is_pending:
         return rollout
     if verdict.inconclusive and (verdict.is_smoke_test_inconclusive or not _is_at_gate(rollout)):
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=verdict.inconclusive)
@@ -198,9 +198,9 @@ def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
 
 def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
     if rollouts.is_planned_pause(rollout):
-        reason = rollouts.pause_reason_with_note(rollout, verdict.inconclusive)
+        reason = rollouts.format_pause_reason(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
-    should_resume = _auto_resumes(rollout) and not rollouts.lacks_requests(rollout)
+    should_resume = _auto_resumes(rollout) and not rollouts.has_too_few_requests(rollout)
     # Restart the step, as `resume` does: the period without data was not evaluated.
     return (
         _enter_state(rollout, RolloutState.STARTING, now_ns)
@@ -214,8 +214,8 @@ def _is_at_gate(rollout: Rollout) -> bool:
     return step.hold_ns is None and step.share < FULL_SHARE
 
 
-def _end_ns(rollout: Rollout) -> int:
-    """Return the end of a step, or of the bake time."""
+def _step_end_ns(rollout: Rollout) -> int:
+    """Return the time at which the current step or the bake period ends."""
     if rollout.state is RolloutState.BAKING:
         return rollout.since_ns + rollout.bake_ns
     return rollout.since_ns + (rollout.steps[rollout.step].hold_ns or 0)
@@ -224,11 +224,11 @@ def _end_ns(rollout: Rollout) -> int:
 def _awaits_analysis(rollout: Rollout) -> bool:
     """Return whether the final analysis of the step is still missing."""
     is_required = rollout.analysis is not None and rollout.analysis.is_required
-    return is_required and rollout.checked_ns < _end_ns(rollout)
+    return is_required and rollout.checked_ns < _step_end_ns(rollout)
 
 
 def _advance_baking(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
-    due_ns = _end_ns(rollout)
+    due_ns = _step_end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
     if transition := _wait_for_requests(rollout, counts.requests, now_ns):
@@ -248,7 +248,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
         return _wait_for_smoke_test(rollout, now_ns)
     if step.hold_ns is None:
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=_gate_reason(rollout)), 0
-    due_ns = _end_ns(rollout)
+    due_ns = _step_end_ns(rollout)
     if now_ns < due_ns:
         return rollout, due_ns
     next_rollout = (
@@ -259,7 +259,7 @@ def _advance_holding(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple
 
 def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
     """Return whether a timed step, or the bake time, has elapsed."""
-    if rollouts.lacks_requests(rollout):
+    if rollouts.has_too_few_requests(rollout):
         return True
     step = rollout.steps[rollout.step]
     is_timed = (
@@ -267,7 +267,7 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
         and step.hold_ns is not None
         and step.share < FULL_SHARE
     )
-    return (is_timed or rollout.state is RolloutState.BAKING) and now_ns >= _end_ns(rollout)
+    return (is_timed or rollout.state is RolloutState.BAKING) and now_ns >= _step_end_ns(rollout)
 
 
 def _wait_for_requests(
@@ -277,21 +277,21 @@ def _wait_for_requests(
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns), 0
     if verdict.is_pending:
-        return rollout, now_ns + _REQUESTS_POLL_NS
-    if verdict.inconclusive and now_ns >= _end_ns(rollout) + rollout.deadline_ns:
+        return rollout, now_ns + _POLL_INTERVAL_NS
+    if verdict.inconclusive and now_ns >= _step_end_ns(rollout) + rollout.deadline_ns:
         reason = f"{rollouts.TOO_FEW_REQUESTS} {verdict.inconclusive}"
         return _enter_state(rollout, RolloutState.PAUSED, now_ns, reason=reason), 0
     if verdict.inconclusive:
         reason = f"{rollouts.WAITING_FOR_REQUESTS} {verdict.inconclusive}"
         waiting = rollout if reason == rollout.reason else replace(rollout, reason=reason)
-        return waiting, now_ns + _REQUESTS_POLL_NS
+        return waiting, now_ns + _POLL_INTERVAL_NS
     if rollout.reason.startswith(rollouts.WAITING_FOR_REQUESTS) and _awaits_analysis(rollout):
         return replace(rollout, reason=""), 0
     return None
 
 
 def _wait_for_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
-    due_ns = _end_ns(rollout) + rollout.deadline_ns
+    due_ns = _step_end_ns(rollout) + rollout.deadline_ns
     if now_ns < due_ns:
         return rollout, due_ns
     return _fail(rollout, "the smoke test did not complete in time", now_ns), 0

@@ -27,10 +27,11 @@ from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest, RunTask
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
 from skep.process.times import to_api_time
 
-# Labels to strip: they would route requests to the task, make it wait for a port, or bind its slot.
+# Replica labels are stripped, because they would route requests to the task, make it wait for a
+# port, or pin its slot to a node.
 _REPLICA_LABELS: Final = (HTTP.prefix, STATEFUL.name, "traefik.")
 # Disable logging: the output may be a database dump or a secret, meant only for the client.
-_NO_LOG: Final = Driver(Name="none")
+_NONE_LOG_DRIVER: Final = Driver(Name="none")
 _RELEASES_WITHOUT_STDIN_EOF: Final = ("0.1.", "0.2.", "0.3.")
 
 
@@ -43,8 +44,8 @@ def check_request(request: OneOffRequest) -> None:
         raise InvalidArgument("each variable must have the form NAME=VALUE")
     if request.WorkingDir and not request.WorkingDir.startswith("/"):
         raise InvalidArgument(f"the working directory {request.WorkingDir!r} is not absolute")
-    words = (*request.Cmd, *request.Entrypoint, *request.Env, request.User, request.WorkingDir)
-    if any("\0" in word for word in words):
+    strings = (*request.Cmd, *request.Entrypoint, *request.Env, request.User, request.WorkingDir)
+    if any("\0" in word for word in strings):
         raise InvalidArgument("the command or a variable contains a NUL character")
     if max(request.ConsoleSize or (0,)) > 0xFFFF:
         raise InvalidArgument("a terminal has at most 65535 rows and columns")
@@ -77,7 +78,7 @@ def build_one_off(
         node_id=position.node_id,
         desired_state=TaskState.READY,
         status=TaskStatus(Timestamp=to_api_time(now_ns), State=TaskState.NEW, Message="created"),
-        log_driver=_NO_LOG,
+        log_driver=_NONE_LOG_DRIVER,
         one_off=OneOff(),
     )
 
@@ -119,18 +120,21 @@ def _build_spec(service: Service, request: OneOffRequest) -> TaskSpec:
         Networks=[
             replace(network, Aliases=[]) for network in template.Networks or service.spec.Networks
         ],
-        LogDriver=_NO_LOG,
+        LogDriver=_NONE_LOG_DRIVER,
     )
 
 
 def _build_container(container: ContainerSpec, request: OneOffRequest) -> ContainerSpec:
     overrides = dict(entry.split("=", 1) for entry in request.Env)
-    kept = [entry for entry in container.Env if entry.partition("=")[0] not in overrides]
+    inherited_env = [entry for entry in container.Env if entry.partition("=")[0] not in overrides]
     return replace(
         container,
         Command=request.Entrypoint or container.Command,
         Args=request.Cmd,
-        Env=[*kept, *(_escape(f"{name}={value}") for name, value in overrides.items())],
+        Env=[
+            *inherited_env,
+            *(_escape_template(f"{name}={value}") for name, value in overrides.items()),
+        ],
         User=request.User or container.User,
         Dir=request.WorkingDir or container.Dir,
         TTY=request.Tty,
@@ -141,7 +145,7 @@ def _build_container(container: ContainerSpec, request: OneOffRequest) -> Contai
     )
 
 
-def _escape(text: str) -> str:
+def _escape_template(text: str) -> str:
     """Escape Go template delimiters, so that the text is taken literally."""
     return text.replace("{{", '{{"{{"}}')
 
@@ -167,9 +171,9 @@ def _get_exit_code(task: Task) -> int | None:
 
 
 def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
-    """Return a one-off task as it should be stored; None to delete it.
+    """Return a one-off task, marked to stop if necessary; None if it should be deleted.
 
-    A task stopped by the managers is kept until its client is gone, so that it can read the reason.
+    A task stopped by the managers is kept while its client is there to read the stop reason.
     """
     if is_abandoned or task.desired_state is TaskState.REMOVE:
         return None if _may_delete(view, task) else replace(task, desired_state=TaskState.REMOVE)
@@ -182,7 +186,8 @@ def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
 def _may_delete(view: View, task: Task) -> bool:
     """Return whether a task can be deleted without waiting for a status report from its node.
 
-    A lost node removes the container when it reconnects. Only tasks with cluster volumes wait.
+    A node that is down removes the container when it reconnects, so its tasks are deleted at once
+    unless they use cluster volumes.
     """
     if not TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING:
         return True

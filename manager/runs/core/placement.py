@@ -1,4 +1,4 @@
-"""Choose the slot and the node of a one-off task, so that it sees the data of its service."""
+"""Choose the slot and the node of a one-off task, so that it mounts its service's data."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _STARTED_STATES = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE, Ta
 
 
 class Position(Struct, frozen=True):
-    """Where a task runs: API slot number, node ("" for any), and labels for claimed volumes."""
+    """A task's placement: API slot number, node ("" for any), and labels for claimed volumes."""
 
     slot: int = 0
     node_id: str = ""
@@ -48,16 +48,16 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
     slot_text = suffix if is_slot else ""
     slot = None if is_global(service) else _choose_slot(tx, service, slot_text, tasks)
     started = [task for task in tasks if _has_started(task) and slot in (None, task.api_slot)]
-    started.sort(key=lambda task: _rank(tx, task))
+    started.sort(key=lambda task: _task_sort_key(tx, task))
     if slot is None:
         slot = started[0].api_slot if started else int(service.spec.Mode.Replicated is not None)
     position = _locate_claimed_data(tx, service, slot)
     if named_node is not None:
-        _check_has_data(tx, service, slot, named_node, position, started)
+        _check_node_has_data(tx, service, slot, named_node, position, started)
         position = position or Position(slot, named_node.id)
     position = position or _locate_unclaimed_data(tx, service, slot, started)
     if position is not None:
-        return _require_node(tx, service, position)
+        return _require_active_node(tx, service, position)
     for task in started:
         node = tx.nodes.get(task.node_id)
         if node is not None and is_schedulable(node) and meets_constraints(service, node):
@@ -66,21 +66,21 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
 
 
 def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> Position | None:
-    """Locate a slot's claimed data. Errors: Conflict if that data is on several nodes."""
-    user = get_service_user(tx, service)
-    home = Home() if user is None else find_home(tx, user.in_slot(slot))
-    if not home.claims:
+    """Locate a slot's claimed volumes, if any. Errors: Conflict if they are on several nodes."""
+    volume_user = get_service_user(tx, service)
+    pinning = Home() if volume_user is None else find_home(tx, volume_user.in_slot(slot))
+    if not pinning.claims:
         return None
-    if home.node_id == NO_NODE:
-        raise Conflict(f"service {service.spec.Name} {explain_split(tx, home.claims)}")
-    volumes = dict.fromkeys(volume for claim in home.claims for volume in claim.volumes)
-    return Position(slot, home.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
+    if pinning.node_id == NO_NODE:
+        raise Conflict(f"service {service.spec.Name} {explain_split(tx, pinning.claims)}")
+    volumes = dict.fromkeys(volume for claim in pinning.claims for volume in claim.volumes)
+    return Position(slot, pinning.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
 
 
 def _locate_unclaimed_data(
     tx: Transaction, service: Service, slot: int, started: list[Task]
 ) -> Position | None:
-    """Return the node that holds the service's unclaimed data; None if any node will do.
+    """Locate the service's unclaimed volumes or writable bind mounts; None if any node will do.
 
     Errors:  Conflict if several nodes have a volume, and no task shows which one is in use.
     """
@@ -104,7 +104,7 @@ def _locate_unclaimed_data(
     return None
 
 
-def _check_has_data(
+def _check_node_has_data(
     tx: Transaction,
     service: Service,
     slot: int,
@@ -162,8 +162,8 @@ def _find_node(tx: Transaction, service: Service, ref: str) -> Node:
 def _list_node_volumes(service: Service, slot: int) -> list[VolumeMount]:
     """Return the volumes that may differ between nodes, the writable ones first."""
     mounts = list_service_mounts(service, slot)
-    on_nodes = (m for m in mounts if m.storage in (VolumeStorage.LOCAL, VolumeStorage.PLUGIN))
-    return sorted(on_nodes, key=lambda mount: not mount.is_writable)
+    node_volumes = (m for m in mounts if m.storage in (VolumeStorage.LOCAL, VolumeStorage.PLUGIN))
+    return sorted(node_volumes, key=lambda mount: not mount.is_writable)
 
 
 def _has_writable_bind_mount(service: Service) -> bool:
@@ -183,15 +183,15 @@ def _is_running(tx: Transaction, task: Task) -> bool:
     return is_live and is_up(tx.nodes.get(task.node_id))
 
 
-def _rank(tx: Transaction, task: Task) -> tuple[int, int, int]:
+def _task_sort_key(tx: Transaction, task: Task) -> tuple[int, int, int]:
     """Return a sort key: running tasks by slot, oldest first; then other tasks, newest first."""
     if _is_running(tx, task):
         return 0, task.slot, task.meta.created_ns
     return 1, 0, -task.meta.created_ns
 
 
-def _require_node(tx: Transaction, service: Service, position: Position) -> Position:
-    """Return a position if its node accepts tasks. Errors: Conflict."""
+def _require_active_node(tx: Transaction, service: Service, position: Position) -> Position:
+    """Return `position` unchanged if its node accepts tasks. Errors: Conflict."""
     node = tx.nodes.get(position.node_id)
     if node is None:
         name, problem = position.node_id, "has left the swarm"

@@ -1,4 +1,4 @@
-"""Keep new tasks away from nodes that are cut off from their networks."""
+"""Keep new tasks off nodes that are cut off (partitioned) from the tasks' overlay networks."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from skep.api.types.tasks import TaskState
 
 
 class CutOffNodes(Struct, frozen=True, kw_only=True):
-    """The ids of the nodes whose tunnels are broken; `manager.health` decides which they are.
+    """The ids of the nodes with broken overlay tunnels, as determined by `manager.health`.
 
     encrypted_node_ids:  the nodes that are cut off from the networks in `encrypted_network_ids`.
     """
@@ -31,7 +31,7 @@ class CutOffNodes(Struct, frozen=True, kw_only=True):
         return self.node_ids if has_overlay_address(task) else frozenset()
 
 
-NONE_CUT_OFF: Final = CutOffNodes()
+NO_CUT_OFF_NODES: Final = CutOffNodes()
 
 
 def select_avoided_nodes(
@@ -57,5 +57,5 @@ def select_avoided_nodes(
 
 
 def has_overlay_address(task: Task) -> bool:
-    """Return whether a task depends on the tunnels between nodes."""
+    """Return whether a task has an overlay address, and so needs the tunnels between nodes."""
     return any(network.addresses for network in task.networks)

@@ -1,7 +1,7 @@
 """Node filters, one class each, with the messages that `docker service ps` shows.
 
 A static filter has the same result for all tasks of a service until the node itself changes. The
-other filters depend on the tasks that the node has.
+other filters depend on the tasks that are assigned to the node.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ class Filter:
 
     is_static: ClassVar[bool]
     reason: ClassVar[str]
-    """The message; {nodes} is the number of nodes that it excludes."""
+    """The message template; {nodes} is the number of nodes that the filter excludes."""
 
     def __init__(self, fits: NodePredicate, *, is_enabled: bool) -> None:
         self.fits = fits
         self.is_enabled = is_enabled
 
     def explain(self, node_count: int) -> str:
-        """Return the message that explains why this number of nodes was excluded."""
+        """Return the message that explains why `node_count` nodes were excluded."""
         return self.reason.format(nodes=_format_nodes(node_count))
 
 
@@ -153,7 +153,8 @@ class PlatformFilter(Filter):
         platforms = requirements.platforms
         super().__init__(
             lambda info: any(
-                _runs_on(platform, info.node.description.Platform) for platform in platforms
+                _matches_platform(platform, info.node.description.Platform)
+                for platform in platforms
             ),
             is_enabled=bool(platforms),
         )
@@ -213,7 +214,7 @@ class VolumeStateFilter(Filter):
         super().__init__(fits, is_enabled=True)
 
     def explain(self, node_count: int) -> str:
-        """Return the message, with the causes."""
+        """Return the message, followed by the reasons why the volumes are unavailable."""
         causes = sorted({*self._causes.values()} - {""})[:_MAX_VOLUME_CAUSES]
         return f"{super().explain(node_count)}: {', or '.join(causes)}"
 
@@ -233,7 +234,7 @@ def mentions_cut_off_node(explanation: str) -> bool:
     return CutOffFilter.reason.partition("{")[0] in explanation
 
 
-def is_lack_of_room(explanation: str) -> bool:
+def mentions_lack_of_capacity(explanation: str) -> bool:
     """Return whether the scheduler's explanation cites a lack of capacity on some node."""
     filters = (ResourceFilter, HostPortFilter, MaxReplicasFilter, VolumeStateFilter)
     return any(kind.reason.partition("{")[0] in explanation for kind in filters)
@@ -256,12 +257,13 @@ def _has_plugin(info: NodeInfo, kind: str, name: str) -> bool:
     return kind == "Log" and not any(plugin_kind == "Log" for plugin_kind, _ in info.plugins)
 
 
-def _runs_on(required: Platform, actual: Platform) -> bool:
+def _matches_platform(required: Platform, actual: Platform) -> bool:
     return required.OS in ("", actual.OS) and (
         not required.Architecture
-        or _architecture(required.Architecture) == _architecture(actual.Architecture)
+        or _normalize_architecture(required.Architecture)
+        == _normalize_architecture(actual.Architecture)
     )
 
 
-def _architecture(name: str) -> str:
+def _normalize_architecture(name: str) -> str:
     return _ARCHITECTURES.get(name, name)

@@ -12,7 +12,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from skep.api.labels.host_access import list_privileges
 from skep.api.labels.publish_address import list_host_mode_subnets
-from skep.api.labels.tasks import required_task_version
+from skep.api.labels.tasks import get_min_wire_version
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL
 from skep.api.types.claims import list_claimable_volumes
 from skep.api.types.cluster_networks import PortConfig, PublishMode
@@ -95,7 +95,7 @@ def build_requirements(task: Task, scope_constraints: tuple[Constraint, ...] = (
         needs_cluster_volume=any(mount.Type == "cluster" for mount in mounts),
         preferences=list_spread_labels(placement),
         privileges=list_privileges(task.service_labels),
-        wire_version=required_task_version(spec, task.service_labels),
+        wire_version=get_min_wire_version(spec, task.service_labels),
         binds_address=any(subnets is not None for subnets in host_mode_subnets),
         writes_volume=bool(mounts and list_claimable_volumes(mounts)),
         scope_constraints=scope_constraints,

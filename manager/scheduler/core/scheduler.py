@@ -13,7 +13,7 @@ from functools import partial
 
 from manager.scheduler.core.cluster_view import ClusterView
 from manager.scheduler.core.constraint import Constraint
-from manager.scheduler.core.cut_off import NONE_CUT_OFF, CutOffNodes, select_avoided_nodes
+from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes, select_avoided_nodes
 from manager.scheduler.core.filters import CutOffFilter, Filter, VolumeStateFilter
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.pending import PendingTasks
@@ -41,7 +41,7 @@ _MIN_BATCH_SIZE = 512
 _MAX_REPLACEMENTS = 100
 """Larger batches are not searched for replaced tasks: updates rarely replace so many at once."""
 
-_MAX_CACHED_SPECS = 20_000
+_MAX_CACHED_REQUIREMENTS = 20_000
 _MAX_REASON_LENGTH = 500
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 
@@ -70,12 +70,12 @@ def _is_replacement(new: Task, old: Task) -> bool:
 
 
 class Scheduler:
-    """Nodes with their tasks, and tasks that wait for a node.
+    """Tracks the nodes and their tasks, and assigns pending tasks to nodes.
 
     `get_slot_tasks` returns all tasks in the slot of a task. When a replacement is placed, the
     tasks that it replaces are not counted, since they will stop once it is running.
-    `get_scope_constraints` is called once per spec, and cached until `forget_requirements`.
-    `explain_volumes` returns why a task cannot have its cluster volumes on a node, or "".
+    `get_scope_constraints` is called once per spec, and cached until `invalidate_requirements`.
+    `explain_volumes` returns why a task's cluster volumes are unavailable on a node, or "".
     `list_data_nodes` returns the ids of the nodes that have a task's volumes, the best first.
     `find_image_nodes` returns the ids of the nodes that probably have a task's image.
     """
@@ -97,7 +97,7 @@ class Scheduler:
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
         self._is_retry_due = False
-        self._cut_off = NONE_CUT_OFF
+        self._cut_off = NO_CUT_OFF_NODES
         self._errors: dict[str, Exception] = {}
 
     @property
@@ -120,12 +120,12 @@ class Scheduler:
         version_count, task_count = self._pending.count_unschedulable()
         return version_count * len(self._view) + task_count
 
-    def forget_requirements(self) -> None:
+    def invalidate_requirements(self) -> None:
         """Invalidate the cached requirements, after the access policy has changed."""
         self._requirements.clear()
         self._request_retry()
 
-    def note_volume_change(self) -> None:
+    def on_volume_changed(self) -> None:
         """Try the unschedulable tasks again, after a cluster volume has changed."""
         self._request_retry()
 
@@ -179,7 +179,7 @@ class Scheduler:
     def schedule(self, now_ns: int, *, may_retry: bool = True) -> Iterator[list[Decision]]:
         """Yield decisions in batches, with services taking turns, until no task can be placed.
 
-        A batch concerns one service and about 500 tasks, more on a large cluster. Services take
+        A batch holds about 500 tasks of one service, or more on a large cluster. Services take
         turns so that they share scarce resources. A task without a suitable node is returned once,
         and tried again when a node changes or a task releases resources, unless `may_retry` is off.
         """
@@ -261,11 +261,13 @@ class Scheduler:
             extra = (*extra, CutOffFilter(avoided_ids))
         if not requirements.writes_volume:
             return place_tasks(task_ids, requirements, tree, load, view.infos, {}, *extra)
-        preferred, waits = self._find_preferred_nodes(task_ids, FilterPipeline(requirements))
+        preferred, waiting_decisions = self._find_preferred_nodes(
+            task_ids, FilterPipeline(requirements)
+        )
         # Tasks with data go first, so that the others do not take their nodes.
         task_ids = sorted(preferred, key=lambda task_id: not preferred[task_id])
         decisions = place_tasks(task_ids, requirements, tree, load, view.infos, preferred, *extra)
-        return [*decisions, *waits]
+        return [*decisions, *waiting_decisions]
 
     def _select_avoided_nodes(
         self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
@@ -292,14 +294,14 @@ class Scheduler:
         self, task_ids: Sequence[str], pipeline: FilterPipeline
     ) -> tuple[dict[str, list[NodeInfo]], list[Unschedulable]]:
         """Return the preferred nodes by task id, and separately the tasks that must wait."""
-        preferred, waits = {}, []
+        preferred, waiting_decisions = {}, []
         for task in filter(None, map(self._pending.task, task_ids)):
             infos = [*filter(None, map(self._view.info, self._list_data_nodes(task)))]
             if reason := infos and self._explain_wait(task, infos[0], pipeline):
-                waits.append(Unschedulable(task.id, reason))
+                waiting_decisions.append(Unschedulable(task.id, reason))
             else:
                 preferred[task.id] = infos
-        return preferred, waits
+        return preferred, waiting_decisions
 
     def _explain_wait(self, task: Task, info: NodeInfo, pipeline: FilterPipeline) -> str:
         """Return why the node with a task's data is temporarily unable to run it; "" otherwise."""
@@ -348,7 +350,7 @@ class Scheduler:
             confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))
             for task in tasks
         ]
-        decisions = self._retry_in_place(decisions)
+        decisions = self._retry_with_shared_reservation(decisions)
         self._record_assignments(version, decisions)
         if any(isinstance(decision, Unschedulable) for decision in decisions):
             self._pending.mark_unschedulable(version)
@@ -366,7 +368,7 @@ class Scheduler:
         decisions = (
             self._keep_in_place(sample, task_ids)
             or self._place_pull_retries(sample, task_ids, now_ns)
-            or self._retry_in_place(self._place(sample, task_ids, now_ns))
+            or self._retry_with_shared_reservation(self._place(sample, task_ids, now_ns))
         )
         self._record_assignments(version, decisions)
         decisions.sort(key=lambda decision: isinstance(decision, Unschedulable))
@@ -377,7 +379,7 @@ class Scheduler:
             remaining_ids = [
                 task_id for task_id in self._pending.unassigned(version) if task_id not in decided
             ]
-            remaining = self._retry_in_place(
+            remaining = self._retry_with_shared_reservation(
                 [Unschedulable(task_id, last.reason) for task_id in remaining_ids]
             )
             self._record_assignments(version, remaining)
@@ -385,7 +387,7 @@ class Scheduler:
         return decisions
 
     def _keep_in_place(self, sample: Task, task_ids: list[str]) -> list[Decision]:
-        """Keep tasks on their slot's node if it is full, by sharing the slot's reservation.
+        """Keep tasks on their slot's node even if it is full, by sharing the slot's reservation.
 
         They would otherwise be moved away from their volumes, or use another slot's capacity.
         """
@@ -397,7 +399,7 @@ class Scheduler:
     def _place_pull_retries(self, sample: Task, task_ids: list[str], now_ns: int) -> list[Decision]:
         """Place retries of failed pulls on a node with the image, or else on any untried node.
 
-        Tasks that fit on neither are left to the usual placement, and so are tasks with data.
+        Tasks that fit on no such node, and tasks with volume data, are scheduled normally.
         """
         retry_ids: list[str] = []
         failed: set[str] = set()
@@ -413,7 +415,7 @@ class Scheduler:
                 return [decision for decision in decisions if isinstance(decision, Assignment)]
         return []
 
-    def _retry_in_place(self, decisions: list[Decision]) -> list[Decision]:
+    def _retry_with_shared_reservation(self, decisions: list[Decision]) -> list[Decision]:
         return [
             (
                 isinstance(decision, Unschedulable)
@@ -480,7 +482,7 @@ class Scheduler:
         version = (task.service_id, task.spec_version)
         requirements = self._requirements.get(version)
         if requirements is None:
-            if len(self._requirements) >= _MAX_CACHED_SPECS:
+            if len(self._requirements) >= _MAX_CACHED_REQUIREMENTS:
                 self._requirements.clear()
             requirements = build_requirements(task, self._get_scope_constraints(task))
             self._requirements[version] = requirements

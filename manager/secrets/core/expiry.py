@@ -19,7 +19,7 @@ from cryptography import x509
 from msgspec import Struct
 
 from manager.gateway.core.certificate_secrets import format_time
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
@@ -114,7 +114,7 @@ def describe_expired_references(tx: Transaction, spec: TaskSpec) -> list[str]:
     """Return a warning for each expired secret or config of a task spec."""
     return [
         warning
-        for version_id in dict.fromkeys(secret_and_config_ids(spec))
+        for version_id in dict.fromkeys(list_secret_and_config_ids(spec))
         if (version := tx.secrets.get(version_id) or tx.configs.get(version_id))
         for warning in describe_expired(version, tx.now_ns)
     ]

@@ -22,7 +22,7 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.secrets.core.usage import is_active, list_services_using
 from manager.state.core.query import View
-from manager.state.core.secret_references import uses_any
+from manager.state.core.secret_references import references_any
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -34,9 +34,9 @@ from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import MINUTE_NS, SECOND_NS
 
-OBSTACLE_TIMEOUT_NS: Final = 30 * SECOND_NS
+BLOCKED_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long an update may stall for a known reason, such as a task without a node."""
-SILENCE_TIMEOUT_NS: Final = 10 * MINUTE_NS
+NO_PROGRESS_TIMEOUT_NS: Final = 10 * MINUTE_NS
 """How long an update may stall for no known reason, as during the pull of a large image."""
 
 
@@ -49,7 +49,7 @@ def assess_rotation(
     return [
         _assess_service(view, service, set(other_ids), now_ns)
         for service in services
-        if service.job is None and uses_any(service.spec.TaskTemplate, all_ids)
+        if service.job is None and references_any(service.spec.TaskTemplate, all_ids)
     ]
 
 
@@ -65,7 +65,7 @@ def _assess_service(
         State=state,
         Message=sanitize_line(message),
         IsPending=has_outdated_tasks
-        or (previous is not None and uses_any(previous.TaskTemplate, other_ids)),
+        or (previous is not None and references_any(previous.TaskTemplate, other_ids)),
     )
 
 
@@ -77,11 +77,11 @@ def _compute_state(
     rollout = active_rollout(view, service.id)
     is_paused = is_update_paused(service)
     idle_ns = now_ns - _get_last_progress_ns(service, tasks)
-    if uses_any(service.spec.TaskTemplate, other_ids):
-        if is_updating(service) and not is_paused and idle_ns < SILENCE_TIMEOUT_NS:
+    if references_any(service.spec.TaskTemplate, other_ids):
+        if is_updating(service) and not is_paused and idle_ns < NO_PROGRESS_TIMEOUT_NS:
             return RotationState.ROLLING_BACK, message
         return RotationState.ROLLED_BACK, message or "the service uses another version"
-    if rollout is not None and uses_any(
+    if rollout is not None and references_any(
         stable_service(view, service, rollout).spec.TaskTemplate, other_ids
     ):
         return _get_rollout_state(rollout), describe(rollout)
@@ -89,29 +89,35 @@ def _compute_state(
         return RotationState.HALTED, message
     ready = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
     summary = _summarize(tasks, ready)
-    is_new = not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
+    awaits_first_task = (
+        not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
+    )
     # Do not wait for an unrelated rollout to end, only for its tasks to get the new version.
-    if ready == len(tasks) and not is_new and (rollout is not None or not is_updating(service)):
+    if (
+        ready == len(tasks)
+        and not awaits_first_task
+        and (rollout is not None or not is_updating(service))
+    ):
         return RotationState.DONE, summary
     stall_reason = _find_stall_reason(view, service, tasks)
-    is_stuck = idle_ns > (OBSTACLE_TIMEOUT_NS if stall_reason else SILENCE_TIMEOUT_NS)
+    is_stuck = idle_ns > (BLOCKED_TIMEOUT_NS if stall_reason else NO_PROGRESS_TIMEOUT_NS)
     reason = stall_reason or ("no progress" if is_stuck else "")
     state = RotationState.HALTED if is_stuck else RotationState.UPDATING
     return state, "; ".join(filter(None, (summary, reason)))
 
 
 def _summarize(tasks: list[Task], ready: int) -> str:
-    """Describe the progress. Stopping and waiting tasks never make a slot count twice."""
+    """Describe the progress, counting each slot once even if it has stopping or waiting tasks."""
     running = [task for task in tasks if task.desired_state is TaskState.RUNNING]
     running_slots = {task.slot or task.node_id for task in running}
     waiting = [task for task in tasks if task.desired_state < TaskState.RUNNING]
-    wanted = len(running) + sum(
+    desired = len(running) + sum(
         (task.slot or task.node_id) not in running_slots for task in waiting
     )
     if not tasks:
         return "no tasks"
-    summary = f"{min(ready, wanted)} of {wanted} tasks run with this version"
-    return f"{summary}; old tasks are stopping" if wanted <= ready < len(tasks) else summary
+    summary = f"{min(ready, desired)} of {desired} tasks run with this version"
+    return f"{summary}; old tasks are stopping" if desired <= ready < len(tasks) else summary
 
 
 def _get_rollout_state(rollout: Rollout) -> RotationState:

@@ -14,7 +14,7 @@ from manager.reporting.object_events import ObjectEvent
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret, SyncProblem
 from manager.state.queries.secret_versions import get_original_name, is_older_version
@@ -48,7 +48,7 @@ def describe_task_problem(view: View, spec: TaskSpec) -> str:
     """Return why one of a task's secrets may be out of date, or ""."""
     if not len(view.sync_problems):
         return ""
-    for secret in filter(None, map(view.secrets.get, secret_and_config_ids(spec))):
+    for secret in filter(None, map(view.secrets.get, list_secret_and_config_ids(spec))):
         problem = find_problem(view, secret)
         if problem is not None and not problem.is_rollback:
             return f"secret {get_original_name(secret)} is not synced: {problem.reason}"

@@ -13,7 +13,7 @@ from manager.orchestrator.core.dirty import is_canary_task
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.secrets.core.label_references import SWARM_REFERRER, iter_label_uses
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
@@ -30,7 +30,7 @@ LabelUses: TypeAlias = Mapping[str, Sequence[tuple[str, str]]]
 
 
 def is_active(task: Task) -> bool:
-    """Return whether a task runs, is stopping, or will start."""
+    """Return whether a task is running, stopping, or about to start."""
     state = task.status.State
     is_wanted = task.desired_state <= TaskState.COMPLETE
     return state <= TaskState.RUNNING and (is_wanted or state > TaskState.ASSIGNED)
@@ -75,13 +75,13 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
         for version in versions
     }
     uses = [*_iter_task_uses(view, base_uses)]
-    with_tasks = {(use.ID, use.Service, use.Use) for use in uses}
+    task_use_keys = {(use.ID, use.Service, use.Use) for use in uses}
     uses += [
-        replace(base_uses[id_], Service=service.spec.Name, Use=side)
+        replace(base_uses[id_], Service=service.spec.Name, Use=role)
         for service in list_services_using(view, base_uses)
-        for side, spec in list_sides(view, service).items()
-        for id_ in base_uses.keys() & secret_and_config_ids(spec.TaskTemplate)
-        if (id_, service.spec.Name, side) not in with_tasks
+        for role, spec in get_specs_by_role(view, service).items()
+        for id_ in base_uses.keys() & list_secret_and_config_ids(spec.TaskTemplate)
+        if (id_, service.spec.Name, role) not in task_use_keys
     ]
     uses += [
         replace(base, Service=referrer, Use=use)
@@ -92,12 +92,12 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
 
 
 def list_users(view: View, version_id: str, label_uses: LabelUses) -> set[str]:
-    """Return the referrers that `list_uses` names for a version, without visiting every task."""
+    """Return the names of a version's referrers, as `list_uses` does, but without a task scan."""
     names = {referrer for referrer, _ in label_uses.get(version_id, ())}
     task_ids = set(view.tasks.list_ids(content=version_id))
     for service in list_services_using(view, [version_id]):
-        specs = list_sides(view, service).values()
-        if any(version_id in secret_and_config_ids(spec.TaskTemplate) for spec in specs):
+        specs = get_specs_by_role(view, service).values()
+        if any(version_id in list_secret_and_config_ids(spec.TaskTemplate) for spec in specs):
             names.add(service.spec.Name)
     while task_ids:
         task = view.tasks.require(task_ids.pop())
@@ -109,29 +109,29 @@ def list_users(view: View, version_id: str, label_uses: LabelUses) -> set[str]:
 
 def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator[VersionUse]:
     tasks = {task.id: task for id_ in base_uses for task in view.tasks.by(content=id_)}
-    sides: dict[str, dict[str, ServiceSpec]] = {}
+    specs_by_service: dict[str, dict[str, ServiceSpec]] = {}
     for task in sorted(filter(is_active, tasks.values()), key=lambda task: task.slot):
         service, node = view.services.get(task.service_id), view.nodes.get(task.node_id)
-        side = "service"
+        role = "service"
         if service is not None:
-            if service.id not in sides:
-                sides[service.id] = list_sides(view, service)
-            if stable := sides[service.id].get("stable"):
-                side = "canary" if is_canary_task(service, stable, task, node) else "stable"
+            if service.id not in specs_by_service:
+                specs_by_service[service.id] = get_specs_by_role(view, service)
+            if stable := specs_by_service[service.id].get("stable"):
+                role = "canary" if is_canary_task(service, stable, task, node) else "stable"
         is_stopping = task.desired_state > TaskState.COMPLETE
         for id_ in base_uses.keys() & list_notified_ids(task):
             yield replace(
                 base_uses[id_],
                 Service=task.service_name,
-                Use=side,
+                Use=role,
                 Task=task.name,
                 Node="" if node is None else node.description.Hostname,
                 State="stopping" if is_stopping else task.status.State.value,
             )
 
 
-def list_sides(view: View, service: Service) -> dict[str, ServiceSpec]:
-    """Return the specs that a service runs: its own, or both sides of its rollout."""
+def get_specs_by_role(view: View, service: Service) -> dict[str, ServiceSpec]:
+    """Return the specs in use by role: "service", or "canary" and "stable" during a rollout."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {"service": service.spec}
@@ -147,7 +147,7 @@ def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]
         for reference in volume.spec.Secrets:
             if named := view.secrets.find(name=reference.Secret):
                 yield named.id, f"(the volume {volume.name})", f"plugin key {reference.Key}"
-    for row in CA_LABELS:
-        name = row.read(get_swarm_labels(view))
+    for label_def in CA_LABELS:
+        name = label_def.read(get_swarm_labels(view))
         if content := view.secrets.find(name=name) or view.configs.find(name=name):
-            yield content.id, SWARM_REFERRER, f"label {row}"
+            yield content.id, SWARM_REFERRER, f"label {label_def}"

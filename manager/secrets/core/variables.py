@@ -1,6 +1,6 @@
 """Validate a service's secret variables, and compare the versions of an env-file secret.
 
-The results of a comparison contain no values.
+Comparisons return only variable names, never values.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _MAX_ENV_FILES: Final = 20
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
 
-# Messages show only names like these: in a malformed file, key material can be parsed as a name.
+# Messages show only matching names, since key material in a malformed file can parse as a name.
 _CONVENTIONAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
 _URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
 _MAX_LISTED_NAMES: Final = 10
@@ -41,14 +41,14 @@ _MAX_LISTED_NAMES: Final = 10
 def check_variable_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
     """Reject an invalid name, an unknown target, or a clash with `--env`. Errors: InvalidSpec.
 
-    Returns warnings for labels that were invalid in a `stored` spec too, as release 0.2 allowed.
+    An error that a `stored` spec also has is returned as a warning, since release 0.2 allowed it.
     """
-    faults = _find_errors(spec)
-    tolerated = {variable for old in stored for variable in _find_errors(old)} if faults else set()
-    for variable, fault in faults.items():
+    errors = _find_errors(spec)
+    tolerated = {variable for old in stored for variable in _find_errors(old)} if errors else set()
+    for variable, message in errors.items():
         if variable not in tolerated:
-            raise InvalidSpec(fault)
-    return [*faults.values()]
+            raise InvalidSpec(message)
+    return [*errors.values()]
 
 
 def _find_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
@@ -59,23 +59,23 @@ def _find_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
         return {}
     sources = find_sources(spec.TaskTemplate, spec.Labels)
     plain_names = {variable.partition("=")[0] for variable in container.Env}
-    faults = _find_env_file_errors(spec)
+    errors = _find_env_file_errors(spec)
     for name, target in targets.items():
         if not _NAME.fullmatch(name):
-            faults[name, target] = (
+            errors[name, target] = (
                 f"label {SECRET_VARIABLE}: {name[:_MAX_QUOTED_LENGTH]!r} is not the name of a "
                 "variable: use up to 255 letters, digits, and _ . -, and begin with a letter or _"
             )
         elif name in plain_names:
-            faults[name, target] = (
+            errors[name, target] = (
                 f"label {SECRET_VARIABLE.prefix}{name}: the service also sets {name} with --env "
                 "or `environment`: remove one of the two"
             )
         elif name not in sources:
-            faults[name, target] = (
+            errors[name, target] = (
                 f"label {SECRET_VARIABLE.prefix}{name}: {_explain_unknown_target(spec, target)}"
             )
-    return faults
+    return errors
 
 
 def _find_env_file_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
@@ -115,7 +115,7 @@ def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
                 f"service {spec.Name}: {error.message}; encode it, or let the service read the file"
             ) from None
         total_bytes += len(name) + len(stored.spec.Data)
-        _check_total(spec, total_bytes)
+        _check_total_size(spec, total_bytes)
     for source in find_env_files(spec.TaskTemplate, spec.Labels):
         stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
         if not stored or not stored.spec.Data or (stored.spec.Templating or Driver("")).Name:
@@ -128,10 +128,10 @@ def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
                 f"{spec.Name}: {error.message}"
             ) from None
         total_bytes += sum(len(f"{name}={value}".encode()) for name, value in variables.items())
-        _check_total(spec, total_bytes)
+        _check_total_size(spec, total_bytes)
 
 
-def _check_total(spec: ServiceSpec, total_bytes: int) -> None:
+def _check_total_size(spec: ServiceSpec, total_bytes: int) -> None:
     if total_bytes > TOTAL_LIMIT_BYTES:
         raise InvalidSpec(
             f"the secret variables of service {spec.Name} exceed {TOTAL_LIMIT_BYTES} bytes in "
@@ -153,23 +153,27 @@ def _explain_unknown_target(spec: ServiceSpec, target: str) -> str:
 
 def list_changed_variables(old: bytes, new: bytes) -> list[str]:
     """Return the names of the variables that are added, removed or changed."""
-    before, after = _parse(old), _parse(new)
+    before, after = _parse_or_empty(old), _parse_or_empty(new)
     return sorted(name for name in {*before, *after} if before.get(name) != after.get(name))
 
 
 def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: bytes) -> list[str]:
     """Return the credential variables that new data resets to a value from before `current`."""
-    present = _parse(current.spec.Data)
+    current_values = _parse_or_empty(current.spec.Data)
     changed = {
         name: value
-        for name, value in _parse(new).items()
+        for name, value in _parse_or_empty(new).items()
         if value
-        and present.get(name, value) != value
+        and current_values.get(name, value) != value
         and (is_credential_name(name) or _URL_WITH_PASSWORD.search(value))
     }
     earlier = (v for v in versions if changed and v.meta.created_ns < current.meta.created_ns)
     return sorted(
-        {name for v in earlier for name, _ in _parse(v.spec.Data).items() & changed.items()}
+        {
+            name
+            for v in earlier
+            for name, _ in _parse_or_empty(v.spec.Data).items() & changed.items()
+        }
     )
 
 
@@ -180,7 +184,7 @@ def join_variable_names(names: list[str]) -> str:
     return ", ".join([*shown, f"{others} not named here"] if others else shown)
 
 
-def _parse(data: bytes) -> dict[str, str]:
+def _parse_or_empty(data: bytes) -> dict[str, str]:
     try:
         return parse_env_secret(data)
     except InvalidArgument:  # reported by `check_variable_values`

@@ -3,11 +3,11 @@
 Version numbers are stored once all managers support them; until then `list_versions` derives them.
 
 A value that a rotation has replaced is recognized even after its version has been removed.
-A removed version's digest is kept on another version of that name. No route shows these digests:
-only a reader of the cluster's state, who has the secrets anyway, could test guesses against them.
+A removed version's digest is kept on another version of that name. The API never returns digests,
+so brute-forcing them requires access to the cluster's state, which contains the secrets anyway.
 
 A version is *surplus* if its name has more versions than `skep.keep-versions` asks for. It is
-removed unless something needs it. The default count does not apply to versions that release 0.2
+removed unless it is still in use. The default count does not apply to versions that release 0.2
 created, since that release promised to keep them.
 """
 
@@ -28,7 +28,7 @@ from manager.state.objects.secret import RemovedValue, Secret, VersionRecord
 from manager.state.queries.secret_versions import (
     VERSION_OF_LABEL,
     T,
-    find_rolled_back,
+    find_rolled_back_version,
     format_old_version_name,
     get_last_number,
     get_original_name,
@@ -68,7 +68,7 @@ def make_current(
     if (current := rows.find(name=name)) is not None:
         name = current.spec.Name
         retire_version(tx, table, current)
-    last_number = _store_numbers(tx, table, name)
+    last_number = _backfill_numbers(tx, table, name)
     version = rows.get(version.id) or replace(version, records=[], owner=_find_owner(rows, name))
     if tx.schema >= RECORDS_SCHEMA:
         record = VersionRecord(
@@ -90,7 +90,7 @@ def create_first_version(tx: Transaction, table: Table[T], new: T, author: str) 
     """
     if tx.schema >= RECORDS_SCHEMA:
         record = VersionRecord(
-            number=_store_numbers(tx, table, get_original_name(new)) + 1,
+            number=_backfill_numbers(tx, table, get_original_name(new)) + 1,
             created_ns=tx.now_ns,
             author=author,
             cause=Cause.CREATED,
@@ -102,7 +102,7 @@ def create_first_version(tx: Transaction, table: Table[T], new: T, author: str) 
 def retire_version(tx: Transaction, table: Table[T], current: T) -> None:
     """Turn the current version into an older version, which frees its name."""
     rows, name = tx.rows(table), current.spec.Name
-    _store_numbers(tx, table, name)
+    _backfill_numbers(tx, table, name)
     labels = {**current.spec.Labels, VERSION_OF_LABEL: name}
     spec = replace(current.spec, Name=format_old_version_name(name, current.id), Labels=labels)
     rows.update(replace(rows.require(current.id), spec=spec))
@@ -111,24 +111,24 @@ def retire_version(tx: Transaction, table: Table[T], current: T) -> None:
 def remove_version(tx: Transaction, table: Table[T], version: T) -> None:
     """Remove a version. The others keep their numbers, and its number is never reused."""
     rows, name = tx.rows(table), get_original_name(version)
-    last_number = _store_numbers(tx, table, name)
+    last_number = _backfill_numbers(tx, table, name)
     removed = rows.require(version.id)
     rows.remove(version.id)
     remaining = list_versions(rows, name)
     if remaining and tx.schema >= RECORDS_SCHEMA and get_last_number(remaining) < last_number:
         rows.update(replace(remaining[-1], last_removed_number=last_number))
     if remaining and isinstance(removed, Secret) and tx.schema >= _REMOVED_VALUES_SCHEMA:
-        heir = tx.secrets.require(remaining[-1].id)
-        if (values := merge_removed_values(heir, removed)) != heir.removed_values:
-            tx.secrets.update(replace(heir, removed_values=values))
+        survivor = tx.secrets.require(remaining[-1].id)
+        if (values := merge_removed_values(survivor, removed)) != survivor.removed_values:
+            tx.secrets.update(replace(survivor, removed_values=values))
 
 
 def _find_owner(rows: Rows[T], name: str) -> str:
     return next((version.owner for version in reversed(list_versions(rows, name))), "")
 
 
-def _store_numbers(tx: Transaction, table: Table[T], name: str) -> int:
-    """Store the derived numbers of a name's versions, and return its highest number."""
+def _backfill_numbers(tx: Transaction, table: Table[T], name: str) -> int:
+    """Persist version numbers that were only derived so far; return the name's highest number."""
     rows = tx.rows(table)
     versions = list_versions(rows, name)
     if tx.schema >= RECORDS_SCHEMA:
@@ -138,27 +138,27 @@ def _store_numbers(tx: Transaction, table: Table[T], name: str) -> int:
     return get_last_number(versions)
 
 
-def find_replaced_number(rows: Rows[Secret], current: Secret, data: bytes) -> int:
-    """Return the number of the version before `current` that had this data, or 0.
+def find_superseded_version(rows: Rows[Secret], current: Secret, data: bytes) -> int:
+    """Return the number of a version older than `current` that had this data, or 0.
 
     A newer value that was rolled back does not count, because redeploying it would not undo a
     rotation.
     """
     versions = list_versions(rows, current.spec.Name)
-    origins = {v.id: (v.meta.created_ns, v.records[0].number) for v in versions}
-    matches = [origins[v.id] for v in versions if hmac.compare_digest(v.spec.Data, data)]
+    creation_order = {v.id: (v.meta.created_ns, v.records[0].number) for v in versions}
+    matches = [creation_order[v.id] for v in versions if hmac.compare_digest(v.spec.Data, data)]
     matches += [
         (value.created_ns, value.number)
         for version in versions
         for value in version.removed_values
         if hmac.compare_digest(value.digest, _compute_digest(value.salt, data))
     ]
-    return max(matches)[1] if matches and max(matches) < origins[current.id] else 0
+    return max(matches)[1] if matches and max(matches) < creation_order[current.id] else 0
 
 
-def merge_removed_values(heir: Secret, removed: Secret) -> list[RemovedValue]:
-    """Return the digests to store on the surviving version `heir` when `removed` is deleted."""
-    values = [*heir.removed_values, *removed.removed_values]
+def merge_removed_values(survivor: Secret, removed: Secret) -> list[RemovedValue]:
+    """Return the digests to store on a surviving version when `removed` is deleted."""
+    values = [*survivor.removed_values, *removed.removed_values]
     if removed.spec.Driver is None and removed.spec.Data:  # driver values are never in stack files
         record = removed.records[0]
         value = RemovedValue(
@@ -183,24 +183,24 @@ def _compute_digest(salt: str, data: bytes) -> bytes:
 
 
 def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple[list[T], list[T]]:
-    """Return a name's surplus versions, oldest first: the removable ones, and the needed ones."""
+    """Return a name's surplus versions, oldest first: those removable, and those still in use."""
     rows = view.rows(table)
     versions = list_versions(rows, name)
     surplus = [version for version in _list_surplus(view, versions) if is_older_version(version)]
     if not surplus:
         return [], []
-    needed_ids = {version.id for version in surplus if _is_needed(view, version.id)}
+    in_use_ids = {version.id for version in surplus if _is_in_use(view, version.id)}
     if surplus[-1] in versions[-2:]:
         # A gateway serves the previous version of a certificate until its key is rotated too.
-        needed_ids.update(collect_label_uses(view))
+        in_use_ids.update(collect_label_uses(view))
     newest = versions[-1]
     # Keep the rolled-back version, so that a sync recognizes its value and does not store it again.
     has_source = isinstance(newest, Secret) and newest.spec.Driver is not None
-    if has_source and (rolled_back := find_rolled_back(rows, newest)):
-        needed_ids.add(rolled_back.id)
+    if has_source and (rolled_back := find_rolled_back_version(rows, newest)):
+        in_use_ids.add(rolled_back.id)
     return (
-        [version for version in surplus if version.id not in needed_ids],
-        [version for version in surplus if version.id in needed_ids],
+        [version for version in surplus if version.id not in in_use_ids],
+        [version for version in surplus if version.id in in_use_ids],
     )
 
 
@@ -221,6 +221,6 @@ def _list_surplus(view: View | Transaction, versions: list[T]) -> list[T]:
     return [v for v in versions[:-DEFAULT_KEEP_COUNT] if v.records[0].cause is not Cause.UNKNOWN]
 
 
-def _is_needed(view: View | Transaction, version_id: str) -> bool:
+def _is_in_use(view: View | Transaction, version_id: str) -> bool:
     has_tasks = any(map(is_active, view.tasks.by(content=version_id)))
     return has_tasks or bool(list_retaining_referrers(view, version_id))

@@ -47,8 +47,8 @@ _decode_response: Callable[[bytes], DriverResponse] = build_json_decoder(DriverR
 class DriverLoop:
     """Runs one worker for each reuse scope that has waiting tasks.
 
-    A worker asks for one task at a time, because only the response says whether other tasks may
-    reuse the value.
+    A reuse scope is one secret for one service's tasks on one node. A worker requests the value for
+    one task at a time, because only the response says whether other tasks may reuse it.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class DriverLoop:
         self._directories = directories or PluginDirectories()
         self._clients: dict[str, PluginClient] = {}
         # One event per worker, set to interrupt its backoff when its tasks change.
-        self._workers: dict[ReuseScope, asyncio.Event] = {}
+        self._worker_wakeups: dict[ReuseScope, asyncio.Event] = {}
         self._group: asyncio.TaskGroup | None = None
 
     async def run(self) -> None:
@@ -97,19 +97,19 @@ class DriverLoop:
 
     def _wake_worker(self, scope: ReuseScope) -> None:
         assert self._group is not None
-        if scope in self._workers:
-            self._workers[scope].set()
+        if scope in self._worker_wakeups:
+            self._worker_wakeups[scope].set()
         elif self._values.list_waiting(scope):
-            self._workers[scope] = asyncio.Event()
+            self._worker_wakeups[scope] = asyncio.Event()
             self._group.create_task(self._serve(scope), name=f"driver:{scope.secret_id}")
 
     async def _serve(self, scope: ReuseScope) -> None:
         """Call the driver until no task in the scope is waiting for a value."""
-        changed, failures, last_reason = self._workers[scope], 0, ""
+        changed, failures, last_reason = self._worker_wakeups[scope], 0, ""
         try:
             while waiting_ids := self._values.list_waiting(scope):
                 changed.clear()
-                reason = await self._serve_task(scope, waiting_ids[0])
+                reason = await self._deliver_value(scope, waiting_ids[0])
                 if reason and not is_same_error(reason, last_reason):
                     log.warning("secret.driver_failed", **scope._asdict(), reason=reason)
                 failures, last_reason = failures + 1 if reason else 0, reason
@@ -118,9 +118,9 @@ class DriverLoop:
                     delay_s = _BACKOFF.delay_s(failures, random.random())  # noqa: S311 - jitter
                     await wait_first(self._clock.sleep(delay_s), changed.wait())
         finally:
-            del self._workers[scope]
+            del self._worker_wakeups[scope]
 
-    async def _serve_task(self, scope: ReuseScope, task_id: str) -> str:
+    async def _deliver_value(self, scope: ReuseScope, task_id: str) -> str:
         """Fetch and deliver a task's value. Returns an error message, or "" on success."""
         view = self._store.view()
         secret, task = view.secrets.get(scope.secret_id), view.tasks.get(task_id)
@@ -132,7 +132,7 @@ class DriverLoop:
         except PluginError as error:
             await self._report(scope, secret, error.message)
             return error.message
-        # Clear the error first: a node adopts the status that arrives with a task.
+        # Clear the error before resending the task: the node would adopt the stale status.
         await self._report(scope, secret, "")
         is_reusable = not response.DoNotReuse
         for served_id in self._values.put(scope, task_id, response.Value, is_reusable=is_reusable):

@@ -48,19 +48,19 @@ from skep.vault.errors import VaultError, VaultSealed, VaultUnavailable, VaultUn
 log = structlog.get_logger(__name__)
 
 _MAX_CONCURRENT_READS: Final = 8
-_STATIC_ROLE_MARK: Final = "/static-cred"
+_STATIC_ROLE_SEGMENT: Final = "/static-cred"
 
 
 @dataclass(slots=True)
 class _Poller:
-    """The settings of a group's secrets by name, and the task that reads them."""
+    """The polling task of one `SyncGroup`, and the Vault source of each secret, by name."""
 
     sources: dict[str, VaultSource] = field(default_factory=dict)
     task: asyncio.Task[None] | None = None
 
 
 class SyncLoop:
-    """Keeps one polling task for each group, and restarts it when the group's settings change."""
+    """Runs one polling task per group of secrets that share a path; restarts it on changes."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, vault: FieldSource) -> None:
         self._store = store
@@ -146,25 +146,25 @@ class SyncLoop:
         interval_s = min(source.interval_s for source in sources.values())
         now_s, failures = self._clock.now_s(), 0
         # Read static roles at once: they may rotate before the initial delay ends.
-        is_urgent = is_urgent or _STATIC_ROLE_MARK in group.path
+        is_urgent = is_urgent or _STATIC_ROLE_SEGMENT in group.path
         due_s = now_s if is_urgent else compute_first_read_s(group, now_s, interval_s)
         while True:
             await self._clock.sleep(due_s - self._clock.now_s())
             async with self._reads:
-                started_s, is_done, reread_s = self._clock.now_s(), False, math.inf
+                started_s, is_success, reread_s = self._clock.now_s(), False, math.inf
                 members = load_members(self._store.view(), sources)
                 # Ignore a lost quorum: the failure could not be recorded anyway.
                 with suppress(Unavailable), isolate("secret", min(sources)):
                     if reading := await self._read(group, members, is_retry=failures > 0):
                         reread_s = reading.reread_s
-                        is_done = await self._sync(members, reading)
-            failures = 0 if is_done else failures + 1
+                        is_success = await self._sync(members, reading)
+            failures = 0 if is_success else failures + 1
             due_s = min(compute_next_read_s(started_s, interval_s, failures), started_s + reread_s)
 
     async def _read(
         self, group: SyncGroup, members: Sequence[SyncMember], *, is_retry: bool
     ) -> VaultReading | None:
-        """Read a group's path, or record why that fails."""
+        """Read a group's path; on failure, record the problem and return None."""
         response_count = self._response_count
         try:
             reading = await self._vault.read(*group, is_polling=True)
@@ -173,7 +173,7 @@ class SyncLoop:
                 return None  # one lost connection is not worth a report
             is_outage = isinstance(error, VaultSealed | VaultUnreachable | InvalidSpec)
             if is_outage and response_count == self._response_count:
-                await self._record(describe_outage(_describe(error)))
+                await self._record(describe_outage(_format_reason(error)))
             else:
                 await self._record_failure(members, error)
             return None
@@ -201,7 +201,7 @@ class SyncLoop:
 
     async def _record_failure(self, members: Sequence[SyncMember], error: SkepError) -> None:
         secrets = [secret for secret, _ in members]
-        plan = SyncPlan(failures={secret.spec.Name: _describe(error) for secret in secrets})
+        plan = SyncPlan(failures={secret.spec.Name: _format_reason(error) for secret in secrets})
         await self._record(describe_problems(secrets, plan))
 
     async def _record(self, problems: Problems) -> None:
@@ -216,5 +216,5 @@ class SyncLoop:
                 log.warning("secret.not_synced", subject=problem_id, reason=problem.reason)
 
 
-def _describe(error: SkepError) -> str:
+def _format_reason(error: SkepError) -> str:
     return error.reason if isinstance(error, InvalidSpec) else error.message

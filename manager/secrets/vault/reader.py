@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from manager.identity.core.claims import build_sync_request
-from manager.identity.core.settings import get_settings_inputs, load_settings
+from manager.identity.core.settings import get_vault_cache_key, load_vault_settings
 from manager.identity.keys import issue_token
 from manager.identity.vault import create_client
 from manager.secrets.vault.core.reading import VaultReading, to_reading
@@ -26,7 +26,7 @@ _TIMEOUT_S: Final = 25.0
 _REFRESH_TTL_FRACTION: Final = 0.8
 _MAX_TOKEN_AGE_S: Final = 3600.0
 # A denial may mean that the token was revoked, or that its role's policies have changed.
-_LOGIN_AFTER_DENIAL_S: Final = 30.0
+_MIN_RELOGIN_INTERVAL_S: Final = 30.0
 _MAX_LOGINS: Final = 10_000
 
 
@@ -84,7 +84,7 @@ class VaultReader:
         return to_reading(response, self._clock.now_ns() / 1e9)
 
     async def close(self) -> None:
-        """Close the connections, and forget the tokens, which soon expire."""
+        """Close the client and discard the tokens, which expire on their own."""
         connection, self._connection = self._connection, None
         if connection is not None:
             await connection.client.close()
@@ -94,10 +94,10 @@ class VaultReader:
             return self._connection
         async with self._connect_lock:
             view = self._store.view()
-            inputs = get_settings_inputs(view)
+            inputs = get_vault_cache_key(view)
             if self._connection is None or self._connection.inputs != inputs:
                 await self.close()
-                settings = load_settings(view)
+                settings = load_vault_settings(view)
                 self._connection = _Connection(inputs, settings, create_client(settings))
             self._checked_version = view.version
             return self._connection
@@ -107,7 +107,7 @@ class VaultReader:
     ) -> tuple[str, VaultResponse]:
         """Read a path, retrying a denial once with a new token; return the token and response."""
         started_s = self._clock.now_s()
-        stale_before_s = started_s - (_LOGIN_AFTER_DENIAL_S if is_polling else 0.0)
+        stale_before_s = started_s - (_MIN_RELOGIN_INTERVAL_S if is_polling else 0.0)
         token, has_retried = await self._get_token(connection, login), False
         while True:
             try:
@@ -132,8 +132,14 @@ class VaultReader:
                 token = await connection.client.login_jwt(auth_path, login.role, jwt)
             except VaultRefused as error:
                 raise explain_login_error(error, auth_path) from None
-            age_s = min(token.ttl_s * _REFRESH_TTL_FRACTION or _MAX_TOKEN_AGE_S, _MAX_TOKEN_AGE_S)
-            login.token, login.since_s, login.until_s = token.value, started_s, started_s + age_s
+            max_age_s = min(
+                token.ttl_s * _REFRESH_TTL_FRACTION or _MAX_TOKEN_AGE_S, _MAX_TOKEN_AGE_S
+            )
+            login.token, login.since_s, login.until_s = (
+                token.value,
+                started_s,
+                started_s + max_age_s,
+            )
             return token.value
 
 

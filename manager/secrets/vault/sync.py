@@ -37,11 +37,11 @@ from skep.vault.core.values import UnusableValue
 SOURCE_NAME: Final = "vault"
 
 # Two reads may differ by chance, as when a static role rotates between them.
-_MAX_FIRST_READS = 3
+_MAX_READ_ATTEMPTS = 3
 
 
 class SyncOutdated(Conflict):
-    """A secret changed while Vault was read, so the response may be older than the secret."""
+    """A secret changed during the read from Vault, so the response may be stale."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f"secret {name} changed while Vault was read: try again")
@@ -51,7 +51,7 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     """Return a synced secret's value in Vault. Errors: InvalidArgument, VaultError."""
     group, source = parse_member(secret)
     previous: bytes | None = None
-    for _ in range(_MAX_FIRST_READS):
+    for _ in range(_MAX_READ_ATTEMPTS):
         reading = await _read(env, secret, group)
         data = build_data(secret.spec, source, reading.fields)
         if reading.is_stored or data == previous:
@@ -66,9 +66,9 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
 async def prepare_sync(
     env: ClusterEnv, secret: Secret, author: str
 ) -> Callable[[Transaction], RotateResponse]:
-    """Read a secret's group on demand; return a change that stores it, overriding any rollback.
+    """Read a secret's group on demand; return a callback that stores it, even after a rollback.
 
-    Errors:  InvalidArgument, Conflict, VaultError; in the change, those of `apply_plan`.
+    Errors:  InvalidArgument, Conflict, VaultError. The callback raises `apply_plan`'s errors.
     """
     name, view = secret.spec.Name, env.store.view()
     if not is_current_synced(secret):

@@ -57,12 +57,12 @@ def check_service_labels(
 
     Errors:  MistypedLabel, InvalidSpec.
     """
-    validate_labels(spec.Labels, *(old.Labels for old in stored))  # limits the sizes first
+    validate_labels(spec.Labels, *(old.Labels for old in stored))  # check size limits first
     warnings = check_service(spec, stored, level)
     # Do not warn about a container label that is also set on the service, where it takes effect.
-    exempt = [spec.Labels, *map(_container_labels, stored)]
-    warnings += check_labels(_container_labels(spec), LabelScope.CONTAINER, exempt, level=level)
-    warnings += _check_unless_stored(check_volume_labels, spec, stored)
+    exempt = [spec.Labels, *map(_get_container_labels, stored)]
+    warnings += check_labels(_get_container_labels(spec), LabelScope.CONTAINER, exempt, level=level)
+    warnings += _run_spec_check(check_volume_labels, spec, stored)
     warnings += list_volume_label_warnings(spec)
     if any(key.startswith(PREFIX) for key in spec.Labels):
         warnings += _check_feature_labels(spec, stored)
@@ -70,11 +70,11 @@ def check_service_labels(
 
 
 def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> list[str]:
-    """Validate the features that labels turn on, and return warnings. Errors: InvalidSpec."""
+    """Validate the features that labels enable, and return warnings. Errors: InvalidSpec."""
     parse_rollout_policy(spec)
     warnings = check_variable_labels(spec, stored)
     for spec_check in _SPEC_CHECKS:
-        warnings += _check_unless_stored(spec_check, spec, stored)
+        warnings += _run_spec_check(spec_check, spec, stored)
     for topic, check in _FEATURE_CHECKS.items():
         try:
             check(spec)
@@ -89,19 +89,19 @@ def _check_feature_labels(spec: ServiceSpec, stored: Sequence[ServiceSpec]) -> l
     return warnings
 
 
-def _check_unless_stored(
+def _run_spec_check(
     check: _SpecCheck, spec: ServiceSpec, stored: Sequence[ServiceSpec]
 ) -> list[str]:
     """Run a check; downgrade its error to a warning if a stored spec fails in the same way."""
     try:
         return check(spec) or []
     except InvalidSpec as error:
-        if not any(_get_error(check, old) == error.reason for old in stored):
+        if not any(_get_failure_reason(check, old) == error.reason for old in stored):
             raise
         return [error.reason]
 
 
-def _get_error(check: _SpecCheck, spec: ServiceSpec) -> str:
+def _get_failure_reason(check: _SpecCheck, spec: ServiceSpec) -> str:
     try:
         check(spec)
     except InvalidSpec as error:
@@ -109,7 +109,7 @@ def _get_error(check: _SpecCheck, spec: ServiceSpec) -> str:
     return ""
 
 
-def _container_labels(spec: ServiceSpec) -> Mapping[str, str]:
+def _get_container_labels(spec: ServiceSpec) -> Mapping[str, str]:
     container = spec.TaskTemplate.ContainerSpec
     return {} if container is None else container.Labels
 

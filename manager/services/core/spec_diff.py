@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from manager.state.core.secret_references import without_versions
+from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.service_spec import with_defaults
 from skep.api.errors import NotFound
 from skep.api.field_changes import diff_values
@@ -23,10 +23,10 @@ def diff_specs(old: ServiceSpec, new: ServiceSpec) -> list[FieldChange]:
     return [] if old == new else diff_values(with_defaults(old), with_defaults(new))
 
 
-def keep_equivalent_tasks(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+def keep_equivalent_template(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     """Return `new`, keeping the task template and endpoint of `old` if they are equivalent.
 
-    The orchestrator compares them literally, and would replace the tasks.
+    The orchestrator compares these fields exactly, so any difference would replace the tasks.
     """
     kept = replace(new, TaskTemplate=old.TaskTemplate, EndpointSpec=old.EndpointSpec)
     return new if diff_specs(_sort_unordered(kept), _sort_unordered(new)) else kept
@@ -47,10 +47,10 @@ def _sort_unordered(spec: ServiceSpec) -> ServiceSpec:
 
 
 def is_same_release(first: ServiceSpec, second: ServiceSpec) -> bool:
-    """Return whether two specs have the same tasks, apart from rotations and forced updates."""
+    """Return whether two specs run the same tasks, ignoring secret rotations and ForceUpdate."""
 
     def select(spec: ServiceSpec) -> object:
-        return replace(without_versions(spec.TaskTemplate), ForceUpdate=0), spec.EndpointSpec
+        return replace(clear_version_ids(spec.TaskTemplate), ForceUpdate=0), spec.EndpointSpec
 
     return select(first) == select(second) and has_same_task_labels(first.Labels, second.Labels)
 

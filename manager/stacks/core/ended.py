@@ -1,4 +1,4 @@
-"""Distinguish a server that has exited with code 0 from a command that has completed.
+"""Distinguish a server that has exited with code 0 from a completed one-shot command.
 
 Both have the label `skep.may-exit`, and neither is restarted. But `skep status` reports the server,
 and the next deploy starts it again, as `docker compose up` does.
@@ -28,21 +28,21 @@ _LONG_RUN_NS: Final = 5 * MINUTE_NS
 
 
 def list_completed_tasks(view: View | Transaction, service: Service, now_ns: int) -> list[Task]:
-    """Return the last task of each slot that stays empty after an exit with code 0."""
+    """Return the last task of each slot whose tasks exited with code 0 and were not restarted."""
     if service.job is not None or not MAY_EXIT.read(service.spec.Labels):
         return []
     slots = group_slots(view, service, now_ns).values()
     return [tasks[-1] for tasks in slots if all(map(has_completed, tasks))]
 
 
-def has_ended_server(view: View | Transaction, service: Service, now_ns: int) -> bool:
-    """Return whether a slot of a service is empty because its server exited with code 0."""
+def has_exited_server(view: View | Transaction, service: Service, now_ns: int) -> bool:
+    """Return whether any slot of a service is down because its server exited with code 0."""
     tasks = list_completed_tasks(view, service, now_ns)
-    return any(is_ended_server(view, service, task) for task in tasks)
+    return any(is_exited_server(view, service, task) for task in tasks)
 
 
-def is_ended_server(view: View | Transaction, service: Service, task: Task) -> bool:
-    """Return whether other services still need a task that has exited with code 0.
+def is_exited_server(view: View | Transaction, service: Service, task: Task) -> bool:
+    """Return whether a task that exited with code 0 was a server that other services depend on.
 
     A setup command also has dependents, and may be healthy for a while, but it exits soon.
     """
@@ -67,7 +67,7 @@ def iter_rerun_hazards(tx: Transaction, changes: Iterable[StackChange]) -> Itera
         if service is None or change.Tasks is None or not change.Tasks.Replaced:
             continue
         tasks = list_completed_tasks(tx, service, tx.now_ns)
-        if tasks and not any(is_ended_server(tx, service, task) for task in tasks):
+        if tasks and not any(is_exited_server(tx, service, task) for task in tasks):
             yield Hazard(
                 Kind=HazardKind.DATA.value,
                 Object=f"service {change.Name}",

@@ -37,7 +37,7 @@ KEPT_REVISIONS: Final = 10
 ROLLBACK_SUMMARY: Final = "rollback to revision "
 """Prefix of a rollback's summary, followed by the revision number. Release 0.3.0 wrote it too."""
 
-_NOT_RECORDED: Final = "there is no new revision, so the message is not recorded"
+_MESSAGE_IGNORED_WARNING: Final = "there is no new revision, so the message is not recorded"
 
 
 def get_settings(view: View | Transaction, stack: str) -> StackSettings:
@@ -50,8 +50,8 @@ def get_settings(view: View | Transaction, stack: str) -> StackSettings:
     )
 
 
-def find_matching(
-    view: View | Transaction, stack: str, present: StackSnapshot
+def find_matching_revision(
+    view: View | Transaction, stack: str, current: StackSnapshot
 ) -> StackRevision | None:
     """Return the last deployed revision, or None if the stack has since drifted from it.
 
@@ -59,14 +59,14 @@ def find_matching(
     """
     deployed = [r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED]
     saved = deployed[-1].snapshot.services if deployed else {}
-    if not saved or saved.keys() != present.services.keys():
+    if not saved or saved.keys() != current.services.keys():
         return None
-    is_same = all(is_same_release(saved[name].spec, present.services[name].spec) for name in saved)
+    is_same = all(is_same_release(saved[name].spec, current.services[name].spec) for name in saved)
     return deployed[-1] if is_same else None
 
 
-def find_origin(view: View, stack: str, service: Service) -> StackRevision | None:
-    """Return the revision that introduced a service's current release, if any."""
+def find_origin_revision(view: View, stack: str, service: Service) -> StackRevision | None:
+    """Return the revision that introduced a service's current task spec, if any."""
     spec, origin = with_network_names(view, service.spec), None
     for revision in reversed(list_revisions(view, stack)):
         saved = revision.snapshot.services.get(spec.Name)
@@ -96,7 +96,7 @@ def trim_history(tx: Transaction, stack: str) -> None:
 
 
 def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
-    """Return the revisions that precede the currently deployed release, oldest first.
+    """Return the revisions that precede the currently deployed revision, oldest first.
 
     A rollback counts as the revision that it restored, so a second rollback goes further back.
     With the 0.3.0 defaults it undoes the first instead, as scripts written for 0.3.0 expect.
@@ -128,13 +128,15 @@ def _is_only_version(rows: Rows[T], version: T) -> bool:
     return not list_older_versions(rows, get_original_name(version))
 
 
-def reword_contents(changes: Sequence[StackChange], defaults: StackDefaults) -> list[StackChange]:
+def reword_for_rollback(
+    changes: Sequence[StackChange], defaults: StackDefaults
+) -> list[StackChange]:
     """Reword a rollback's changes, so that earlier content is not called "new content"."""
 
     def reword(field: FieldChange) -> FieldChange:
         is_content = (field.Old, field.New) == ("(old content)", "(new content)")
-        words = ("(present content)", "(content of that revision)")
-        return FieldChange(field.Path, *words) if is_content else field
+        placeholders = ("(present content)", "(content of that revision)")
+        return FieldChange(field.Path, *placeholders) if is_content else field
 
     if defaults is StackDefaults.V0_3:  # scripts may read these words
         return [*changes]
@@ -142,7 +144,7 @@ def reword_contents(changes: Sequence[StackChange], defaults: StackDefaults) -> 
 
 
 def check_notes(message: str, *commits: str) -> None:
-    """Reject a long message, and a commit that is not one short word. Errors: InvalidArgument."""
+    """Reject an overlong message or a malformed commit id. Errors: InvalidArgument."""
     if len(message) > MAX_MESSAGE_LENGTH:
         raise InvalidArgument(
             f"the message has {len(message)} characters: the limit is {MAX_MESSAGE_LENGTH}"
@@ -165,14 +167,14 @@ def record_notes(
     if (message or commit) and tx.schema < REVISION_NOTES.schema:
         raise FeatureUnavailable(REVISION_NOTES)
     if response.IsUnchanged or response.IsAborted:
-        warnings = [_NOT_RECORDED] if message else []
+        warnings = [_MESSAGE_IGNORED_WARNING] if message else []
         return replace(response, Warnings=[*response.Warnings, *warnings])
     *earlier, revision = list_revisions(tx, stack)
     if isinstance(request, StackRollbackRequest):
         target = revision.summary.removeprefix(ROLLBACK_SUMMARY)
         commit = next((r.commit for r in earlier if str(r.number) == target), "")
     elif not commit and revision.defaults is not StackDefaults.V0_3:
-        # A commit adds columns to the history, which the scripts of an older stack do not expect.
+        # A commit adds columns to the history, which scripts written for 0.3.0 do not expect.
         commit = request.CheckoutCommit
     tx.stack_revisions.update(replace(revision, message=message, commit=commit))
     return response

@@ -1,4 +1,4 @@
-"""Let a deploy replace the one in progress.
+"""Let a deploy supersede a deploy in progress.
 
 The new deploy starts from the partially updated stack, but inherits the baseline: if it fails,
 its rollback undoes both deploys. It never stops a running job of the replaced deploy.
@@ -12,7 +12,7 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.state.core.query import View
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
@@ -31,19 +31,19 @@ from skep.api.types.tasks import TaskState
 
 
 def find_in_progress(view: View | Transaction, stack: str) -> StackRevision | None:
-    """Return the revision of a stack's deploy or rollback that has not ended."""
+    """Return the revision of a stack's in-progress deploy or rollback, if any."""
     latest = find_latest(view, stack)
     return None if latest is None or latest.state.is_final else latest
 
 
 def list_running_jobs(view: View | Transaction, revision: StackRevision) -> list[str]:
     """Return the names of the jobs that a deploy has started, and that still run."""
-    services = (view.services.find(name=name) for name in list_written(revision))
+    services = (view.services.find(name=name) for name in list_written_services(revision))
     return [s.spec.Name for s in filter(None, services) if is_running_job(view, s)]
 
 
 def is_running_job(view: View | Transaction, service: Service) -> bool:
-    """Return whether a job without a schedule has a task that runs, or is about to."""
+    """Return whether a service is a job, other than a cron job, with a starting or running task."""
     return (
         service.job is not None
         and not SCHEDULE.is_set(service.spec.Labels)
@@ -66,13 +66,13 @@ def mark_superseded(revision: StackRevision, author: str, now_ns: int) -> StackR
 
 def take_over(tx: Transaction, replaced: StackRevision, revision: StackRevision) -> StackRevision:
     """Return a new revision that also waits for the writes of `replaced`, and can undo them."""
-    written = list_written(replaced)
-    own = {w.name for step in revision.next_steps for w in step.pending}
-    own |= {watched.name for watched in revision.watched}
+    written = list_written_services(replaced)
+    own_names = {w.name for step in revision.next_steps for w in step.pending}
+    own_names |= {watched.name for watched in revision.watched}
     unwatched = [
         WatchedService(service.id, name, service.spec_version)
         for name in written
-        if name not in own
+        if name not in own_names
         and name in revision.snapshot.services
         and (service := tx.services.find(name=name))
     ]
@@ -87,16 +87,16 @@ def take_over(tx: Transaction, replaced: StackRevision, revision: StackRevision)
     )
 
 
-def with_rotations(tx: Transaction, revision: StackRevision) -> StackRevision:
+def with_rotated_baseline(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Return the revision, with rotations made since it started merged into its baseline.
 
     Otherwise the replacing deploy, which starts later, would mistake them for deploy writes.
     """
-    baseline, new_ids, contents = revision.baseline, {}, []
+    baseline, rotated_ids, contents = revision.baseline, {}, []
     for saved in baseline.contents:
         current = _find_current(tx, saved.id)
         if current is not None and _is_rotated(revision, saved, current):
-            new_ids[saved.id] = current.id
+            rotated_ids[saved.id] = current.id
             contents.append(SavedContent(current.id, current.spec.Labels))
         else:
             contents.append(saved)
@@ -105,10 +105,10 @@ def with_rotations(tx: Transaction, revision: StackRevision) -> StackRevision:
         for old_id, newest in find_newest_versions(tx, service.spec.TaskTemplate).items():
             is_external = newest.id not in own_ids
             if is_external and get_current_since_ns(newest) > revision.meta.created_ns:
-                new_ids[old_id] = newest.id
+                rotated_ids[old_id] = newest.id
     services = {}
     for name, service in baseline.services.items():
-        template = with_versions(service.spec.TaskTemplate, new_ids)
+        template = replace_version_ids(service.spec.TaskTemplate, rotated_ids)
         services[name] = replace(service, spec=replace(service.spec, TaskTemplate=template))
     snapshot = StackSnapshot(services=services, networks=baseline.networks, contents=contents)
     return replace(revision, baseline=snapshot)
@@ -126,7 +126,7 @@ def is_replaced_by_active_deploy(tx: Transaction, stack: str, current: Secret, d
     )
 
 
-def list_versions_of(
+def list_related_version_ids(
     tx: Transaction, contents: Collection[SavedContent], ids: Collection[str]
 ) -> set[str]:
     """Return the ids in `contents` that are versions of the same secrets or configs as `ids`."""
@@ -138,7 +138,7 @@ def list_versions_of(
     }
 
 
-def list_written(revision: StackRevision) -> list[str]:
+def list_written_services(revision: StackRevision) -> list[str]:
     """Return the names of the services that a deploy, or one that it replaced, has written."""
     return sorted({*revision.inherited_names, *(watched.name for watched in revision.watched)})
 

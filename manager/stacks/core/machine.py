@@ -48,7 +48,7 @@ def advance(
     unready = [service for service in services if service.state is not ServiceState.READY]
     if revision.next_steps and _has_step_ended(revision, unready):
         ready_ids = [service.id for service in services if service.state is ServiceState.READY]
-        revision = replace(revision.in_next_step(), ready_ids=ready_ids)
+        revision = replace(revision.advance_to_next_step(), ready_ids=ready_ids)
         return _enter(revision, DeployState.DEPLOYING, now_ns, ""), 0
     if not unready:
         is_rollback = revision.state is DeployState.ROLLING_BACK

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from msgspec.structs import replace
 
-from manager.orchestrator.core.kept_secrets import keeps_secrets, with_rotations_of
+from manager.orchestrator.core.kept_secrets import keeps_secrets, with_canary_secrets
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
@@ -49,8 +49,9 @@ def take_snapshot(
     for service in list_services(view, stack):
         rollout = active_rollout(view, service.id) if uses_stable_side else None
         saved = service if rollout is None else stable_service(view, service, rollout)
-        if rollout is not None and keeps_secrets(view, service):  # rotations apply to both sides
-            saved = replace(saved, spec=with_rotations_of(view, service.spec, saved.spec))
+        if rollout is not None and keeps_secrets(view, service):
+            # Secret rotations apply to both stable and canary tasks.
+            saved = replace(saved, spec=with_canary_secrets(view, service.spec, saved.spec))
         if service.id not in without_ids:
             spec = with_network_names(view, saved.spec)
             services[spec.Name] = SavedService(spec, saved.registry_auth)

@@ -29,7 +29,7 @@ class DependencyGraph(Struct, frozen=True):
     targets: Mapping[str, Collection[str]]
     gates: frozenset[str]
 
-    def list_needed(self, names: Iterable[str]) -> set[str]:
+    def collect_dependencies(self, names: Iterable[str]) -> set[str]:
         """Return the transitive dependencies of the named services."""
         needed: set[str] = set()
         queue = [*names]
@@ -55,12 +55,12 @@ def build_graph(stack: str, specs: Collection[ServiceSpec]) -> DependencyGraph:
     return DependencyGraph(targets, frozenset(gates))
 
 
-def with_single_attempts(stack: StackSpec) -> StackSpec:
+def disable_gate_restarts(stack: StackSpec) -> StackSpec:
     """Return a stack whose gates are not restarted, unless they have a restart policy."""
     gates = build_graph(stack.Name, stack.Services).gates
-    never = RestartPolicy(Condition=RestartCondition.NONE.value)
+    no_restart = RestartPolicy(Condition=RestartCondition.NONE.value)
     services = [
-        replace(spec, TaskTemplate=replace(spec.TaskTemplate, RestartPolicy=never))
+        replace(spec, TaskTemplate=replace(spec.TaskTemplate, RestartPolicy=no_restart))
         if spec.Name in gates and spec.TaskTemplate.RestartPolicy is None
         else spec
         for spec in stack.Services
@@ -69,19 +69,19 @@ def with_single_attempts(stack: StackSpec) -> StackSpec:
 
 
 def order_steps(graph: DependencyGraph, changed: Collection[str]) -> list[DeployStep]:
-    """Return the steps for the changed services of a graph without cycles.
+    """Return the steps that deploy the changed services. The graph must be acyclic.
 
     A gate runs as early as it can, so that a failure leaves the least to undo. The last step is
     always in the `services` phase, and may be empty.
     """
     gates = graph.gates.intersection(changed)
-    remaining = graph.list_needed(gates).intersection(changed) | gates
+    remaining = graph.collect_dependencies(gates).intersection(changed) | gates
     last = DeployStep(DeployPhase.SERVICES, sorted(set(changed) - remaining))
-    needs = {name: graph.list_needed([name]) for name in remaining}
+    needs = {name: graph.collect_dependencies([name]) for name in remaining}
     steps = []
-    while due := {name for name in remaining if remaining.isdisjoint(needs[name])}:
-        phase = DeployPhase.JOBS if due & gates else DeployPhase.DEPENDENCIES
-        steps.append(DeployStep(phase, sorted(due & gates or due)))
+    while unblocked := {name for name in remaining if remaining.isdisjoint(needs[name])}:
+        phase = DeployPhase.JOBS if unblocked & gates else DeployPhase.DEPENDENCIES
+        steps.append(DeployStep(phase, sorted(unblocked & gates or unblocked)))
         remaining.difference_update(steps[-1].services)
     return [*steps, last]
 

@@ -37,7 +37,7 @@ from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS
 
-NO_NODE_NS: Final = 30 * SECOND_NS
+SCHEDULING_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long a task may wait for a node."""
 
 _MAX_ERRORS: Final = 3
@@ -94,16 +94,16 @@ def _iter_pending_services(
         waiting = ServiceState.WAITING, f"waits for the phase {step.phase}", 0
         for pending in step.pending:
             state, message, wake_ns = pulls.get(pending.name, waiting)
-            if _has_inherited_run(view, revision, pending):
+            if _is_inherited_job_running(view, revision, pending):
                 state, message = ServiceState.STOPPING, "waits for the end of its earlier run"
-            if interference := _describe_concurrent_change(view, revision, pending):
-                state, message = ServiceState.SUPERSEDED, interference
+            if conflict := _describe_concurrent_change(view, revision, pending):
+                state, message = ServiceState.SUPERSEDED, conflict
             yield ServiceProgress(
                 pending.id, pending.name, state, sanitize_line(message), wake_ns=wake_ns
             )
 
 
-def _has_inherited_run(
+def _is_inherited_job_running(
     view: View | Transaction, revision: StackRevision, pending: WatchedService
 ) -> bool:
     """Return whether a job from a replaced deploy is running, which an update would kill."""
@@ -163,8 +163,8 @@ def _assess_service(
         progress = replace(progress, progress_ns=rollout.since_ns)
     if rollout is not None and not rollout.is_finished:
         # Label this as the service's revision, since the output also shows the stack's revision.
-        own = f"on revision {rollout.canary}"
-        message = describe(rollout).replace(own, f"{own} of the service", 1)
+        revision_text = f"on revision {rollout.canary}"
+        message = describe(rollout).replace(revision_text, f"{revision_text} of the service", 1)
         return replace(progress, state=_get_rollout_state(rollout), message=message)
     return _assess_tasks(view, revision, service, progress, now_ns)
 
@@ -176,7 +176,7 @@ def _check_crash_loop(
     services: list[ServiceProgress],
     now_ns: int,
 ) -> ServiceProgress:
-    """Fail a service in a slow crash loop, even if it has been ready."""
+    """Mark a service in a slow crash loop as failed, even if it was ready earlier."""
     if progress.state not in (ServiceState.READY, ServiceState.STARTING):
         return progress
     service = view.services.require(progress.id)
@@ -233,28 +233,37 @@ def _assess_tasks(
         return progress
     slots = group_slots(view, service, now_ns).values()
     tasks = [task for slot in slots for task in slot if not is_outdated(view, service, task)]
-    replaced = [slot[-1] for slot in slots if not any(is_outdated(view, service, t) for t in slot)]
+    up_to_date = [
+        slot[-1] for slot in slots if not any(is_outdated(view, service, t) for t in slot)
+    ]
     failures = [t for t in list_failures(view, revision, service) if _is_current(view, service, t)]
     policy = update_policy(service.spec, is_rollback=revision.state is DeployState.ROLLING_BACK)
-    started = [task for task in replaced if _has_succeeded(view, task, revision, now_ns)]
+    started = [task for task in up_to_date if _has_succeeded(view, task, revision, now_ns)]
     monitor_ends_ns = [get_ready_ns(t) + policy.monitor_ns for t in started if not t.ended_ns]
-    is_monitored = max(monitor_ends_ns, default=0) > now_ns
-    if len(started) >= wanted and not is_monitored and not is_updating(service):
+    is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
+    if len(started) >= wanted and not is_in_monitor_period and not is_updating(service):
         return progress
     # Only first attempts count as progress, or a crash loop would defer the deadline for ever.
-    times_ns = [max(get_ready_ns(t), t.ended_ns) for t in started if t.reload or not t.attempt]
-    quiet_ns = max(policy.monitor_ns, policy.delay_ns)
+    progress_times_ns = [
+        max(get_ready_ns(t), t.ended_ns) for t in started if t.reload or not t.attempt
+    ]
+    grace_ns = max(policy.monitor_ns, policy.delay_ns)
     pending = _find_unplaced(view, service, tasks)
-    wake_times_ns = [*monitor_ends_ns, *([pending.meta.updated_ns + NO_NODE_NS] if pending else [])]
+    wake_times_ns = [
+        *monitor_ends_ns,
+        *([pending.meta.updated_ns + SCHEDULING_TIMEOUT_NS] if pending else []),
+    ]
     state, message = _find_blocker(view, revision, service, failures, pending, now_ns) or (
         ServiceState.STARTING,
-        _describe_start(service, tasks, len(started), wanted, _count_old_tasks(view, service)),
+        _describe_startup(service, tasks, len(started), wanted, _count_old_tasks(view, service)),
     )
     return replace(
         progress,
         state=state,
         message=sanitize_line(message),
-        progress_ns=max([progress.progress_ns, *(time_ns + quiet_ns for time_ns in times_ns)]),
+        progress_ns=max(
+            [progress.progress_ns, *(time_ns + grace_ns for time_ns in progress_times_ns)]
+        ),
         wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
         errors=_describe_errors(failures),
     )
@@ -274,7 +283,7 @@ def _find_blocker(
     for task in failures:
         if is_finished(task, now_ns):
             return ServiceState.FAILED, f"a task failed: {get_error(task)}"
-    if pending is not None and now_ns >= pending.meta.updated_ns + NO_NODE_NS:
+    if pending is not None and now_ns >= pending.meta.updated_ns + SCHEDULING_TIMEOUT_NS:
         return ServiceState.FAILED, pending.status.Err
     for task in failures:
         earlier = task.attempt if service.job is not None else task.consecutive_early_exits
@@ -297,7 +306,7 @@ def _count_old_tasks(view: View | Transaction, service: Service) -> int:
     )
 
 
-def _describe_start(
+def _describe_startup(
     service: Service, tasks: list[Task], started: int, wanted: int, old: int
 ) -> str:
     text = f"{started} of {wanted} tasks {'run' if service.job is None else 'have completed'}"

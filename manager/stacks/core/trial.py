@@ -40,7 +40,7 @@ _MIN_LIKELY_NODES: Final = 8
 _MAX_LIKELY_NODES: Final = 100
 
 
-class _Turnover(Struct, frozen=True, kw_only=True):
+class _TaskChanges(Struct, frozen=True, kw_only=True):
     """A service's new tasks, which need nodes, and the tasks that it stops.
 
     overlap: how many of the new tasks must be placed while the old ones still run.
@@ -62,34 +62,34 @@ def forecast_tasks(
     that they replace have stopped, and the jobs have completed. `on_placed` is called with each
     new task that is assigned a node.
     """
-    turnovers = [_compute_turnover(tx, with_safe_order(tx, service)) for service in services]
+    task_changes = [_compute_task_changes(tx, with_safe_order(tx, service)) for service in services]
     unplaced = (
-        _simulate_scheduling(_Trial(tx, on_placed), turnovers)
-        if any(t.new for t in turnovers)
+        _simulate_scheduling(_DryRunScheduler(tx, on_placed), task_changes)
+        if any(t.new for t in task_changes)
         else {}
     )
     return {
         t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))
-        for t in turnovers
+        for t in task_changes
     }
 
 
 def list_likely_nodes(tx: Transaction, service: Service) -> tuple[tuple[str, ...], bool]:
-    """Return the nodes that may get a service's new tasks, and whether each of them will.
+    """Return the candidate nodes for a service's new tasks, and whether all of them will get one.
 
     The scheduler decides later, so in a small cluster all suitable nodes are listed. In a large
     cluster, the service's current nodes come first, followed by the nodes with the fewest tasks.
     """
     slots = group_slots(tx, service, tx.now_ns)
-    keys = _list_wanted_slots(tx, service, sorted(slots, key=slot_order))[:_MAX_LIKELY_NODES]
+    keys = _list_desired_slots(tx, service, sorted(slots, key=slot_order))[:_MAX_LIKELY_NODES]
     tasks = [pin_to_claim(tx, _build_pending_task(tx, service, key)) for key in keys]
     if all(task.node_id for task in tasks):
         node_ids = [*dict.fromkeys(task.node_id for task in tasks)]
         return tuple(id_ for id_ in node_ids if _fits(tx, tasks[0], id_)), True
-    own_ids = {task.node_id for task in (*tasks, *tx.tasks.by(service=service.id))}
+    current_node_ids = {task.node_id for task in (*tasks, *tx.tasks.by(service=service.id))}
     node_ids = sorted(
         list_eligible_node_ids(tx, service),
-        key=lambda id_: (id_ not in own_ids, tx.tasks.count(node=id_), id_),
+        key=lambda id_: (id_ not in current_node_ids, tx.tasks.count(node=id_), id_),
     )
     fitting = (id_ for id_ in node_ids if _fits(tx, tasks[0], id_))
     return tuple(islice(fitting, max(2 * len(tasks), _MIN_LIKELY_NODES))), False
@@ -100,9 +100,9 @@ def _fits(tx: Transaction, task: Task, node_id: str) -> bool:
     return node is not None and fits_any(task, {node_id: assume_registered(node)})
 
 
-def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
+def _compute_task_changes(tx: Transaction, service: Service) -> _TaskChanges:
     slots = group_slots(tx, service, tx.now_ns)
-    keys = _list_wanted_slots(tx, service, sorted(slots, key=slot_order))
+    keys = _list_desired_slots(tx, service, sorted(slots, key=slot_order))
     reloaded_ids = {
         task.id
         for key in keys
@@ -130,7 +130,7 @@ def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
         overlap = int(
             replaced > 0 and update_policy(service.spec, is_rollback=False).is_start_first
         )
-    return _Turnover(
+    return _TaskChanges(
         service=service,
         forecast=TaskForecast(
             Started=sum(key not in slots for key in keys),
@@ -144,8 +144,8 @@ def _compute_turnover(tx: Transaction, service: Service) -> _Turnover:
     )
 
 
-def _list_wanted_slots(tx: Transaction, service: Service, filled: list[SlotKey]) -> list[SlotKey]:
-    """Return the slots that have a task after the deploy; for a job, those that run at once."""
+def _list_desired_slots(tx: Transaction, service: Service, filled: list[SlotKey]) -> list[SlotKey]:
+    """Return the slots that have a task after the deploy; for a job, at most MaxConcurrent."""
     wanted = count_wanted_tasks(tx, service)
     if is_global(service):
         return [*list_eligible_node_ids(tx, service)[:wanted]]
@@ -169,23 +169,25 @@ def _build_pending_task(tx: Transaction, service: Service, key: SlotKey) -> Task
     return replace(task, endpoint=endpoint, status=TaskStatus(State=TaskState.PENDING))
 
 
-def _simulate_scheduling(trial: _Trial, turnovers: Sequence[_Turnover]) -> dict[str, Counter[str]]:
+def _simulate_scheduling(
+    dry_run: _DryRunScheduler, task_changes: Sequence[_TaskChanges]
+) -> dict[str, Counter[str]]:
     """Return the numbers of unplaced tasks, by service id and reason."""
-    jobs = [t for t in turnovers if t.service.job is not None]
-    services = [t for t in turnovers if t.service.job is None]
-    trial.release(task for t in turnovers if not t.overlap for task in t.old)
+    jobs = [t for t in task_changes if t.service.job is not None]
+    services = [t for t in task_changes if t.service.job is None]
+    dry_run.release(task for t in task_changes if not t.overlap for task in t.old)
     for job in jobs:
-        trial.place(job.new[:1] if not is_global(job.service) else job.new)
-        trial.release(job.new)
-    trial.place(task for t in services for task in (t.new[: t.overlap] if t.overlap else t.new))
+        dry_run.place(job.new[:1] if not is_global(job.service) else job.new)
+        dry_run.release(job.new)
+    dry_run.place(task for t in services for task in (t.new[: t.overlap] if t.overlap else t.new))
     overlapping = [t for t in services if t.overlap]
-    trial.release(task for t in overlapping for task in t.old)
-    trial.place(task for t in overlapping for task in t.new[t.overlap :])
-    return trial.unplaced
+    dry_run.release(task for t in overlapping for task in t.old)
+    dry_run.place(task for t in overlapping for task in t.new[t.overlap :])
+    return dry_run.unplaced
 
 
-class _Trial:
-    """A scheduler that knows the cluster's nodes and running tasks, and commits nothing."""
+class _DryRunScheduler:
+    """A scheduler loaded with the cluster's nodes and running tasks; it commits nothing."""
 
     def __init__(self, tx: Transaction, on_placed: Callable[[Task], None]) -> None:
         self._on_placed = on_placed

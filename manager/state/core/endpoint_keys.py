@@ -1,6 +1,6 @@
-"""The keys of the index `endpoint`, which finds the services that may hold a port or a host name.
+"""Keys of the `endpoint` index, which finds the services that may use a port or a host name.
 
-The index narrows a search down; callers still check each service that it finds.
+The index only returns candidates; callers must still check each service.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ _PORTS_PER_KEY: Final = 16
 
 
 def format_host_key(name: str) -> str:
-    """Return the key of a host name."""
+    """Return the index key for a host name."""
     return f"host:{name}"
 
 
 def list_port_keys(ports: Iterable[int]) -> set[str]:
-    """Return the keys of published ports."""
+    """Return the index keys for published ports."""
     return {f"port:{group}" for group in {port // _PORTS_PER_KEY for port in ports if port}}
 
 
 def list_endpoint_keys(specs: Iterable[ServiceSpec], held: Iterable[PortConfig] = ()) -> list[str]:
-    """Return the keys of a service's specs, and of the ports that are allocated to it."""
+    """Return the index keys for a service's specs and its allocated ports."""
     ports, names = [*held], set[str]()
     for spec in specs:
         ports += [*(spec.EndpointSpec.Ports if spec.EndpointSpec else ()), *health_ports(spec)]

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from skep.api.types.tasks import TaskSpec
 
 
-def secret_and_config_ids(spec: TaskSpec) -> list[str]:
+def list_secret_and_config_ids(spec: TaskSpec) -> list[str]:
     """Return the ids of a spec's secrets and configs."""
     container = spec.ContainerSpec
     if container is None or not (container.Secrets or container.Configs):
@@ -23,21 +23,21 @@ def secret_and_config_ids(spec: TaskSpec) -> list[str]:
     ]
 
 
-def uses_any(spec: TaskSpec, ids: Set[str]) -> bool:
+def references_any(spec: TaskSpec, ids: Set[str]) -> bool:
     """Return whether a spec refers to any of these secrets and configs."""
-    return not ids.isdisjoint(secret_and_config_ids(spec))
+    return not ids.isdisjoint(list_secret_and_config_ids(spec))
 
 
-def with_versions(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
-    """Return a spec that refers to other versions; `new_ids` maps old ids to new ids."""
+def replace_version_ids(spec: TaskSpec, new_ids: Mapping[str, str]) -> TaskSpec:
+    """Return a spec with its secret and config ids replaced; `new_ids` maps old ids to new ids."""
     container = spec.ContainerSpec
-    if container is None or new_ids.keys().isdisjoint(secret_and_config_ids(spec)):
+    if container is None or new_ids.keys().isdisjoint(list_secret_and_config_ids(spec)):
         return spec
     secrets = [replace(r, SecretID=new_ids.get(r.SecretID, r.SecretID)) for r in container.Secrets]
     configs = [replace(r, ConfigID=new_ids.get(r.ConfigID, r.ConfigID)) for r in container.Configs]
     return replace(spec, ContainerSpec=replace(container, Secrets=secrets, Configs=configs))
 
 
-def without_versions(spec: TaskSpec) -> TaskSpec:
+def clear_version_ids(spec: TaskSpec) -> TaskSpec:
     """Return a spec with the ids of its secrets and configs cleared, for comparisons."""
-    return with_versions(spec, dict.fromkeys(secret_and_config_ids(spec), ""))
+    return replace_version_ids(spec, dict.fromkeys(list_secret_and_config_ids(spec), ""))

@@ -4,7 +4,7 @@ To add a kind: write its Struct in `manager/state/objects`, add a `Table(...)` h
 and add a line each to `query.View` and `transaction.Transaction`. Apply, watch, snapshot and
 restore need no change.
 
-The index `content` has the ids of the secrets and configs that an object refers to.
+The `content` index is keyed by the ids of the secrets and configs that an object refers to.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from zlib import crc32
 from manager.state.core.endpoint_keys import list_endpoint_keys
 from manager.state.core.errors import NoSuchObject
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
 from manager.state.objects.certificate import AcmeAccount, Certificate
 from manager.state.objects.claim import Claim
@@ -96,7 +96,7 @@ class Table(Generic[T]):
     not_found_error: Callable[[str], NotFound] | None = None
 
     def __post_init__(self) -> None:
-        """Add the index `bucket`."""
+        """Add the `bucket` index, which is keyed by id prefix."""
         object.__setattr__(self, "indexes", {"bucket": _BUCKET, **self.indexes})
 
     def is_in_same_group(self, other: StoredObject, item: T) -> bool:
@@ -208,7 +208,7 @@ def _endpoints_of_service(service: Service) -> list[str]:
     return list_endpoint_keys(specs, service.endpoint.Ports)
 
 
-def _lost_session(node: Node) -> tuple[str, ...]:
+def _lost_session_keys(node: Node) -> tuple[str, ...]:
     """Index nodes that lost their session but may still serve. UNKNOWN nodes reconnect soon."""
     is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
     return ("lost",) if is_lost else ()
@@ -230,35 +230,35 @@ def _networks_of_task(task: Task) -> Sequence[str]:
 
 
 def _content_ids(*specs: ServiceSpec | None) -> set[str]:
-    return {id_ for spec in specs if spec for id_ in secret_and_config_ids(spec.TaskTemplate)}
+    return {id_ for spec in specs if spec for id_ in list_secret_and_config_ids(spec.TaskTemplate)}
 
 
-def _contents_of_service(service: Service) -> list[str]:
+def _content_ids_of_service(service: Service) -> list[str]:
     return [*_content_ids(service.spec, service.previous_spec)]
 
 
-def _contents_of_task(task: Task) -> list[str]:
-    ids = secret_and_config_ids(task.spec)
+def _content_ids_of_task(task: Task) -> list[str]:
+    ids = list_secret_and_config_ids(task.spec)
     return ids if task.reload is None else [*ids, *task.reload.notified_ids]
 
 
-def _contents_of_revision(revision: Revision) -> list[str]:
+def _content_ids_of_revision(revision: Revision) -> list[str]:
     return [*_content_ids(revision.spec)]
 
 
-def _contents_of_stack(revision: StackRevision) -> list[str]:
+def _content_ids_of_stack(revision: StackRevision) -> list[str]:
     snapshots = (revision.snapshot, revision.baseline)
     ids = _content_ids(*(saved.spec for s in snapshots for saved in s.services.values()))
     return [*ids.union(content.id for snapshot in snapshots for content in snapshot.contents)]
 
 
-def _container(task: Task) -> tuple[str, ...]:
+def _container_keys(task: Task) -> tuple[str, ...]:
     container = task.status.ContainerStatus
     return (container_key(container.ContainerID),) if container and container.ContainerID else ()
 
 
 def container_key(container_id: str) -> str:
-    """Return a key in the index `container`. Many containers share it, which saves memory."""
+    """Return a key for the `container` index. Many containers share a key, which saves memory."""
     return container_id[:3]
 
 
@@ -267,7 +267,7 @@ def _certificate_request(node: Node) -> tuple[str, ...]:
 
 
 def request_key(csr: bytes) -> str:
-    """Return a key in the index `request`. Different requests may share it."""
+    """Return a CSR's key in the `request` index. Different CSRs may share a key."""
     return str(crc32(csr))
 
 
@@ -279,27 +279,27 @@ def _service_of_one_off(task: Task) -> tuple[str, ...]:
     return () if task.one_off is None else (task.service_id,)
 
 
-def _slot(task: Task) -> tuple[str, ...]:
+def _slot_keys(task: Task) -> tuple[str, ...]:
     has_slot = task.service_id and task.slot and task.one_off is None
     return (slot_key(task.service_id, task.slot),) if has_slot else ()
 
 
-def _pulling_stack(task: Task) -> tuple[str, ...]:
+def _pull_stack_keys(task: Task) -> tuple[str, ...]:
     return (task.pull_for.rpartition(".")[0],) if task.pull_for else ()
 
 
 def slot_key(service_id: str, slot: int) -> str:
-    """Return a task's key in the index `slot`."""
+    """Return a task's key in the `slot` index."""
     return f"{service_id}.{slot}"
 
 
-def _folder_realm(claim: Claim) -> tuple[str, ...]:
+def _bind_mount_scope_keys(claim: Claim) -> tuple[str, ...]:
     return (claim.realm,) if claim.source.startswith("/") and claim.node_id else ()
 
 
-def _unnamed_slot(claim: Claim) -> tuple[str, ...]:
-    is_unnamed = claim.source and claim.slot and claim.node_id
-    return (f"{claim.service_name}.{claim.slot}",) if is_unnamed else ()
+def _anonymous_volume_slot_keys(claim: Claim) -> tuple[str, ...]:
+    is_anonymous = claim.source and claim.slot and claim.node_id
+    return (f"{claim.service_name}.{claim.slot}",) if is_anonymous else ()
 
 
 def _mounted_volumes(service: Service) -> list[str]:
@@ -320,7 +320,7 @@ NODES: Table[Node] = Table(
         "request": TableIndex(_certificate_request, ("certificate",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
         "network": TableIndex(_networks_of_node, ("networks", "gateway_networks")),
-        "session": TableIndex(_lost_session, ("status", "is_serving")),
+        "session": TableIndex(_lost_session_keys, ("status", "is_serving")),
     },
     interners={"description": intern_description},
     not_found_error=NoSuchNode,
@@ -332,7 +332,7 @@ SERVICES: Table[Service] = Table(
         **_OWNED_INDEXES,
         "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
-        "content": TableIndex(_contents_of_service, ("spec", "previous_spec")),
+        "content": TableIndex(_content_ids_of_service, ("spec", "previous_spec")),
         "endpoint": TableIndex(_endpoints_of_service, ("spec", "previous_spec", "endpoint.Ports")),
         "mount": TableIndex(_mounted_volumes, ("spec",)),
         "host": TableIndex(_hosts, ("spec", "is_removed")),
@@ -350,11 +350,11 @@ TASKS: Table[Task] = Table(
         "service": TableIndex(_service_of_replica, ("service_id", "one_off")),
         "one_off": TableIndex(_service_of_one_off, ("service_id", "one_off")),
         "node": _attribute_index("node_id"),
-        "slot": TableIndex(_slot, ("service_id", "slot", "one_off")),
-        "container": TableIndex(_container, ("status.ContainerStatus",)),
+        "slot": TableIndex(_slot_keys, ("service_id", "slot", "one_off")),
+        "container": TableIndex(_container_keys, ("status.ContainerStatus",)),
         "network": TableIndex(_networks_of_task, ("networks",)),
-        "content": TableIndex(_contents_of_task, ("spec", "reload")),
-        "pull": TableIndex(_pulling_stack, ("pull_for",)),
+        "content": TableIndex(_content_ids_of_task, ("spec", "reload")),
+        "pull": TableIndex(_pull_stack_keys, ("pull_for",)),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
     group=attrgetter("service_id"),
@@ -398,8 +398,8 @@ CLAIMS: Table[Claim] = Table(
         "service": _name_index(lambda claim: claim.service_name, "service_name"),
         "source": TableIndex(lambda claim: [*{*claim.sources}], ("volumes", "reserved")),
         "source_name": TableIndex(lambda claim: [claim.name] if claim.source else [], ("source",)),
-        "folders": TableIndex(_folder_realm, ("source", "node_id")),
-        "unnamed": TableIndex(_unnamed_slot, ("source", "slot", "node_id")),
+        "folders": TableIndex(_bind_mount_scope_keys, ("source", "node_id")),
+        "unnamed": TableIndex(_anonymous_volume_slot_keys, ("source", "slot", "node_id")),
         "owner": _attribute_index("owner"),
     },
 )
@@ -429,7 +429,7 @@ REVISIONS: Table[Revision] = Table(
     Revision,
     {
         "service": _attribute_index("service_id"),
-        "content": TableIndex(_contents_of_revision, ("spec",)),
+        "content": TableIndex(_content_ids_of_revision, ("spec",)),
         "endpoint": TableIndex(lambda revision: list_endpoint_keys([revision.spec]), ("spec",)),
     },
     shared=frozenset({"spec"}),
@@ -440,7 +440,7 @@ STACK_REVISIONS: Table[StackRevision] = Table(
     StackRevision,
     {
         "stack": _attribute_index("stack"),
-        "content": TableIndex(_contents_of_stack, ("snapshot", "baseline")),
+        "content": TableIndex(_content_ids_of_stack, ("snapshot", "baseline")),
     },
 )
 ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})

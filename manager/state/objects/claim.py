@@ -1,4 +1,4 @@
-"""Claims: the home node of a volume, of a folder, or of a stateful slot with its volumes."""
+"""Claims, which pin a volume, a bind mount, or a stateful slot and its volumes to a node."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ def claim_id(service_name: str, slot: int) -> str:
 
 
 def source_claim_id(realm: str, source: str) -> str:
-    """Return the id of the claim that a stack, or a service without one, makes for a source."""
+    """Return the id of the claim on a mount source; `realm` is a stack or service name."""
     return sha256(f"{realm}/{source}".encode()).hexdigest()[:25]
 
 
 class Claim(StoredObject, frozen=True, kw_only=True):
-    """The binding of one slot, or of one source, to a node.
+    """The binding of one slot, or of one mount source (a volume or a host path), to a node.
 
     hostname:  the node's name, kept for messages after the node has been removed.
-    volumes:   the volumes that the slot's containers have mounted; empty before the first one.
+    volumes:   the volumes that the slot's containers have mounted; empty until the first mount.
     owner:     the service's stack, stored here because the claim outlives the service.
-    source:    the volume's name or the folder's path; "" in a slot's claim. If it is set,
+    source:    the volume name or the bind mount path; "" in a slot's claim. If it is set,
                `service_name` is the first service to mount it, and `slot` is 0 unless the volume
                is anonymous.
     reserved:  the volumes of an assigned task that no container has mounted yet.
@@ -46,12 +46,12 @@ class Claim(StoredObject, frozen=True, kw_only=True):
 
     @property
     def sources(self) -> list[str]:
-        """The volumes and folders that the claim keeps on its node."""
+        """The volumes and bind mount paths that the claim pins to its node."""
         return [*self.volumes, *self.reserved]
 
     @property
     def realm(self) -> str:
-        """The stack, or else the service, that made the claim."""
+        """The claim's scope: the owning stack, or the service if it has no stack."""
         return self.owner or self.service_name
 
     @property

@@ -16,9 +16,9 @@ NO_DATA_REASON = "has a value for each task, which the managers never store"
 
 
 class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """A history entry. An object has several if rollbacks have made it current again.
+    """An entry in the version history. A version gets a new entry when a rollback restores it.
 
-    restored_number: the number that the object had before, if it is not new.
+    restored_number: the version's previous number if it was restored; 0 for a new version.
     """
 
     number: int
@@ -29,7 +29,7 @@ class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 
 
 class SyncProblem(StoredObject, frozen=True, kw_only=True):
-    """A sync problem of one secret, or of all if `secret_name` is empty. Removed once resolved.
+    """An unresolved Vault sync problem. It affects all secrets if `secret_name` is empty.
 
     is_rollback: nothing has failed, but a user has rolled back the value that Vault still has.
     """
@@ -58,10 +58,10 @@ class Secret(StoredObject, frozen=True, kw_only=True):
     """A secret.
 
     is_internal: the managers created it for their own use, and it is hidden from users.
-    records: its entries in the name's version history, oldest first.
+    records: this object's entries in the secret's version history, oldest first.
     last_removed_number: the number of a later version that was removed, and must not be reused.
     owner: read it with `get_owner`. A new version inherits it.
-    removed_values: digests that let a deploy recognize the name's old values. Never expose them.
+    removed_values: digests by which a deploy recognizes the secret's old values. Never expose them.
     """
 
     spec: SecretSpec = field(default_factory=SecretSpec)

@@ -14,8 +14,8 @@ from skep.api.types.services import ServiceSpec, UpdateStatus
 class JobRun(Struct, frozen=True, gc=False, kw_only=True):
     """The current run of a job. Tasks of earlier runs do not count towards its completion.
 
-    is_waiting:     the run has no tasks: the job's cron schedule has not been due yet, or a
-                    stack's rollback has skipped a job without a schedule.
+    is_waiting:     the run has no tasks: the job's cron schedule has not fired yet, or a
+                    stack rollback skipped a job that has no schedule.
     considered_ns:  the time up to which the cron schedule has been evaluated.
     """
 
@@ -28,7 +28,7 @@ class JobRun(Struct, frozen=True, gc=False, kw_only=True):
 class ImageCheck(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
     """The result of verifying an image under the trust policy.
 
-    fingerprint:  identifies the signer of the accepted signature, which holds until `expires_ns`.
+    fingerprint:  identifies the signer of the accepted signature, valid until `expires_ns`.
     problem:      the reason why no signature was accepted.
     """
 
@@ -60,17 +60,17 @@ class Service(StoredObject, frozen=True, kw_only=True):
     job: JobRun | None = None
     is_removed: bool = False
     scaling_decisions: list[ScalingDecision] = field(default_factory=list)
-    """The autoscaler's last changes of the replica count, oldest first."""
+    """The autoscaler's most recent changes to the replica count, oldest first."""
     image_checks: list[ImageCheck] = field(default_factory=list)
     """The verification results for the service's most recent images, oldest first."""
     owner: str = ""
     """The owning stack; read it with `get_owner`."""
     confinement: Confinement = Confinement.NONE
-    """Enforced by the nodes, since managers cannot see a task's local volumes and images."""
+    """Task restrictions. Nodes enforce them, since managers cannot see local volumes and images."""
     immediate_rollback_at: str = ""
-    """The `StartedAt` of the last rollback that was immediate."""
+    """The `StartedAt` of the last immediate rollback, which replaces all tasks at once."""
     started_releases: list[str] = field(default_factory=list)
-    """The last releases that ran, if the service has dependencies: see releases.py."""
+    """Digests of the latest task templates that ran; see `orchestrator/core/dependencies.py`."""
 
 
 class Revision(StoredObject, frozen=True, kw_only=True):

@@ -29,9 +29,9 @@ class SavedService(Struct, frozen=True, gc=False):
 
 
 class SavedContent(Struct, frozen=True, gc=False):
-    """A version of a secret or config, by id, and its labels. The data stays in that object.
+    """The id and labels of a secret or config version. Its data is not copied.
 
-    replaced_ns: in a baseline, when a later step of the deploy replaced this version.
+    replaced_ns: when a later step of the deploy replaced this version; set only in a baseline.
     """
 
     id: str
@@ -76,7 +76,7 @@ class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class DeployStep(Struct, frozen=True, gc=False):
-    """One step of a deploy, which ends once its services are ready, or have their images.
+    """One step of a deploy, which ends once its services are ready or their images are pulled.
 
     writes:        the part of the request to write when the step begins; None once it is written.
     pending:       the services in `writes`, as of the request. New services have no id.
@@ -97,8 +97,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     snapshot:  the stack as deployed; empty once the deploy has failed.
     errors:    the errors of the tasks that made the deploy fail.
     failed_tasks:  some of those tasks, with their last output.
-    defaults:  the stack's defaults from this revision on, whatever its result.
-    project:   client-supplied metadata about the stack's files; also kept whatever the result.
+    defaults:  the stack's defaults from this revision on, even if the deploy fails.
+    project:   client-supplied metadata about the stack's files; also kept if the deploy fails.
     step:      the step that the deploy is in, or ended in; None for a single-step deploy, and
                before the first step of a multi-step deploy.
 
@@ -144,7 +144,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
 
     @property
     def pulls(self) -> list[ImagePull]:
-        """The pulls that the deploy waits for now."""
+        """The image pulls of the current step."""
         return [] if self.step is None else self.step.pulls
 
     @property
@@ -152,6 +152,6 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
         """Whether a step that has not begun will change the stack."""
         return any(step.writes is not None for step in self.next_steps)
 
-    def in_next_step(self) -> StackRevision:
+    def advance_to_next_step(self) -> StackRevision:
         """Return the revision at the start of its next step."""
         return replace(self, step=self.next_steps[0], next_steps=self.next_steps[1:])

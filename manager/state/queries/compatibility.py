@@ -38,7 +38,7 @@ def get_level(view: View | Transaction) -> CompatibilityLevel:
 
 def is_withheld(view: View | Transaction, change: BehaviorChange) -> bool:
     """Return whether the cluster keeps the behaviour from before a change."""
-    return change.is_withheld_at(get_level(view))
+    return change.is_disabled_at(get_level(view))
 
 
 def raise_schema_and_keep_level(tx: Transaction, schema: int) -> None:

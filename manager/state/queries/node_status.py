@@ -1,11 +1,11 @@
 """A node's status: how it changes when its agent registers or disconnects, and what it allows.
 
     ready ──session lost──► disconnected ──time-out──► down, serving
-                                 │ out of reach             │ out of reach
+                                 │ unreachable              │ unreachable
                                  ▼                          ▼
                    disconnected, unreachable ──time-out──► down
 
-A registration makes any of them ready. The state answers three questions, each in one function:
+A node in any state becomes ready when it registers. Three predicates tell what each state allows:
 
 | the node is                  | `is_schedulable` | `may_get_traffic` | `may_keep_tasks` |
 | ready                        | yes              | yes               | yes              |
@@ -89,7 +89,7 @@ def mark_unreachable(node: Node) -> Node:
 
 
 def is_unreachable(node: Node) -> bool:
-    """Return whether the node is not down yet, but no other node reaches it."""
+    """Return whether the node is not down yet, but no other node can reach it."""
     return node.status.Message in (UNREACHABLE_MESSAGE, LOST_AND_UNREACHABLE_MESSAGE)
 
 
@@ -137,7 +137,7 @@ def is_lost(node: Node) -> bool:
 def mark_overloaded(node: Node, is_overloaded: bool) -> Node:
     """Set or clear the overload message on the leader's node, if the node is ready."""
     mesh_message = node.status.Message.removeprefix(OVERLOADED_MESSAGE).removeprefix(_SEPARATOR)
-    return _with_ready_message(node, mesh_message, is_overloaded=is_overloaded)
+    return _set_ready_message(node, mesh_message, is_overloaded=is_overloaded)
 
 
 def is_marked_overloaded(node: Node) -> bool:
@@ -148,10 +148,10 @@ def is_marked_overloaded(node: Node) -> bool:
 def mark_mesh_error(node: Node, reason: str) -> Node:
     """Set or clear the message that explains why a ready node has no ingress address."""
     mesh_message = reason and NO_MESH_PREFIX + reason
-    return _with_ready_message(node, mesh_message, is_overloaded=is_marked_overloaded(node))
+    return _set_ready_message(node, mesh_message, is_overloaded=is_marked_overloaded(node))
 
 
-def _with_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) -> Node:
+def _set_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) -> Node:
     if node.status.State != NodeState.READY:
         return node  # keep the message that explains why the node is not ready
     parts = OVERLOADED_MESSAGE if is_overloaded else "", mesh_message
@@ -188,7 +188,7 @@ def mark_unknown(node: Node) -> Node:
     return replace(node, status=status)
 
 
-def is_awaited(node: Node) -> bool:
+def is_expected_to_reconnect(node: Node) -> bool:
     """Return whether a node is expected to reconnect after a restart or a lost session."""
     has_leader_changed = (
         node.status.State == NodeState.UNKNOWN and node.status.Message == LEADER_CHANGED_MESSAGE
@@ -243,7 +243,7 @@ def is_schedulable(node: Node) -> bool:
 
 
 def is_outdated(node: Node | None) -> bool:
-    """Return whether a node has lost its session, but may still serve."""
+    """Return whether a node may still serve, but gets no updates because it has no session."""
     return (
         node is not None
         and node.status.State != NodeState.READY

@@ -1,4 +1,4 @@
-"""Read a stored rollout: its stable side, its number of canary tasks, and its state as text.
+"""Read a stored rollout: its stable revision, its number of canary tasks, and its state as text.
 
 The reasons why a rollout waits are stored in `Rollout.reason`, and shown to users.
 A *gate* is a step that waits for manual promotion.
@@ -41,7 +41,7 @@ def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
 def find_started_rollout(
     view: View | Transaction, service_id: str, previous: Rollout | None
 ) -> Rollout | None:
-    """Return the rollout that an update has just started; `previous` is the last one before it."""
+    """Return the rollout that an update has just started; `previous` is the prior rollout."""
     rollout = active_rollout(view, service_id)
     return None if rollout and previous and previous.canary == rollout.canary else rollout
 
@@ -51,10 +51,10 @@ def stable_service(view: View | Transaction, service: Service, rollout: Rollout)
 
     The number of replicas and the labels, other than task labels, remain those of the current spec.
     """
-    return as_revision(service, get_revision(view, service, rollout.stable))
+    return service_at_revision(service, get_revision(view, service, rollout.stable))
 
 
-def as_revision(service: Service, revision: Revision) -> Service:
+def service_at_revision(service: Service, revision: Revision) -> Service:
     """Return a service with the task template, task labels and endpoint spec of a revision."""
     return replace(
         service,
@@ -62,14 +62,14 @@ def as_revision(service: Service, revision: Revision) -> Service:
             service.spec,
             TaskTemplate=revision.spec.TaskTemplate,
             EndpointSpec=revision.spec.EndpointSpec,
-            Labels=with_revision_labels(service, revision),
+            Labels=merge_revision_labels(service, revision),
         ),
         spec_version=revision.spec_version,
         registry_auth=revision.registry_auth,
     )
 
 
-def with_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
+def merge_revision_labels(service: Service, revision: Revision) -> dict[str, str]:
     """Return a service's labels, with the task labels and `com.docker.stack.image` of a revision.
 
     `docker stack deploy` keeps a service's image if that label matches the image in the stack file.
@@ -127,7 +127,7 @@ def is_kept_for_inspection(rollout: Rollout) -> bool:
 
 
 def has_progressed(before: Rollout, after: Rollout) -> bool:
-    """Return whether a change of a rollout triggers an event and a notification."""
+    """Return whether a change to a rollout triggers an event and a notification."""
     return _progress_key(before) != _progress_key(after)
 
 
@@ -157,12 +157,12 @@ def is_halted(rollout: Rollout) -> bool:
     return rollout.state is RolloutState.PAUSED and not is_planned_pause(rollout)
 
 
-def lacks_requests(rollout: Rollout) -> bool:
+def has_too_few_requests(rollout: Rollout) -> bool:
     """Return whether a rollout is paused because its step had too few requests."""
     return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(TOO_FEW_REQUESTS)
 
 
-def pause_reason_with_note(rollout: Rollout, note: str) -> str:
+def format_pause_reason(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
     reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
     return sanitize_line(f"{reason}; {note}") if note else reason

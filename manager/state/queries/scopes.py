@@ -10,7 +10,7 @@ from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.objects.network import Network
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from skep.api.access.fields.references import may_refer
+from skep.api.access.fields.references import may_reference
 from skep.api.access.scopes import ScopeIndex
 from skep.api.types.access import AccessPolicy, AccessScope
 
@@ -44,7 +44,7 @@ def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: st
         return True
     scope, other = scopes.by_stack.get(stack), scopes.by_stack.get(owner)
     if scope is not None or other is None:
-        return may_refer(scopes, stack, "volume", volume, owner)
+        return may_reference(scopes, stack, "volume", volume, owner)
     return volume in other.Volumes or scopes.find_reserving_stack(volume) in other.stacks
 
 
@@ -59,7 +59,7 @@ def _find_scopes(state: View | Transaction) -> ScopeIndex | None:
 
 
 def is_outside_scope(state: View | Transaction, service: Service, other: Service | Network) -> bool:
-    """Return whether a restricted user has written a service, and `other` is outside its scope."""
+    """Return whether a restricted user created a service, and `other` is outside its scope."""
     scope = find_scope(state, service) if service.owner else None
     return scope is not None and scope != find_scope(state, other)
 
@@ -67,7 +67,7 @@ def is_outside_scope(state: View | Transaction, service: Service, other: Service
 def find_hidden_alias(view: View, service: Service | None, network: Network | None) -> str:
     """Return a service's alias that must not resolve on a network; "" if all may.
 
-    On a shared network, the short name `db` would hide the `db` of every other member's stack.
+    On a shared network, the short name `db` would shadow the `db` service of every other stack.
     """
     if service is None or network is None or not is_outside_scope(view, service, network):
         return ""
@@ -75,5 +75,5 @@ def find_hidden_alias(view: View, service: Service | None, network: Network | No
 
 
 def get_short_name(service_name: str, stack: str) -> str:
-    """Return a service's name in its stack's file, which clients add as an alias; else ""."""
+    """Return a service's name without its stack prefix (its DNS alias); "" if it has no prefix."""
     return service_name.removeprefix(f"{stack}_") if service_name.startswith(f"{stack}_") else ""

@@ -1,10 +1,10 @@
 """Name and number the versions of a secret or config, and find them by name.
 
-A version is an object of its own. A rotation creates a new object under the same name, and keeps
+Each version is a separate object. A rotation creates a new object under the same name, and keeps
 the previous one under a suffixed name, with a label that holds the original name.
 
-Each time an object becomes current it gets a record with the name's next number, so the current
-version always has the highest number. Objects that release 0.2 wrote have no records, and are
+Each time an object becomes current it gets a record with the next version number, so the current
+version always has the highest number. Objects written by release 0.2 have no records, and are
 numbered in the order of their creation.
 """
 
@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from manager.state.core.query import Rows, View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret, VersionRecord
@@ -100,12 +100,12 @@ def list_versions(rows: Rows[T], name: str) -> list[T]:
 
 
 def get_last_number(versions: Sequence[T]) -> int:
-    """Return the highest number that a name has had, given the result of `list_versions`."""
+    """Return the highest version number ever used, given the result of `list_versions`."""
     return max((max(v.records[-1].number, v.last_removed_number) for v in versions), default=0)
 
 
 def get_number(rows: Rows[T], version: T) -> int:
-    """Return the latest number of a stored version."""
+    """Return a stored version's number; a restored version has several, so use the latest."""
     if not version.records:
         versions = list_versions(rows, get_original_name(version))
         version = next(other for other in versions if other.id == version.id)
@@ -117,7 +117,7 @@ def get_current_since_ns(version: Secret | Config) -> int:
     return version.records[-1].created_ns if version.records else version.meta.created_ns
 
 
-def find_rolled_back(rows: Rows[T], current: T) -> T | None:
+def find_rolled_back_version(rows: Rows[T], current: T) -> T | None:
     """Return the version that was rolled back, unless a new version has been created since."""
     if not current.records or current.records[-1].cause is not Cause.ROLLBACK:
         return None
@@ -138,7 +138,7 @@ def _creation_order(version: Secret | Config) -> tuple[bool, int, int]:
 def find_newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
     """Map the id of each outdated secret or config in a spec to its newest version."""
     newest: dict[str, Secret | Config] = {}
-    for content_id in secret_and_config_ids(spec):
+    for content_id in list_secret_and_config_ids(spec):
         for table in (view.secrets, view.configs):
             referenced = table.get(content_id)
             name = "" if referenced is None else referenced.spec.Labels.get(VERSION_OF_LABEL, "")

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator
 
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
-from manager.state.core.secret_references import secret_and_config_ids
+from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
@@ -67,7 +67,7 @@ def _iter_needed_ids(revision: StackRevision) -> Iterator[str]:
     for content in (*revision.snapshot.contents, *revision.baseline.contents):
         yield content.id
     for saved in revision.baseline.services.values():
-        yield from secret_and_config_ids(saved.spec.TaskTemplate)
+        yield from list_secret_and_config_ids(saved.spec.TaskTemplate)
 
 
 class NoSuchStack(NotFound):

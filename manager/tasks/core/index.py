@@ -35,7 +35,7 @@ class IndexedTasks:
         self.running_count = self.desired_count = 0
         self.reserved_nano_cpus = self.reserved_memory_bytes = 0
         self._running_error_count = 0
-        # For each slot, the number of its tasks, and of the steady tasks among them.
+        # Maps each slot to (task count, steady task count); see `is_steady`.
         self._slots: dict[int, tuple[int, int]] = {}
         self._unsteady_slots: set[int] = set()
 
@@ -47,8 +47,8 @@ class IndexedTasks:
 
     def count_slots(self) -> SlotCounts:
         """Return a replicated service's slot counts for the overview."""
-        others = tuple(self._unsteady_slots)
-        return SlotCounts(len(self._slots) - len(others), others, self._running_error_count > 0)
+        unsteady = tuple(self._unsteady_slots)
+        return SlotCounts(len(self._slots) - len(unsteady), unsteady, self._running_error_count > 0)
 
     def add(self, entry: TaskEntry) -> None:
         """Add a task."""
@@ -89,24 +89,24 @@ _NO_TASKS: Final = IndexedTasks()
 
 
 class TaskIndex:
-    """The tasks of all scopes, by service. It matches a view once `update_some` returns False."""
+    """The tasks of all scopes, by service. It is up to date once `refresh_stale` returns False."""
 
     def __init__(self) -> None:
         self._view = View(empty_state())
         self._entries: dict[str, TaskEntry] = {}
         self._services: dict[str, IndexedTasks] = {}
-        self._outdated_ids: set[str] = set()
+        self._stale_ids: set[str] = set()
 
     def get(self, service_id: str) -> IndexedTasks:
         """Return a service's tasks."""
         return self._services.get(service_id, _NO_TASKS)
 
     def regroup(self, task_ids: Iterable[str]) -> TaskIndex:
-        """Return a read-only index of a few tasks."""
-        part = TaskIndex()
+        """Return a read-only index that contains only the given tasks."""
+        subset = TaskIndex()
         for entry in filter(None, map(self._entries.get, task_ids)):
-            part._add(entry)
-        return part
+            subset._add(entry)
+        return subset
 
     def count_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
         """Return the running and desired task counts. For a job, desired equals running."""
@@ -129,21 +129,21 @@ class TaskIndex:
         """Return the slot counts of the replicated services, keyed by service id."""
         return {s.id: self.get(s.id).count_slots() for s in services if s.spec.Mode.Replicated}
 
-    def move_to(self, view: View) -> None:
+    def switch_view(self, view: View) -> None:
         """Switch to `view`, and mark changed entries as stale. Safe to call during an update."""
         earlier, self._view = self._view, view.unfiltered
-        self._outdated_ids.update(view.list_changed_ids(TASKS, earlier))
+        self._stale_ids.update(view.list_changed_ids(TASKS, earlier))
         if len(earlier.tasks):  # otherwise all tasks are marked already
             self._mark_dependents(earlier, NODES, get_node_inputs)
             self._mark_dependents(earlier, SERVICES, get_service_inputs)
 
-    def update_some(self, count: int) -> bool:
-        """Update up to `count` marked entries, and return whether any remain."""
-        for _ in range(min(count, len(self._outdated_ids))):
-            self._update(self._outdated_ids.pop())
-        if not self._outdated_ids:
-            self._outdated_ids.clear()  # shrink the hash table, which `pop` would otherwise scan
-        return bool(self._outdated_ids)
+    def refresh_stale(self, count: int) -> bool:
+        """Update up to `count` stale entries, and return whether any remain."""
+        for _ in range(min(count, len(self._stale_ids))):
+            self._update(self._stale_ids.pop())
+        if not self._stale_ids:
+            self._stale_ids.clear()  # shrink the hash table, which `pop` would otherwise scan
+        return bool(self._stale_ids)
 
     def _mark_dependents(
         self, earlier: View, table: Table[T], get_inputs: Callable[[T | None], object]
@@ -152,7 +152,7 @@ class TaskIndex:
         old, new = earlier.rows(table), view.rows(table)
         for id_ in view.list_changed_ids(table, earlier):
             if get_inputs(old.get(id_)) != get_inputs(new.get(id_)):
-                self._outdated_ids.update(view.tasks.list_ids(**{table.kind: id_}))
+                self._stale_ids.update(view.tasks.list_ids(**{table.kind: id_}))
 
     def _update(self, task_id: str) -> None:
         if (old := self._entries.pop(task_id, None)) is not None:

@@ -21,7 +21,7 @@ from manager.rollouts.core import policy
 from skep.api.access.table import COMPATIBILITY_ROUTES, IDENTITY_ROUTES, OPERATIONS, find_operation
 from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
-from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_spellings
+from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, respell_new_values
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
 from skep.api.labels.table.rollouts import ROLLOUT_COMPARE, ROLLOUT_STRATEGY, ROLLOUTS, STATUSES
@@ -44,8 +44,8 @@ class WriteRequest(Struct, frozen=True):
 
     lacks_data: a rotation without data; the secret's source supplies the new value.
     keeps_secrets: a service rollback that keeps the current secrets.
-    stack_fields: the fields that it sets, if it is a stack's deploy, plan or rollback.
-    members: the writes of the services, secrets and configs in a stack's deploy or plan.
+    stack_fields: the fields that are set in a stack deploy, plan or rollback request.
+    members: one nested request per service, secret and config in a stack deploy or plan.
     """
 
     path: str
@@ -64,10 +64,10 @@ class Feature(Struct, frozen=True, kw_only=True):
     label:    the label, or label prefix, that enables the feature on objects of `scopes`.
     driver:   the secret driver that also enables the feature; `*` for any.
     is_used:  if set, decides whether a service spec uses the feature, instead of the label.
-              An update that changes its result is a new use.
-    is_used_by_secret:  the same for a secret's spec.
-    stack_fields:  the fields of a stack's request that enable the feature.
-    alternative:   what a user can do without an upgrade.
+              An update that changes the return value is gated like a first use.
+    is_used_by_secret:  like `is_used`, but for a secret spec.
+    stack_fields:  the fields of a stack request that enable the feature.
+    alternative:   a workaround that needs no upgrade, suggested in the error message.
     """
 
     name: str
@@ -217,10 +217,10 @@ def find_missing_feature(
     for part in (request, *request.members):
         if feature := next((feature for feature in newer if _uses_feature(part, feature)), None):
             return feature
-        # An older leader would store these values as they are.
+        # Reject newer spellings of label values: an older leader would not normalize them.
         if part.spec is not None and _NEWER_SPELLINGS in newer:
             stored = [] if part.stored is None else [part.stored]
-            for key, text in convert_spellings(part.spec, stored).items():
+            for key, text in respell_new_values(part.spec, stored).items():
                 return replace(_NEWER_SPELLINGS, label=key, alternative=f"write {key}={text}")
     return None
 
@@ -233,17 +233,18 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
     if not request.stack_fields.isdisjoint(feature.stack_fields):
         return True
     spec, stored = request.spec, request.stored
-    if spec is None or not (use := _find_use(feature, spec)):
+    if spec is None or not (usage := _get_usage(feature, spec)):
         return False
-    # An older release may have stored the labels. Such an object can still be updated.
+    # An older release may have stored the labels, so allow updates that leave them unchanged.
     return (
         stored is None
-        or (use, _labels(feature, spec)) != (_find_use(feature, stored), _labels(feature, stored))
-        or _starts_feature(feature, spec, stored)
+        or (usage, _labels(feature, spec))
+        != (_get_usage(feature, stored), _labels(feature, stored))
+        or _triggers_feature(feature, spec, stored)
     )
 
 
-def _find_use(feature: Feature, spec: Spec) -> object:
+def _get_usage(feature: Feature, spec: Spec) -> object:
     """Return a truthy value if a spec uses a feature."""
     if feature.is_used_by_secret is not None:
         return isinstance(spec, SecretSpec) and feature.is_used_by_secret(spec)
@@ -266,8 +267,8 @@ def _labels(feature: Feature, spec: Spec) -> dict[str, str]:
     return {key: value for key, value in spec.Labels.items() if feature.has_label(key)}
 
 
-def _starts_feature(feature: Feature, spec: Spec, stored: Spec) -> bool:
-    """Return whether an update asks for a rollout or a rotation, which an older leader lacks."""
+def _triggers_feature(feature: Feature, spec: Spec, stored: Spec) -> bool:
+    """Return whether an update triggers a rollout or rotation, which older leaders lack."""
     if isinstance(spec, ServiceSpec) and isinstance(stored, ServiceSpec):
         return feature.has_label(ROLLOUT_STRATEGY.name) and not has_same_tasks(spec, stored)
     if isinstance(spec, SecretSpec | ConfigSpec) and isinstance(stored, SecretSpec | ConfigSpec):

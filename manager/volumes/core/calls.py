@@ -18,7 +18,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from manager.state.objects.volume import CsiCall, CsiMethod, OpenCsiCall, Volume
-from manager.volumes.core.publications import with_publication
+from manager.volumes.core.publications import put_publication
 from skep.api.types.cluster_volumes import PublishState, VolumeInfo
 
 CALL_TIMEOUT_S: Final = 60.0
@@ -79,7 +79,7 @@ def finish(volume: Volume, call_id: str, result: CsiResult) -> Volume:
 def with_error(volume: Volume, call: CsiCall, error: str) -> Volume:
     """Return the volume with the reason why a call has failed, or "" after a success."""
     if publication := volume.publications.get(call.node_id):
-        return with_publication(volume, replace(publication, controller_error=error))
+        return put_publication(volume, replace(publication, controller_error=error))
     return replace(volume, error=error)
 
 
@@ -110,7 +110,7 @@ def _apply_success(volume: Volume, call: CsiCall, result: CsiResult) -> Volume:
             if publication.state is not PublishState.PENDING_PUBLISH:  # its tasks ended meanwhile
                 return volume
             published = replace(publication, state=PublishState.PUBLISHED, context=result.context)
-            return with_publication(volume, published)
+            return put_publication(volume, published)
         case CsiMethod.UNPUBLISH:
             others = {k: v for k, v in volume.publications.items() if k != call.node_id}
             return replace(volume, publications=others)

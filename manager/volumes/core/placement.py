@@ -33,7 +33,7 @@ def explain_unfit(state: View | Transaction, task: Task, node: Node) -> str:
 
 
 def reserve_volumes(tx: Transaction, task: Task) -> Task:
-    """Reserve the volumes of a task that fits its new node; return the task with them."""
+    """Reserve a task's volumes on its assigned node; return the task with its attachments."""
     node = tx.nodes.require(task.node_id)
     mounts = _expand_mounts(task, node)
     choice = _choose_volumes(tx, mounts, node)
@@ -66,7 +66,7 @@ def find_contested_volume(state: View | Transaction, old: Task, new: Task) -> st
     return ""
 
 
-def describe_use(state: View | Transaction, volume: Volume, publication: Publication) -> str:
+def describe_volume_use(state: View | Transaction, volume: Volume, publication: Publication) -> str:
     """Return a phrase such as "is in use on NODE" that says why a volume is occupied."""
     node = state.nodes.get(publication.node_id)
     name = publication.node_id if node is None else node.display_name
@@ -80,7 +80,7 @@ def describe_use(state: View | Transaction, volume: Volume, publication: Publica
             return f"may be in use on {name}, which is down"
     if publication.tasks:
         return f"{_IN_USE} on {name}"
-    return _with_cause(f"is being detached from {name}", publication.error)
+    return _append_cause(f"is being detached from {name}", publication.error)
 
 
 def _choose_volumes(
@@ -95,22 +95,22 @@ def _choose_volumes(
         for volume in _list_candidates(state, source):
             if is_group and (volume in chosen or volume.name.lower() in named):
                 continue
-            fault = _find_volume_fault(volume, mount) or _find_node_fault(
+            problem = _find_volume_problem(volume, mount) or _find_node_problem(
                 state, volume, node, chosen
             )
-            if not fault and (
+            if not problem and (
                 use := find_conflicting_publication(volume, node.id, is_writer=not mount.ReadOnly)
             ):
-                fault = describe_use(state, volume, use)
-            if not fault:
+                problem = describe_volume_use(state, volume, use)
+            if not problem:
                 chosen.append(volume)
                 break
             # Prefer any other reason to "in use", which is normal and needs no action.
-            if not reason or not fault.startswith(_IN_USE):
-                reason = f"volume {volume.name} {fault}"
+            if not reason or not problem.startswith(_IN_USE):
+                reason = f"volume {volume.name} {problem}"
         else:
             if is_group:
-                return _with_cause(f"{source} has no available volume", reason)
+                return _append_cause(f"{source} has no available volume", reason)
             return reason or f"volume {source} does not exist"
     return chosen
 
@@ -121,11 +121,11 @@ def _list_candidates(state: View | Transaction, source: str) -> list[Volume]:
     return state.volumes.by(name=source)
 
 
-def _find_volume_fault(volume: Volume, mount: Mount) -> str:
+def _find_volume_problem(volume: Volume, mount: Mount) -> str:
     if volume.is_removed:
         return "is being removed"
     if volume.info is None:
-        return _with_cause("is not created yet", volume.error)
+        return _append_cause("is not created yet", volume.error)
     if volume.spec.Availability != "active":
         return f"has the availability {volume.spec.Availability}"
     if volume.mode.Sharing == "readonly" and not mount.ReadOnly:
@@ -133,7 +133,7 @@ def _find_volume_fault(volume: Volume, mount: Mount) -> str:
     return ""
 
 
-def _find_node_fault(
+def _find_node_problem(
     state: View | Transaction, volume: Volume, node: Node, chosen: Collection[Volume]
 ) -> str:
     plugin = _find_plugin(volume, node)
@@ -177,5 +177,5 @@ def _expand_mounts(task: Task, node: Node) -> list[Mount]:
     return expand_container(ContainerSpec(Mounts=mounts), context, Budget(is_stored=True)).Mounts
 
 
-def _with_cause(text: str, cause: str) -> str:
+def _append_cause(text: str, cause: str) -> str:
     return f"{text}: {cause}" if cause else text

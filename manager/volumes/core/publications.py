@@ -10,7 +10,7 @@
     (deleted) ◄── ControllerUnpublishVolume ───────── pending-controller-unpublish
 
 States only advance, and an id is never reused, so late or repeated reports do no harm.
-`abandon` skips the steps of a node that will not return.
+`abandon` skips the node-side steps if the node will not return.
 """
 
 from __future__ import annotations
@@ -43,11 +43,11 @@ def find_conflicting_publication(
     """Return a publication that keeps a new task on this node from using the volume."""
     sharing = volume.mode.Sharing
     for publication in volume.publications.values():
-        is_here = publication.node_id == node_id
+        is_same_node = publication.node_id == node_id
         if (
             sharing == "none"
             or (sharing == "onewriter" and is_writer and _may_write(publication))
-            or (not publication.tasks if is_here else is_single_node(volume))
+            or (not publication.tasks if is_same_node else is_single_node(volume))
         ):
             return publication
     return None
@@ -61,7 +61,7 @@ def reserve(
         id=f"{volume.id}-{task_id}", node_id=node_id, plugin_node_id=plugin_node_id
     )
     tasks = {**publication.tasks, task_id: is_writer or publication.tasks.get(task_id, False)}
-    return with_publication(volume, replace(publication, tasks=tasks))
+    return put_publication(volume, replace(publication, tasks=tasks))
 
 
 def apply_report(volume: Volume, node_id: str, report: VolumeReport) -> Volume:
@@ -76,9 +76,7 @@ def apply_report(volume: Volume, node_id: str, report: VolumeReport) -> Volume:
     elif state is PublishState.PENDING_NODE_UNPUBLISH and report.IsUnmounted:
         state = PublishState.PENDING_CONTROLLER_UNPUBLISH
     error = report.Err[:MAX_ERROR_LENGTH]
-    return with_publication(
-        volume, replace(publication, tasks=tasks, state=state, node_error=error)
-    )
+    return put_publication(volume, replace(publication, tasks=tasks, state=state, node_error=error))
 
 
 def abandon(volume: Volume, nodes: Rows[Node], *, is_confirmed: bool) -> Volume:
@@ -93,18 +91,18 @@ def abandon(volume: Volume, nodes: Rows[Node], *, is_confirmed: bool) -> Volume:
         ):
             state = PublishState.PENDING_CONTROLLER_UNPUBLISH
             abandoned = replace(publication, tasks={}, state=state, node_error="")
-            volume = with_publication(volume, abandoned)
+            volume = put_publication(volume, abandoned)
     return volume
 
 
-def with_publication(volume: Volume, publication: Publication) -> Volume:
+def put_publication(volume: Volume, publication: Publication) -> Volume:
     """Return the volume with a new or changed publication."""
     return replace(volume, publications={**volume.publications, publication.node_id: publication})
 
 
 def _is_exclusive(volume: Volume, publication: Publication) -> bool:
-    has_only_writer = volume.mode.Sharing == "onewriter" and _may_write(publication)
-    return is_single_node(volume) or has_only_writer
+    is_sole_writer = volume.mode.Sharing == "onewriter" and _may_write(publication)
+    return is_single_node(volume) or is_sole_writer
 
 
 def _may_write(publication: Publication) -> bool:
@@ -117,13 +115,13 @@ def list_assigned_volumes(view: View, node_id: str) -> list[AssignedVolume]:
     volumes = view.volumes.by(node=node_id)
     tasks = (view.tasks.get(id_) for v in volumes for id_ in v.publications[node_id].tasks)
     active_ids = {task.id for task in tasks if task and task.status.State <= TaskState.RUNNING}
-    return [to_assigned(v, node_id, active_ids, read_secrets(view, v)) for v in volumes]
+    return [to_assigned_volume(v, node_id, active_ids, read_secrets(view, v)) for v in volumes]
 
 
-def to_assigned(
+def to_assigned_volume(
     volume: Volume, node_id: str, active_task_ids: Container[str], secrets: dict[str, str]
 ) -> AssignedVolume:
-    """Return one publication. Secrets are included only while the node may mount the volume."""
+    """Return a publication as its node receives it, with secrets only while it is published."""
     publication = volume.publications[node_id]
     return AssignedVolume(
         ID=publication.id,
@@ -143,7 +141,7 @@ def to_assigned(
 
 
 def read_secrets(view: View, volume: Volume) -> dict[str, str]:
-    """Return the newest values of a volume's secrets, by the plugin's keys."""
+    """Return the current values of a volume's secrets, keyed by CSI secret key."""
     return {
         reference.Key: secret.spec.Data.decode(errors="replace")
         for reference in volume.spec.Secrets

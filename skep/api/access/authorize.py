@@ -16,11 +16,11 @@ from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Unauthenticated
 
 FindOwner = Callable[[AccessRequest], OwnedObject]
-"""Returns the object that a request's path names. Errors: those of the route, such as NotFound."""
+"""Looks up the object named in a request's path. Errors: same as the route, such as NotFound."""
 
 
 class RoleCheck:
-    """Applies the current policy of a source to requests."""
+    """Checks requests against the current policy of an `AccessSource`."""
 
     def __init__(self, source: AccessSource, find_owner: FindOwner) -> None:
         self._source = source
@@ -42,7 +42,7 @@ class RoleCheck:
         except Unauthenticated:
             if request.operation.reach is not Reach.PUBLIC:
                 raise
-            rights = self.index.sum_grants("", ())
+            rights = self.index.merge_grants("", ())
         request.granted = UNRESTRICTED if rights.is_admin else rights
         if not rights.is_admin:
             request.find_owner = self._find_owner
@@ -57,17 +57,21 @@ class RoleCheck:
         return True
 
     def is_still_allowed(self, request: AccessRequest, now_s: float) -> bool:
-        """Return whether the principal has kept the permissions with which a request began."""
+        """Return whether the principal still has the permissions it had when the request began."""
         try:
             rights = self._authenticate(replace(request), now_s)
         except Unauthenticated:
             return False
         if rights.is_admin or request.rights is UNRESTRICTED:
             return rights.is_admin
-        # A write will still be checked against the scopes' limits from the start of the request.
-        scopes, earlier = rights.scopes, request.rights.scopes
+        # A pending write would be checked against outdated scope limits, so deny it on a change.
+        scopes, initial_scopes = rights.scopes, request.rights.scopes
         is_stream = request.operation.transfer is not Transfer.BUFFERED
-        if not is_stream and scopes is not earlier and scopes.by_name != earlier.by_name:
+        if (
+            not is_stream
+            and scopes is not initial_scopes
+            and scopes.by_name != initial_scopes.by_name
+        ):
             return False
         if request.owned is None:
             return rights.covers(request.rights)

@@ -20,7 +20,7 @@ from skep.api.errors import NotFound, PermissionDenied, Unauthenticated
 log = structlog.get_logger(__name__)
 
 CheckedRequest = AbstractAsyncContextManager[AccessRequest | None]
-"""Encloses the code that serves a request. Its value is None if the request is not checked."""
+"""A context manager around a request handler. It yields None if the request is not checked."""
 CallCheck = Callable[[str], CheckedRequest]
 """`AccessControl.check` for the gRPC calls of one connection; it takes the method's path."""
 
@@ -33,7 +33,7 @@ class Authorizer(Protocol):
         ...
 
     def is_enforced(self, principal: Principal) -> bool:
-        """Return whether the requests of a principal are checked now."""
+        """Return whether a policy is currently enforced for a principal."""
         ...
 
     def is_authenticated(self, principal: Principal) -> bool:
@@ -64,8 +64,8 @@ class AccessRecorder(Protocol):
         """Set up an allowed request's audit annotations, if it is audited. Errors: Unavailable."""
         ...
 
-    async def record_opening(self, request: AccessRequest) -> None:
-        """Record a request whose stream is about to carry data."""
+    async def record_stream_start(self, request: AccessRequest) -> None:
+        """Record the start of a streaming request, before any data is transferred."""
         ...
 
     async def record(
@@ -90,7 +90,7 @@ class AccessControl:
     recorder: AccessRecorder | None = None
 
     def is_needed(self, principal: Principal, path: str) -> bool:
-        """Return whether a request must pass `check`."""
+        """Return whether a request needs authorization or auditing by `check`."""
         if self.authorizer is not None and not self.authorizer.is_exempt(principal):
             return True
         return self.recorder is not None and self.recorder.is_on(principal, path)

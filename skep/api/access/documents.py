@@ -7,15 +7,15 @@ from typing import Final
 from msgspec import Struct
 
 POLICY_KEY: Final = "policy"
-"""An `AccessPolicy` in JSON, without its providers."""
+"""Key for the policy; the value is a JSON-encoded `AccessPolicy` without its providers."""
 AUTHORITY_KEY: Final = "authority"
-"""The certificate of the users' CA, in PEM."""
+"""Key for the PEM-encoded certificate of the user CA."""
 EXCLUDED_SCOPES_KEY: Final = "excluded-scopes"
-"""A JSON list of the scopes that may not use the node."""
+"""Key for the JSON list of scopes that may not use the node."""
 USER_PREFIX: Final = "user/"
-"""Followed by an id: a `User` in JSON."""
+"""Key prefix for users, followed by the id; the value is a JSON-encoded `User`."""
 CREDENTIAL_PREFIX: Final = "credential/"
-"""Followed by an id: a `Credential` in JSON."""
+"""Key prefix for credentials, followed by the id; the value is a JSON-encoded `Credential`."""
 
 POLICY_WITHOUT_GRANTS: Final = b"{}"
 

@@ -1,7 +1,7 @@
 """Limit the rate of failed logins, by the client's address.
 
-An address with recent failures must wait for a time slot ("turn") before each attempt is checked.
-Only a failure uses it up. This slows down guessing, while a valid credential from the same
+An address with recent failures must wait for a time slot before each attempt is checked.
+Only a failure consumes the slot. This slows down guessing, while a valid credential from the same
 address is delayed rather than locked out.
 """
 
@@ -32,7 +32,7 @@ class _FailureBucket:
 class FailureLimiter:
     """A leaky bucket for each address: `BURST` failures at once, then one every `INTERVAL_S`.
 
-    Until its bucket is empty, an address has one turn every `TURN_S`. Times are monotonic.
+    Until its bucket is empty, an address gets one time slot every `TURN_S`. Times are monotonic.
     """
 
     def __init__(self) -> None:

@@ -17,11 +17,11 @@ from skep.api.access.visibility import ADMIN, FieldClass, ObjectKind, Visibility
 log = structlog.get_logger(__name__)
 
 Clearance = frozenset[Visibility]
-"""The classes of fields that a reader sees unredacted."""
+"""The visibility levels that a reader may see unredacted."""
 Plan = tuple[tuple[str, Callable[[Any, Any], Any] | None], ...]
-"""Fields with their masks; None for a visible field that may contain redacted fields."""
+"""Pairs of field name and mask; the mask is None if only nested fields may need redaction."""
 
-_WITHOUT_TEXT: Final = (Struct, Enum, int, float, UnsetType, type(None))
+_NON_TEXT_TYPES: Final = (Struct, Enum, int, float, UnsetType, type(None))
 
 
 def find_field_class(struct_type: type, name: str) -> FieldClass | None:
@@ -51,7 +51,7 @@ def compile_plan(struct_type: type[Struct], clearance: Clearance) -> Plan:
             if field_class.visibility not in clearance:
                 plan.append((field.name, field_class.mask))
                 continue
-        if any(_may_hide(leaf, clearance) for leaf in iter_leaf_types(field.type)):
+        if any(_may_need_redaction(leaf, clearance) for leaf in iter_leaf_types(field.type)):
             plan.append((field.name, None))
     return tuple(plan)
 
@@ -59,7 +59,7 @@ def compile_plan(struct_type: type[Struct], clearance: Clearance) -> Plan:
 def has_text(annotation: Any) -> bool:
     """Return whether a field can hold text, other than in the fields of a nested type."""
     leaves = iter_leaf_types(annotation)
-    return not all(isinstance(leaf, type) and issubclass(leaf, _WITHOUT_TEXT) for leaf in leaves)
+    return not all(isinstance(leaf, type) and issubclass(leaf, _NON_TEXT_TYPES) for leaf in leaves)
 
 
 def iter_leaf_types(annotation: Any) -> Iterator[Any]:
@@ -77,7 +77,7 @@ def iter_leaf_types(annotation: Any) -> Iterator[Any]:
                 yield from iter_leaf_types(argument)
 
 
-def _may_hide(leaf: Any, clearance: Clearance) -> bool:
+def _may_need_redaction(leaf: Any, clearance: Clearance) -> bool:
     if leaf in (Any, object) or isinstance(leaf, TypeVar):
         return True
     if not (isinstance(leaf, type) and issubclass(leaf, Struct)):

@@ -16,7 +16,7 @@ from skep.api.types.access import AccessPolicy, Entitlement, Grant
 NO_POLICY: Final = AccessPolicy()
 """Stands in for the policy of a cluster that has none."""
 
-_CACHED_USERS: Final = 4096
+_CACHE_SIZE: Final = 4096
 
 
 class GrantIndex:
@@ -30,15 +30,15 @@ class GrantIndex:
         self._by_group: defaultdict[str, list[Grant]] = defaultdict(list)
         for grant in policy.Grants:
             (self._by_user[grant.User] if grant.User else self._by_group[grant.Group]).append(grant)
-        self.get_rights = lru_cache(_CACHED_USERS)(self._compute_rights)
-        self.get_service_rights = lru_cache(_CACHED_USERS)(self._compute_service_rights)
+        self.get_rights = lru_cache(_CACHE_SIZE)(self._compute_rights)
+        self.get_service_rights = lru_cache(_CACHE_SIZE)(self._compute_service_rights)
 
     def list_grants(self, user: str, groups: Iterable[str]) -> list[Grant]:
-        """Return the grants to a user and to the user's groups."""
-        by_groups = (grant for group in groups for grant in self._by_group.get(group, ()))
-        return [*self._by_user.get(user, ()), *by_groups]
+        """Return the grants of a user and of the user's groups."""
+        group_grants = (grant for group in groups for grant in self._by_group.get(group, ()))
+        return [*self._by_user.get(user, ()), *group_grants]
 
-    def sum_grants(self, user: str, grants: Iterable[Grant]) -> Rights:
+    def merge_grants(self, user: str, grants: Iterable[Grant]) -> Rights:
         """Combine grants into a user's rights, ignoring unknown roles and scopes."""
         by_scope: dict[str, Permissions] = {}
         is_admin = False
@@ -51,21 +51,23 @@ class GrantIndex:
             is_admin |= is_cluster_admin
             entitlements = frozenset(Entitlement if is_cluster_admin else grant.Entitlements)
             permissions = Permissions(self._roles[grant.Role], entitlements)
-            earlier = by_scope.get(grant.Scope)
-            by_scope[grant.Scope] = permissions if earlier is None else earlier | permissions
+            existing = by_scope.get(grant.Scope)
+            by_scope[grant.Scope] = permissions if existing is None else existing | permissions
         cluster = by_scope.pop(ALL, NO_PERMISSIONS)
         return Rights(user, self.scopes, cluster, by_scope, roles=self._roles, is_admin=is_admin)
 
     def _compute_rights(self, user: str, groups: tuple[str, ...]) -> Rights:
-        return self.sum_grants(user, self.list_grants(user, groups))
+        return self.merge_grants(user, self.list_grants(user, groups))
 
     def _compute_service_rights(self, user: str, role: str, scope: str) -> Rights:
         """Return the rights of a limited socket. Without a policy, each stack is a scope."""
         stack = scope.removeprefix(STACK_SCOPE_PREFIX)
         if stack in ("", scope):
-            return self.sum_grants(user, [Grant(Role=role, Scope=scope)])
+            return self.merge_grants(user, [Grant(Role=role, Scope=scope)])
         index = self
         if self.policy is NO_POLICY:
             index = GrantIndex(AccessPolicy(Scopes=[build_implied_scope(stack)]))
-        own = index.scopes.by_stack.get(stack)
-        return index.sum_grants(user, [Grant(Role=role, Scope=own.Name)] if own else [])
+        stack_scope = index.scopes.by_stack.get(stack)
+        return index.merge_grants(
+            user, [Grant(Role=role, Scope=stack_scope.Name)] if stack_scope else []
+        )

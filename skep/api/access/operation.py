@@ -51,7 +51,7 @@ class Server(Flag):
     DAEMON = auto()
     """The daemon that receives the request."""
     TASK_NODE = auto()
-    """The node of the task that the request names, to which a manager sends it in a tunnel."""
+    """The node that runs the requested task. A manager forwards the request through a tunnel."""
     EVERY_NODE = auto()
     """Every node: a manager fans out its own requests through tunnels."""
     MANAGER = auto()
@@ -59,9 +59,9 @@ class Server(Flag):
     MANAGER_LOCAL = auto()
     """The manager that receives the request, with or without a leader."""
     LEADER = auto()
-    """The leader: for writes, and for reads from its memory. The response cannot be a stream."""
+    """The leader: for writes, and for reads of in-memory state. The response cannot be streamed."""
     LEADER_IF_REACHABLE = auto()
-    """The leader, which adds data from its memory; otherwise the receiving manager."""
+    """The leader, which adds in-memory data; the receiving manager if the leader is unreachable."""
     STANDALONE = auto()
     """A manager without an engine, in place of the daemon."""
     HEALTH_PORT = auto()
@@ -83,29 +83,31 @@ class Transfer(Enum):
 
     BUFFERED = auto()
     STREAM = auto()  # the request or the response has no bound on its size or duration
-    HIJACK = auto()  # the connection carries raw bytes after the response's head
+    HIJACK = auto()  # the connection carries raw bytes after the response headers
 
 
 class Reach(Enum):
-    """The scope in which a user needs an operation's right. Cluster administrators are exempt."""
+    """The scope in which a user needs permission for an operation. Cluster admins are exempt."""
 
     ADMIN = auto()
-    """No right suffices, since the operation gives control of the cluster or of a node."""
+    """Administrators only, since the operation gives control of the cluster or of a node."""
     CLUSTER = auto()
-    """The right is required cluster-wide."""
+    """The permission is required cluster-wide."""
     TARGET = auto()
-    """The right is required in the stack that owns the object in the path."""
+    """The permission is required in the stack that owns the object in the path."""
     FILTERED = auto()
     """Any scope suffices. The route limits its response or its effect to the user's stacks."""
     SHARED = auto()
     """Any scope suffices, since the response contains nothing that a stack owns."""
     SELF = auto()
-    """No right is needed: any known user may call it."""
+    """No permission is needed: any known user may call it."""
     PUBLIC = auto()
-    """No right is needed, and the client need not log in."""
+    """No permission is needed, and the client need not log in."""
 
 
-_BEHIND_DAEMON = Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.LEADER_IF_REACHABLE
+_FORWARDED_SERVERS = (
+    Server.MANAGER | Server.MANAGER_LOCAL | Server.LEADER | Server.LEADER_IF_REACHABLE
+)
 
 
 class Since(Struct, frozen=True):
@@ -152,7 +154,7 @@ class Operation(Struct, frozen=True):
     @property
     def is_forwarded(self) -> bool:
         """Whether the daemon forwards the operation to its manager."""
-        return self.server in _BEHIND_DAEMON
+        return self.server in _FORWARDED_SERVERS
 
     @property
     def is_tunnelled(self) -> bool:

@@ -28,13 +28,13 @@ _CREDENTIAL_IN_TEXT: Final = re.compile(
 _MAPS_WITH_CREDENTIALS: Final = ("Labels", "Options", "DriverOpts")
 _HIDDEN_PATHS: Final = ("PluginSpec.env", "DriverConfig.Options")
 _LOCAL_VOLUME_DRIVERS: Final = ("", "local")
-_PROCESS_COUNTERS: Final = frozenset(
+_SAFE_PS_COLUMNS: Final = frozenset(
     {"UID", "USER", "PID", "PPID", "LWP", "NLWP", "C", "%CPU", "%MEM", "VSZ", "RSS", "TTY", "STAT"}
     | {"START", "STIME", "TIME"}
 )
 """The `ps` columns that are safe to show, since a process cannot put arbitrary text in them."""
-_QUOTING_ATTRIBUTES: Final = ("path", "comment")
-"""The attributes of events that quote a request: `docker cp`'s path, and a commit's message."""
+_USER_INPUT_ATTRIBUTES: Final = ("path", "comment")
+"""Event attributes that contain user input: the path of `docker cp`, and a commit message."""
 
 
 def hide_all(value: Any) -> Any:
@@ -83,8 +83,8 @@ def hide_volume_options(options: Mapping[str, str], driver: str) -> dict[str, st
 
 
 def hide_command_lines(rows: Iterable[Sequence[str]], titles: Sequence[str]) -> list[list[str]]:
-    """Return the table of `ps` without the commands, into which a shell may expand secrets."""
-    is_shown = [title in _PROCESS_COUNTERS for title in titles]
+    """Redact the command lines in `ps` output, since a shell may expand secrets into them."""
+    is_shown = [title in _SAFE_PS_COLUMNS for title in titles]
     return [
         [cell if shown else HIDDEN for cell, shown in zip(row, is_shown, strict=False)]
         for row in rows
@@ -102,11 +102,11 @@ def hide_attributes(attributes: Mapping[str, str]) -> dict[str, str]:
     hidden = hide_credentials(attributes)
     if "error" in attributes:
         hidden["error"] = _hide_in_text(attributes["error"])
-    return hidden | {key: HIDDEN for key in _QUOTING_ATTRIBUTES if attributes.get(key)}
+    return hidden | {key: HIDDEN for key in _USER_INPUT_ATTRIBUTES if attributes.get(key)}
 
 
-def hide_variables(variables: Iterable[str]) -> list[str]:
-    """Return `NAME=VALUE` entries without their values."""
+def hide_env_values(variables: Iterable[str]) -> list[str]:
+    """Redact the values of `NAME=VALUE` environment variables."""
     return [f"{entry.partition('=')[0]}={HIDDEN}" if "=" in entry else entry for entry in variables]
 
 

@@ -24,44 +24,48 @@ T = TypeVar("T")
 
 PUBLIC_ONLY: Final[Clearance] = frozenset({Visibility.PUBLIC})
 
-_RIGHTS: Final[tuple[tuple[Visibility, Action], ...]] = (
+_VISIBILITY_VERBS: Final[tuple[tuple[Visibility, Action], ...]] = (
     (Visibility.REVEAL, "reveal"),
     (Visibility.LOGS, "logs"),
 )
-_PARTS_OF_SERVICES: Final = ("stack", "task", "rollout")
+_SERVICE_KINDS: Final = ("stack", "task", "rollout")
 _UNOWNED_KINDS: Final = ("cluster", "node", "system")
-_LOOKUPS: Final = {
+_OWNER_LOOKUPS: Final = {
     row.name: replace(row, action="reveal") for row in OPERATIONS if row.action == "inspect"
 }
-"""Owner lookups use `reveal`, so an object that a scope only lists does not count as owned."""
+"""Inspect operations for owner lookups. They use `reveal`, so that an object that is only on a
+scope's allow-list does not count as owned by that scope.
+"""
 
 
 def hide_values(value: T) -> T:
-    """Return an API object as a reader with neither `reveal` nor `logs` sees it."""
+    """Redact an API object for a reader who has neither the `reveal` nor the `logs` permission."""
     return _Renderer(lambda _kind, _struct: PUBLIC_ONLY).render(value, PUBLIC_ONLY)
 
 
 def get_clearance(rights: Rights, kind: Resource, stacks: Iterable[str]) -> Clearance:
     """Return the visibility classes that a user may see for a kind in all of `stacks`."""
-    kind = "service" if kind in _PARTS_OF_SERVICES else kind
-    held = [rights.get_permissions(stack).rights for stack in stacks] or [rights.cluster.rights]
-    return PUBLIC_ONLY.union(v for v, verb in _RIGHTS if all((verb, kind) in r for r in held))
+    kind = "service" if kind in _SERVICE_KINDS else kind
+    granted = [rights.get_permissions(stack).rights for stack in stacks] or [rights.cluster.rights]
+    return PUBLIC_ONLY.union(
+        v for v, verb in _VISIBILITY_VERBS if all((verb, kind) in r for r in granted)
+    )
 
 
-def render_owned(value: T, rights: Rights, kind: Resource, stacks: Iterable[str]) -> T:
-    """Redact for a user an event or other object that belongs to one of `stacks`."""
+def redact_owned(value: T, rights: Rights, kind: Resource, stacks: Iterable[str]) -> T:
+    """Redact an event or other object that belongs to one of `stacks`, based on a user's rights."""
     clearance = get_clearance(rights, kind, stacks)
     return _Renderer(lambda _kind, _struct: clearance).render(value, clearance)
 
 
 class Redactor:
-    """Renders the response to one request of a restricted user."""
+    """Redacts the response to one request from a restricted user."""
 
     def __init__(self, request: AccessRequest, rights: Rights) -> None:
         self._request = request
         self._rights = rights
         self._renderer = _Renderer(self._get_object_clearance)
-        self._by_object: dict[tuple[str, str], Clearance] = {}
+        self._clearance_cache: dict[tuple[str, str], Clearance] = {}
         self.clearance = self._compute_default_clearance(request.operation.resource)
         """The user's clearance for objects without an owner."""
 
@@ -79,18 +83,18 @@ class Redactor:
     def _get_object_clearance(self, kind: ObjectKind, struct: Struct) -> Clearance:
         ref = getattr(struct, kind.ref_field) if kind.ref_field else self._request.target
         key = kind.kind, ref
-        if key not in self._by_object:
-            self._by_object[key] = self._look_up_clearance(kind, ref)
-        return self._by_object[key]
+        if key not in self._clearance_cache:
+            self._clearance_cache[key] = self._look_up_clearance(kind, ref)
+        return self._clearance_cache[key]
 
     def _look_up_clearance(self, kind: ObjectKind, ref: str) -> Clearance:
         rights, find_owner = self._rights, self._request.find_owner
-        if not any(rights.allows_anywhere(verb, kind.kind) for _, verb in _RIGHTS):
+        if not any(rights.allows_anywhere(verb, kind.kind) for _, verb in _VISIBILITY_VERBS):
             return PUBLIC_ONLY
         if not (kind.operation and find_owner):
             return self._compute_default_clearance(kind.kind)
         try:
-            lookup = replace(self._request, operation=_LOOKUPS[kind.operation], target=ref)
+            lookup = replace(self._request, operation=_OWNER_LOOKUPS[kind.operation], target=ref)
             owned = find_owner(lookup)
         except NotFound:  # removed meanwhile, or known only to another process
             return self._compute_default_clearance(kind.kind)

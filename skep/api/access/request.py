@@ -23,7 +23,7 @@ class NotChecked(PermissionDenied):
 
 
 class OwnedObject(Struct, frozen=True):
-    """The object that a request's path names.
+    """The object named in a request's path, and its owner.
 
     stack:  its owner; "" if it has none.
     id:     replaces the name or prefix in the path, so that the route acts on the object that was
@@ -69,7 +69,7 @@ class Exchange:
 
 
 class ObjectState(Struct, frozen=True, kw_only=True):
-    """An object at one time, for the audit log.
+    """A snapshot of an object, for the audit log.
 
     name:          "" for a cluster-wide singleton.
     fields:        its settings, as a value that msgspec can encode. They may be secret.
@@ -91,7 +91,7 @@ class ObjectChange(Struct, frozen=True, kw_only=True):
 
     sign:            `+` if the object is new, `-` if it is removed; else "".
     paths:           the changed fields, with the same signs.
-    added, removed:  the references that the object has gained and lost.
+    added, removed:  the references that were added to and removed from the object.
     revision:        the number of a service's new revision; 0 if there is none.
     """
 
@@ -111,7 +111,7 @@ class AuditAnnotations(Struct):
     """Extra data for a request's audit record. Routes must not add secrets to it.
 
     name, stack:   the object's name and owner, if the path does not contain them.
-    user:          the user who tries to log in.
+    user:          the user who is trying to log in.
     error:         a failure that the route reports inside a successful response.
     old_state:     the object before a daemon changed it; a manager's store adds `changes` itself.
     opening:       the result that was recorded when the response's stream began.
@@ -137,7 +137,7 @@ class AccessRequest(Struct):
 
     target:      the name or id in the request's path, as the client wrote it; "" if there is none.
     user:        the principal's name in grants; "" without a policy, or if it is unknown.
-    granted:     None until the access check has found the principal's rights. Read `rights`.
+    granted:     None until the access check has found the principal's rights. Use `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
     find_owner:  finds the owners of the objects in a restricted user's response.
@@ -168,9 +168,9 @@ class AccessRequest(Struct):
         self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail
     ) -> None:
         """Add details to the audit record, if there is one. Empty values and False are omitted."""
-        if (known := self.annotations) is not None:
-            known.name, known.stack = name or known.name, stack or known.stack
-            known.user, known.error = user or known.user, error or known.error
-            known.details |= {
+        if (audit := self.annotations) is not None:
+            audit.name, audit.stack = name or audit.name, stack or audit.stack
+            audit.user, audit.error = user or audit.user, error or audit.error
+            audit.details |= {
                 key: value for key, value in details.items() if value or type(value) is int
             }

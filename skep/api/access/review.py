@@ -40,7 +40,7 @@ class AccessQuestion(Struct, frozen=True):
 
 
 def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]) -> AccessQuestion:
-    """Return a question; the kind may be in the plural. Errors: InvalidArgument."""
+    """Parse a `can-i` query; the kind may be plural. Errors: InvalidArgument."""
     kind = kind if kind in KINDS else kind.removesuffix("s")
     check_choice("verb", verb, VERBS)
     check_choice("kind", kind, KINDS)
@@ -58,7 +58,7 @@ def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]
 
 
 def list_verbs(kind: str) -> list[str]:
-    """Return the verbs that some request needs on a kind."""
+    """Return the verbs that apply to a resource kind."""
     return [verb for verb in VERBS if _get_reaches(verb, kind)]
 
 
@@ -69,7 +69,7 @@ def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
 
 
 def decide(rights: Rights | Unrestricted, question: AccessQuestion) -> AccessDecision:
-    """Return whether the rights suffice."""
+    """Evaluate a `can-i` query against a user's rights."""
     try:
         if rights is not UNRESTRICTED and not rights.is_admin:
             _require(rights, question)
@@ -78,14 +78,14 @@ def decide(rights: Rights | Unrestricted, question: AccessQuestion) -> AccessDec
     return AccessDecision(IsAllowed=True)
 
 
-def choose_rights(
+def resolve_rights(
     source: AccessSource,
     index: GrantIndex,
     own: Rights | Unrestricted,
     user: str,
     groups: list[str],
 ) -> Rights | Unrestricted:
-    """Return the sender's rights, or the rights of the user and groups that an administrator names.
+    """Return the caller's rights, or the rights of a user and groups that an admin impersonates.
 
     Errors:  AdminRequired.
     """
@@ -95,9 +95,9 @@ def choose_rights(
         raise AdminRequired(own.user, "asking for another user")
     if source.get_policy() is None:
         return UNRESTRICTED
-    known = source.find_user(user)
-    all_groups = [*groups, *(known.Groups if known else ())]
-    return index.sum_grants(user or "a member", index.list_grants(user, all_groups))
+    stored_user = source.find_user(user)
+    all_groups = [*groups, *(stored_user.Groups if stored_user else ())]
+    return index.merge_grants(user or "a member", index.list_grants(user, all_groups))
 
 
 def describe_user(
@@ -126,7 +126,7 @@ def describe_user(
 
 
 def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
-    """Return the verbs on each kind, by scope, except verbs that allow no request there."""
+    """Return the allowed verbs by scope and kind, omitting verbs with no effect in a scope."""
     scopes = {ALL: rights.cluster, **rights.by_scope}
     return {
         scope: {
@@ -147,7 +147,7 @@ def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
 
 @cache
 def _get_reaches(verb: str, kind: str) -> frozenset[Reach]:
-    """Return the `Reach` of the requests that need a right."""
+    """Return the `Reach` values of the operations that require a verb on a kind."""
     reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
     if kind in _KINDS_CHECKED_IN_ROUTES.get(verb, "").split():
         reaches.add(Reach.FILTERED)

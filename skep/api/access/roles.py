@@ -14,14 +14,16 @@ Right = tuple[str, str]
 VERBS: Final[tuple[str, ...]] = get_args(Action)
 KINDS: Final[tuple[str, ...]] = get_args(Resource)
 ALL: Final = "*"
-"""Stands for all verbs, for all kinds, or for the whole cluster as a scope."""
+"""The wildcard: all verbs, all kinds, or the cluster-wide scope."""
 ADMIN: Final = "admin"
 
-_RUNNING = ["stack", "service", "task", "rollout", "container"]
-_OWNED = [*_RUNNING, "network", "volume", "config", "claim", "image", "build"]
-_VIEW = RoleRule(Verbs=["list", "inspect", "watch"], Kinds=[*_OWNED, "node", "cluster", "system"])
-_OPERATE = RoleRule(Verbs=["control", "logs"], Kinds=_RUNNING)
-_DEPLOY = RoleRule(Verbs=[ALL], Kinds=[*_OWNED, "secret", "registry"])
+_WORKLOAD_KINDS = ["stack", "service", "task", "rollout", "container"]
+_OWNED_KINDS = [*_WORKLOAD_KINDS, "network", "volume", "config", "claim", "image", "build"]
+_VIEW = RoleRule(
+    Verbs=["list", "inspect", "watch"], Kinds=[*_OWNED_KINDS, "node", "cluster", "system"]
+)
+_OPERATE = RoleRule(Verbs=["control", "logs"], Kinds=_WORKLOAD_KINDS)
+_DEPLOY = RoleRule(Verbs=[ALL], Kinds=[*_OWNED_KINDS, "secret", "registry"])
 
 BUILT_IN_ROLES: Final = (
     AccessRole(Name="viewer", Rules=[_VIEW]),
@@ -34,8 +36,9 @@ BUILT_IN_ROLES: Final = (
 def expand_role(role: AccessRole) -> frozenset[Right]:
     """Return a role's rights, including implied rights.
 
-    An update can scale or restart. An exec can read files, and `docker cp` reads a directory's
-    status before it copies into it. An image archive contains the environment and history.
+    `update` implies `control`, since an update can scale or restart. `exec` on containers implies
+    `export`, since an exec can read files, and `docker cp` stats a directory before copying into
+    it. `export` on images implies `reveal`, since an archive contains the environment and history.
     """
     rights = {
         right

@@ -37,7 +37,7 @@ LOGS: Final = FieldClass(Visibility.LOGS)
 ADMIN: Final = FieldClass(Visibility.ADMIN)
 """This is also the default for unclassified fields."""
 
-VARIABLES: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_variables(value))
+VARIABLES: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_env_values(value))
 CREDENTIALS: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_credentials(v))
 """Labels or options: only the values that look like credentials are hidden."""
 MESSAGE: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_in_messages(value))

@@ -37,7 +37,7 @@ from skep.api.audit.core.record import (
     changes_settings,
     classify_outcome,
     find_created_reference,
-    get_opening_result,
+    get_start_result,
     is_end_recorded,
     is_recorded,
     is_refusal,
@@ -55,7 +55,7 @@ log = structlog.get_logger(__name__)
 
 
 class AuditLogFull(Unavailable):
-    """A request cannot be recorded, so it may not run."""
+    """A request is rejected because it cannot be recorded."""
 
     def __init__(self, node: str) -> None:
         super().__init__(
@@ -85,9 +85,9 @@ class AuditLog:
         known = request.annotations = self._create_annotations(request)
         known.old_state = self._describe(request.operation, known.owned)
 
-    async def record_opening(self, request: AccessRequest) -> None:
-        """Record a request whose stream is about to carry data."""
-        known, result = request.annotations, get_opening_result(request.operation)
+    async def record_stream_start(self, request: AccessRequest) -> None:
+        """Record the start of a streaming request, before any data is transferred."""
+        known, result = request.annotations, get_start_result(request.operation)
         if known is not None and result is not None and not known.is_delegated:
             known.opening = result
             await self._write(request, known, Outcome(result, known.exchange.status))

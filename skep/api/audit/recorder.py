@@ -65,7 +65,7 @@ class AuditRecorder:
         self._log: AuditLog | None = None
 
     def is_on(self, principal: Principal, path: str) -> bool:
-        """Return whether there is a policy, or the request may apply the first one."""
+        """Return whether auditing is enabled: a policy exists, or this request may create one."""
         has_policy = path == _POLICY_PATH or self._env.source.get_policy() is not None
         return has_policy and principal.kind is not PrincipalKind.SYSTEM
 
@@ -73,9 +73,9 @@ class AuditRecorder:
         """Prepare the record of an allowed request, if it needs one. Errors: AuditLogFull."""
         self._open().begin(request)
 
-    async def record_opening(self, request: AccessRequest) -> None:
-        """Record a request whose stream is about to carry data."""
-        await self._open().record_opening(request)
+    async def record_stream_start(self, request: AccessRequest) -> None:
+        """Record the start of a streaming request, before any data is transferred."""
+        await self._open().record_stream_start(request)
 
     async def record(
         self, request: AccessRequest, result: AccessResult, error: Exception | None
@@ -84,7 +84,7 @@ class AuditRecorder:
         await self._open().record(request, result, error)
 
     async def search(self, arguments: Arguments, *other_processes: str) -> AuditPage:
-        """Search the files of this process, and of others on its node. Errors: InvalidArgument."""
+        """Search the logs of this process and of other local processes. Errors: InvalidArgument."""
         processes = (self._env.process, *other_processes)
         series = [files for name in processes for files in list_series(self._env.directory, name)]
         page = await search_files(series, parse_query(arguments))

@@ -43,7 +43,7 @@ class AccessMiddleware:
             if request is None or request.annotations is None:
                 await self._app(scope, receive, send)
                 return
-            response = await self._serve_recorded(request, scope, receive, send)
+            response = await self._serve_audited(request, scope, receive, send)
         # Respond only after the audit record is written, so every acknowledged request has one.
         await response.release()
 
@@ -55,19 +55,19 @@ class AccessMiddleware:
             authorizer.reauthorize(request)
         return message
 
-    async def _serve_recorded(
+    async def _serve_audited(
         self, request: AccessRequest, scope: Scope, receive: Receive, send: Send
     ) -> HeldResponse:
-        recorder, known = self._access.recorder, request.annotations
+        recorder, audit = self._access.recorder, request.annotations
         assert recorder is not None
-        assert known is not None
-        exchange = known.exchange
+        assert audit is not None
+        exchange = audit.exchange
 
-        async def record_opening() -> None:
+        async def record_stream_start() -> None:
             exchange.status = response.status
-            await recorder.record_opening(request)
+            await recorder.record_stream_start(request)
 
-        response = HeldResponse(send, record_opening)
+        response = HeldResponse(send, record_stream_start)
         await response.serve(self._app, scope, receive)
         exchange.status, exchange.response = response.status, response.body
         exchange.is_cut |= response.is_cut

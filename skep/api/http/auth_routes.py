@@ -1,4 +1,4 @@
-"""The routes of `skep auth`, which each daemon and manager answers from its own policy."""
+"""Routes for `skep auth`. Each daemon and manager serves them from its own copy of the policy."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import time
 
 from starlette.requests import Request
 
-from skep.api.access.review import choose_rights, decide, describe_user, parse_question
+from skep.api.access.review import decide, describe_user, parse_question, resolve_rights
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
@@ -17,7 +17,7 @@ from skep.api.types.access import AccessDecision, WhoAmI
 
 router = Router()
 
-_QUESTION_QUERY = {
+_CAN_I_PARAMETERS = {
     "verb": (str, "The verb of the right."),
     "kind": (str, "The kind of object."),
     "stack": (str, "The stack; by default, any scope suffices."),
@@ -37,14 +37,16 @@ async def get_whoami(request: Request) -> JsonResponse:
     )
 
 
-@router.get("/access/can-i", openapi_extra=describe(AccessDecision, query=_QUESTION_QUERY))
+@router.get("/access/can-i", openapi_extra=describe(AccessDecision, query=_CAN_I_PARAMETERS))
 async def get_can_i(request: Request) -> JsonResponse:
     """Check whether the sender has a right."""
     enforcer: PolicyEnforcer = request.app.state.enforcer
-    query, lists = await parse_query(request), request.query_params
+    query, params = await parse_query(request), request.query_params
     question = parse_question(
-        query.text("verb"), query.text("kind"), query.text("stack"), lists.getlist("entitlement")
+        query.text("verb"), query.text("kind"), query.text("stack"), params.getlist("entitlement")
     )
-    source, index, own = enforcer.source, enforcer.roles.index, get_rights(request.scope)
-    rights = choose_rights(source, index, own, query.text("user"), lists.getlist("group"))
+    source, index, caller_rights = enforcer.source, enforcer.roles.index, get_rights(request.scope)
+    rights = resolve_rights(
+        source, index, caller_rights, query.text("user"), params.getlist("group")
+    )
     return JsonResponse(decide(rights, question))

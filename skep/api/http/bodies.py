@@ -26,7 +26,7 @@ from skep.api.json_keys import KeyScanner, check_value_count, decode_if_canonica
 from skep.process.tasks import race
 
 JSON_LIMIT_BYTES = 4 << 20
-_WITH_PORTS_LIMIT_BYTES = 16 << 20
+_PORTS_JSON_LIMIT_BYTES = 16 << 20
 # Larger bodies are decoded in a thread, so that they do not block the event loop.
 INLINE_LIMIT_BYTES = 128 << 10
 # Watch for a client disconnect only after this delay. Most work finishes sooner, saving a task.
@@ -38,7 +38,7 @@ _ENCODER = msgspec.json.Encoder()
 _JSON_TYPE = re.compile(r"\s*application/json\s*(;.*)?", re.IGNORECASE)
 _EMPTY_BODY_MESSAGE = "invalid JSON: got EOF while reading request body"
 _STATUSES_WITHOUT_BODY = frozenset({204, 304})
-_JSON_BODIES: dict[object, tuple[type[Any], bool]] = {}
+_BODY_TYPE_BY_READER: dict[object, tuple[type[Any], bool]] = {}
 
 
 class BodyTooLarge(SkepError):
@@ -72,26 +72,28 @@ def build_body_reader(kind: type[Any], *, optional: bool, has_ports: bool = Fals
             if optional:
                 return kind()
             raise InvalidArgument(_EMPTY_BODY_MESSAGE)
-        if (known := get_annotations(request.scope)) is not None:
-            known.exchange.has_body = True
+        if (audit := get_annotations(request.scope)) is not None:
+            audit.exchange.has_body = True
         is_large = len(raw) > INLINE_LIMIT_BYTES
         value = await asyncio.to_thread(decode, raw) if is_large else decode(raw)
-        if known is not None:
-            known.exchange.body = value
+        if audit is not None:
+            audit.exchange.body = value
         return value
 
-    _JSON_BODIES[read] = kind, optional
+    _BODY_TYPE_BY_READER[read] = kind, optional
     return read
 
 
 def find_json_body(endpoint: Endpoint) -> tuple[type[Any], bool] | None:
     """Return the type of a route's `body` and whether it is optional; None if it has none."""
     calls = map(find_dependency, inspect.signature(endpoint, eval_str=True).parameters.values())
-    return next((_JSON_BODIES[call] for call in calls if call in _JSON_BODIES), None)
+    return next(
+        (_BODY_TYPE_BY_READER[call] for call in calls if call in _BODY_TYPE_BY_READER), None
+    )
 
 
 def build_json_decoder(kind: type[Any], *, has_ports: bool = False) -> Callable[[bytes], Any]:
-    """Return the function that decodes requests' JSON into `kind`. Errors: InvalidArgument."""
+    """Return a function that decodes a JSON request body into `kind`. Errors: InvalidArgument."""
 
     @cache
     def build_decoders() -> tuple[msgspec.json.Decoder[Any], Callable[[Any], Any], KeyScanner]:
@@ -140,7 +142,7 @@ async def read_json(request: Request, *, has_ports: bool = False) -> bytes:
 
     Errors:  InvalidArgument for another content type; BodyTooLarge.
     """
-    raw = await read_body(request, _WITH_PORTS_LIMIT_BYTES if has_ports else JSON_LIMIT_BYTES)
+    raw = await read_body(request, _PORTS_JSON_LIMIT_BYTES if has_ports else JSON_LIMIT_BYTES)
     if len(raw) > JSON_LIMIT_BYTES < len(await asyncio.to_thread(strip_ports, raw)):
         raise BodyTooLarge
     if raw:
@@ -289,7 +291,7 @@ class StreamResponse(Response):
         await send({"type": "http.response.body", "body": b"", "more_body": False})
 
 
-async def while_connected(request: Request, work: Awaitable[T]) -> T:
+async def cancel_on_disconnect(request: Request, work: Awaitable[T]) -> T:
     """Return the result of `work`; cancel it if the client disconnects.
 
     Use it for work that only this client needs and that may block, such as a registry request.

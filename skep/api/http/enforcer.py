@@ -43,7 +43,7 @@ class PolicyEnforcer:
         return principal.is_local_root or principal.kind is PrincipalKind.SYSTEM
 
     def is_enforced(self, principal: Principal) -> bool:
-        """Return whether the requests of a principal are checked now."""
+        """Return whether a policy is currently enforced for a principal."""
         if self.is_exempt(principal):
             return False
         return principal.kind not in _TRUSTED_WITHOUT_POLICY or self.source.get_policy() is not None
@@ -57,20 +57,20 @@ class PolicyEnforcer:
         self.roles.authorize(request, self._now_s())
 
     def reauthorize(self, request: AccessRequest) -> None:
-        """Check that an allowed request still has its rights. Errors: PermissionDenied."""
-        if request.operation.reach is not Reach.PUBLIC and self._has_lost_rights(request):
+        """Check that a running request is still authorized. Errors: PermissionDenied."""
+        if request.operation.reach is not Reach.PUBLIC and self._is_revoked(request):
             request.is_revoked = True
             raise PermissionDenied("the user's rights changed while the request was being sent")
 
     def track(self, request: AccessRequest) -> Callable[[], None]:
-        """Cancel the current task if the request loses its rights. Return an untrack function."""
+        """Cancel the current task if access is later revoked. Return a function to stop that."""
         task = asyncio.current_task()
         assert task is not None
         self._streams[id(request)] = (request, task)
         timer = None
         if request.expires_s is not None:
             delay_s = request.expires_s - self._now_s()
-            timer = task.get_loop().call_later(delay_s, self._end_stream, request)
+            timer = task.get_loop().call_later(delay_s, self._cancel_stream, request)
 
         def untrack() -> None:
             self._streams.pop(id(request), None)
@@ -80,16 +80,16 @@ class PolicyEnforcer:
         return untrack
 
     def end_revoked_streams(self) -> None:
-        """Cancel the streams that have lost their rights. Call this when the source changes."""
+        """Cancel streams whose access was revoked. Call this when the `AccessSource` changes."""
         for request, _ in list(self._streams.values()):
-            if self._has_lost_rights(request):
-                self._end_stream(request)
+            if self._is_revoked(request):
+                self._cancel_stream(request)
 
-    def _has_lost_rights(self, request: AccessRequest) -> bool:
+    def _is_revoked(self, request: AccessRequest) -> bool:
         is_enforced = self.is_enforced(request.principal)
         return is_enforced and not self.roles.is_still_allowed(request, self._now_s())
 
-    def _end_stream(self, request: AccessRequest) -> None:
+    def _cancel_stream(self, request: AccessRequest) -> None:
         if (stream := self._streams.pop(id(request), None)) is not None:
             request.is_revoked = True
             stream[1].cancel()

@@ -89,10 +89,10 @@ def get_annotations(scope: Scope) -> AuditAnnotations | None:
     return None if request is None else request.annotations
 
 
-def delegate_record(scope: Scope) -> None:
-    """Leave a request's audit record to the process that the request is forwarded to."""
-    if (known := get_annotations(scope)) is not None:
-        known.is_delegated = True
+def delegate_audit(scope: Scope) -> None:
+    """Mark a request as audited by the process that it is forwarded to, not by this one."""
+    if (audit := get_annotations(scope)) is not None:
+        audit.is_delegated = True
 
 
 def annotate(

@@ -39,7 +39,7 @@ class Arguments:
     def __contains__(self, name: str) -> bool:
         return name in self._first_values
 
-    def without_newer_than(self, version: Version, added: Mapping[str, Version]) -> Arguments:
+    def drop_newer_than(self, version: Version, added: Mapping[str, Version]) -> Arguments:
         """Drop the arguments that are newer than `version`; `added` maps names to versions."""
         newer = {
             name for name, since in added.items() if version < since and name in self._first_values
@@ -130,8 +130,8 @@ async def _parse_query_and_form(request: Request) -> Arguments:
         return await parse_query(request)
     form = await read_body(request, _FORM_LIMIT_BYTES)
     query = form + b"&" + request.scope["query_string"]
-    if (known := get_annotations(request.scope)) is not None:
-        known.exchange.query = query
+    if (audit := get_annotations(request.scope)) is not None:
+        audit.exchange.query = query
     return Arguments(parse_pairs(query))
 
 

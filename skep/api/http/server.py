@@ -38,7 +38,7 @@ class ApiServer:
         self._request_state = {BEHIND_DAEMON_KEY: True} if is_behind_daemon else {}
         self._listeners = listeners
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
-        """The TLS settings that the ports share; None without a TLS port."""
+        """The TLS settings shared by all TLS listeners; None if there are none."""
         self._unknown_clients = UnknownClients()
         self._acceptors: list[Acceptor] = []
         self._site = Site(app, Uvicorn(headers), set())
@@ -83,7 +83,7 @@ class ApiServer:
         if tls is None:
             return http
         context = tls.get_context()
-        if context.verify_mode != ssl.CERT_OPTIONAL:  # without a policy, the handshake decides
+        if context.verify_mode != ssl.CERT_OPTIONAL:  # no access policy: TLS alone authenticates
             return TlsProtocol(context, http)
         protocol = TlsProtocol(context, http, self._unknown_clients)
         request_state[ON_AUTHENTICATED_KEY] = partial(self._unknown_clients.discard, protocol)

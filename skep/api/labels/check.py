@@ -35,12 +35,13 @@ SCOPE_BY_SPEC_TYPE: Final[Mapping[type, LabelScope]] = {
 }
 # An unknown label under one of these prefixes is always rejected.
 _RESERVED_PREFIXES: Final = sorted({label.topic.prefix for label in LABELS.values()} - {""})
-_PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
+_LENIENT_PREFIX: Final = re.compile(r"""[\s"']{0,8}skep(?P<separator>[._-])""", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"""[\s"'._-]+""")
 # Managers index all labels of an object without yielding to the event loop, so limit their number.
-COUNT_LIMIT: Final = 5000
+MAX_LABEL_COUNT: Final = 5000
 _UNINDEXED_SCOPES: Final = (LabelScope.CONTAINER, LabelScope.VOLUME, LabelScope.NETWORK_OPTIONS)
-# Invalid values are rejected in these scopes. Elsewhere they only warn, as all releases allow them.
+# Invalid values are errors in these scopes. Elsewhere they are warnings, since every release has
+# accepted them.
 _STRICT_SCOPES: Final = (LabelScope.SERVICE, LabelScope.SECRET, LabelScope.SWARM)
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_COMPARED_LENGTH: Final = 48
@@ -53,7 +54,7 @@ class MistypedLabel(InvalidArgument):
     """A label is clearly intended for Skep, but would have no effect."""
 
 
-class _Labelled(NamedTuple):
+class _LabelledObject(NamedTuple):
     """The labels of an object, and its spec if it is a service."""
 
     labels: Labels
@@ -70,7 +71,7 @@ def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
 
     A task label keeps its stored value if the new one is equivalent, to avoid replacing the tasks.
     """
-    labels = spec.Labels | convert_spellings(spec, stored)
+    labels = spec.Labels | respell_new_values(spec, stored)
     for key, old in stored[0].Labels.items() if stored and isinstance(spec, ServiceSpec) else ():
         label = find_label(key) if key.startswith(PREFIX) and key in labels else None
         if label and label.replaces_tasks and label.has_same_meaning(old, labels[key]):
@@ -78,7 +79,7 @@ def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
     return spec if labels == spec.Labels else replace(spec, Labels=labels)
 
 
-def convert_spellings(spec: Spec, stored: Sequence[Spec]) -> dict[str, str]:
+def respell_new_values(spec: Spec, stored: Sequence[Spec]) -> dict[str, str]:
     """Return the labels that use a newer value syntax, converted so that all releases parse them.
 
     Values that already appear in `stored` are omitted, so that their meaning does not change.
@@ -102,20 +103,21 @@ def check_labels(
 ) -> list[str]:
     """Validate an object's normalized labels; return a warning for each that has no effect.
 
-    stored: the object's current and earlier labels. Errors in these only warn, to allow updates.
-    Errors:  those of `check_names`; InvalidSpec for an invalid value or an unmet requirement.
+    stored: the object's current and earlier labels. Existing errors are only warnings, so that
+            the object can still be updated.
+    Errors:  same as `check_names`; InvalidSpec for an invalid value or an unmet requirement.
     """
     warnings = check_names(labels, scope, stored, level=level)
-    return warnings + _check_values(_Labelled(labels), scope, [*map(_Labelled, stored)])
+    return warnings + _check_values(_LabelledObject(labels), scope, [*map(_LabelledObject, stored)])
 
 
 def check_service(
     spec: ServiceSpec, stored: Sequence[ServiceSpec], level: CompatibilityLevel = NEWEST_LEVEL
 ) -> list[str]:
     """Like `check_labels`, but also check the labels' requirements on the service spec."""
-    scope, old = LabelScope.SERVICE, [_Labelled(old.Labels, old) for old in stored]
+    scope, old = LabelScope.SERVICE, [_LabelledObject(old.Labels, old) for old in stored]
     warnings = check_names(spec.Labels, scope, [labels for labels, _ in old], level=level)
-    return warnings + _check_values(_Labelled(spec.Labels, spec), scope, old)
+    return warnings + _check_values(_LabelledObject(spec.Labels, spec), scope, old)
 
 
 def check_names(
@@ -130,10 +132,12 @@ def check_names(
     stored: the object's current and earlier labels. These are never rejected, to allow updates.
     Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument for too many.
     """
-    if scope not in _UNINDEXED_SCOPES and len(labels) > max([COUNT_LIMIT, *map(len, stored)]):
-        raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {COUNT_LIMIT}")
+    if scope not in _UNINDEXED_SCOPES and len(labels) > max([MAX_LABEL_COUNT, *map(len, stored)]):
+        raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {MAX_LABEL_COUNT}")
     ineffective_keys = [
-        key for key in labels if _PREFIX.match(key) and not _has_effect(key, labels[key], scope)
+        key
+        for key in labels
+        if _LENIENT_PREFIX.match(key) and not _has_effect(key, labels[key], scope)
     ]
     if not ineffective_keys:
         return []
@@ -143,7 +147,7 @@ def check_names(
     for key in ineffective_keys[:_MAX_WARNINGS]:
         hint, is_mistake = _diagnose(key, labels[key], scope)
         message = _describe_no_effect(key, hint)
-        if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_withheld_at(level):
+        if is_mistake and key not in unchanged and not MISTYPED_LABELS.is_disabled_at(level):
             raise MistypedLabel(message)
         if hint:
             warnings.append(message)
@@ -165,7 +169,9 @@ def check_network_labels(
     return "; ".join(warnings)
 
 
-def _check_values(new: _Labelled, scope: LabelScope, stored: Sequence[_Labelled]) -> list[str]:
+def _check_values(
+    new: _LabelledObject, scope: LabelScope, stored: Sequence[_LabelledObject]
+) -> list[str]:
     warnings = []
     for key in new.labels:
         row = find_label(key) if key.startswith(PREFIX) else None
@@ -179,7 +185,7 @@ def _check_values(new: _Labelled, scope: LabelScope, stored: Sequence[_Labelled]
     return [*filter(None, warnings)]
 
 
-def _check_value(label: Label[Any], new: _Labelled, stored: Sequence[_Labelled]) -> str:
+def _check_value(label: Label[Any], new: _LabelledObject, stored: Sequence[_LabelledObject]) -> str:
     """Return the warning about one label, or "". Errors: InvalidSpec."""
     if not label.is_set(new.labels):
         return ""
@@ -195,11 +201,11 @@ def _check_value(label: Label[Any], new: _Labelled, stored: Sequence[_Labelled])
         if new.meets(need):
             continue
         if need.is_required:
-            fault = label.error(f"it needs {need.text}")
+            need_error = label.error(f"it needs {need.text}")
             was_unmet = any(label.is_set(old.labels) and not old.meets(need) for old in stored)
             if not was_unmet and not (need.may_lapse and is_unchanged):
-                raise fault
-            return fault.reason
+                raise need_error
+            return need_error.reason
         if value is not None and value is not False:  # a disabled label has no prerequisites
             return _describe_no_effect(label.name, f"it needs {need.text}")
     return ""
@@ -210,7 +216,7 @@ def _describe_no_effect(key: str, reason: str) -> str:
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    """Return whether Skep reads a label here. An `AUTO` switch with another value is a typo."""
+    """Return whether a label has an effect in this scope. An invalid `AUTO` switch has none."""
     label = find_label(key)
     if label is None or scope not in label.scopes:
         return False
@@ -238,7 +244,7 @@ def _diagnose_unknown(key: str, value: str, scope: LabelScope) -> tuple[str, boo
         if key.lower().startswith(reserved_prefix):
             valid_labels = ", ".join(sorted(n for n in LABELS if n.startswith(reserved_prefix)))
             return f"the labels of this kind are {valid_labels}", True
-    prefix = _PREFIX.match(key)
+    prefix = _LENIENT_PREFIX.match(key)
     if prefix is None or prefix["separator"] != ".":
         return "", False  # a label such as `skep-demo` is not meant for Skep
     is_similar = similarity >= _HINT_SIMILARITY
@@ -257,9 +263,9 @@ def _find_closest_label(key: str) -> tuple[str, float]:
         if is_check and "check" not in "".join(key_parts[1:2]):
             return 0.0
         name_parts = _SEPARATORS.split(name)[1:]
-        count = 2 if is_check else None
+        compared_parts = 2 if is_check else None
         return difflib.SequenceMatcher(
-            None, "".join(key_parts[:count]), "".join(name_parts[:count])
+            None, "".join(key_parts[:compared_parts]), "".join(name_parts[:compared_parts])
         ).ratio()
 
     scores = {name: similarity(name) for name in sorted(LABELS) if not LABELS[name].is_internal}

@@ -16,7 +16,7 @@ CONTAINER_ROLE: Final = "com.docker.swarm.socket.role"
 CONTAINER_SCOPE: Final = "com.docker.swarm.socket.scope"
 """The container labels that record the role and scope granted to a task's socket."""
 
-NO_OWN_SCOPE: Final = "the service is in no stack: name a scope, or * for the whole cluster"
+NO_STACK_MESSAGE: Final = "the service is in no stack: name a scope, or * for the whole cluster"
 
 
 class LimitedSocket(Struct, frozen=True):
@@ -28,7 +28,7 @@ class LimitedSocket(Struct, frozen=True):
 
 
 def parse_socket(labels: Mapping[str, str]) -> LimitedSocket | None:
-    """Parse a service's labels; return None if they ask for no socket. Errors: InvalidSpec."""
+    """Parse a service's labels; return None if they request no socket. Errors: InvalidSpec."""
     socket = LimitedSocket(
         SOCKET_ROLE.parse(labels), SOCKET_SCOPE.parse(labels), SOCKET_PATH.parse(labels)
     )
@@ -36,19 +36,19 @@ def parse_socket(labels: Mapping[str, str]) -> LimitedSocket | None:
 
 
 def check_socket_labels(spec: ServiceSpec) -> None:
-    """Reject invalid labels, and other files at the socket's path. Errors: InvalidSpec."""
+    """Reject invalid labels, and mounts that conflict with the socket. Errors: InvalidSpec."""
     socket, container = parse_socket(spec.Labels), spec.TaskTemplate.ContainerSpec
     if socket is None or container is None:
         return
     targets = [source.path for source in list_sources(spec.TaskTemplate)]
     targets += [mount.Target for mount in container.Mounts]
-    if _normalize(socket.path) in map(_normalize, targets):
+    if _normalize_path(socket.path) in map(_normalize_path, targets):
         raise SOCKET_ROLE.error(
             f"the socket needs {socket.path}: remove the mount that is there, or set {SOCKET_PATH}",
         )
 
 
-def _normalize(path: str) -> str:
+def _normalize_path(path: str) -> str:
     """Return the canonical form of a path. In most images, /var/run is a link to /run."""
     path = posixpath.normpath(path)
     return path.removeprefix("/var") if path.startswith("/var/run/") else path

@@ -34,7 +34,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
     for row in vars(module).values()
     if isinstance(row, Label)
 }
-"""The rows of the label table, in definition order."""
+"""All label definitions, in source order."""
 
 GROUPS: Final = frozenset(name.split(".")[1] for name in LABELS)
 """The label groups: the name components that can follow `skep.`."""
@@ -44,14 +44,14 @@ _LABELS_WITH_SUFFIX: Final = [row for row in LABELS.values() if row.prefix != ro
 
 
 def find_label(key: str) -> Label[Any] | None:
-    """Return a label's row, matching by prefix for labels with a user-defined suffix."""
+    """Return a label's definition, matching by prefix for labels with a user-defined suffix."""
     return LABELS.get(key) or next(
         (r for r in _LABELS_WITH_SUFFIX if key.startswith(r.prefix)), None
     )
 
 
 def list_labels(topic: Topic) -> list[Label[Any]]:
-    """Return the rows of a feature."""
+    """Return the label definitions of a topic."""
     return [row for row in LABELS.values() if row.topic == topic]
 
 
@@ -61,14 +61,16 @@ def guess_labels(key: str, value: str, scopes: Collection[LabelScope]) -> list[s
     The key's last component is matched against rollout strategies, the last components of known
     labels, and `cron`. For a bare group name, suggest its first label, which enables the feature.
     """
-    word = key.lower().rpartition(".")[2].replace("_", "-")
-    rows = [row for row in LABELS.values() if {*row.scopes} & {*scopes} and not row.is_internal]
+    last_component = key.lower().rpartition(".")[2].replace("_", "-")
+    candidates = [
+        row for row in LABELS.values() if {*row.scopes} & {*scopes} and not row.is_internal
+    ]
     strategy = rollouts.ROLLOUT_STRATEGY
-    if strategy in rows and word in strategy.type.words:
-        return [f"{strategy}={word}"]
-    if names := [row.name for row in rows if row.name.endswith(f".{word}")]:
+    if strategy in candidates and last_component in strategy.type.words:
+        return [f"{strategy}={last_component}"]
+    if names := [row.name for row in candidates if row.name.endswith(f".{last_component}")]:
         return names[:_MAX_GUESSES]
-    for row in rows:
-        if row.name.startswith(f"{key}.") or word == row.type.kind == "cron":
+    for row in candidates:
+        if row.name.startswith(f"{key}.") or last_component == row.type.kind == "cron":
             return [f"{row}={value}" if value in row.type.words else row.name]
     return []

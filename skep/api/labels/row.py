@@ -43,7 +43,7 @@ class Access(StrEnum):
     USER = "all who may change the object"
     """Hosts, ports, Vault paths, secrets and services in the value are checked separately."""
     REQUESTS = "users with the entitlement daemon-requests"
-    """The managers call this address, or send this secret there."""
+    """The label names a URL that the managers call, or a secret that they send to that URL."""
     PRIVILEGE = "users with the entitlement or the role that the value asks for"
 
 
@@ -70,7 +70,7 @@ class Need(Struct, frozen=True):
     is_met:             tests the labels of the same object.
     is_met_by_service:  tests the rest of a service's spec.
     is_required:        if true, an unmet prerequisite is an error; otherwise it is a warning.
-    may_lapse:          enforced only when the label is added or changed, not in later updates.
+    may_lapse:          if true, it is enforced only when the label is added or changed.
     """
 
     text: str
@@ -87,8 +87,8 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     since:           the first release that reads the label. All managers must run it.
     default:         the value if the label is absent, as a user would write it.
     default_note:    describes a default that depends on something else.
-    replaces_tasks:  it counts as part of the task template (tasks.py).
-    may_be_empty:    an empty value counts as no label.
+    replaces_tasks:  the label is part of the task template, so a change replaces tasks (tasks.py).
+    may_be_empty:    an empty value is treated as unset.
     is_raw:          quotes and spaces around the value are part of it.
     is_sensitive:    the value may contain a password, so errors do not quote it.
     is_internal:     Skep sets the label itself.
@@ -186,11 +186,11 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         return {key[len(prefix) :]: text for key, text in labels.items() if key.startswith(prefix)}
 
     def bind(self, key: str) -> Label[T]:
-        """Return this row with `key` as its name, so that the actual suffix replaces `NAME`."""
+        """Return this label renamed to `key`, which has the actual suffix in place of `NAME`."""
         return self if key == self.name else replace(self, name=key)
 
     def normalize(self, text: str) -> str:
-        """Convert a value to a form that all releases parse; return it as is if there is none."""
+        """Convert a value to a form that all releases parse, or else return it unchanged."""
         if self.type.respell is None or self._is_parsable(text):
             return text
         respelled = self.type.respell(unquote(text).lower())

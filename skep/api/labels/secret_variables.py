@@ -2,7 +2,7 @@
 
 TARGET is the target of one of the service's secrets or configs. The variable gets the content of
 that file. With `skep.secrets.env-file=TARGET,…`, each line of such a file becomes a variable
-(env_files.py). No error of this module quotes a value.
+(env_files.py). Error messages from this module never include a value.
 """
 
 from __future__ import annotations
@@ -35,20 +35,20 @@ def parse_variables(labels: Mapping[str, str]) -> dict[str, str]:
 
 
 def list_sources(spec: TaskSpec) -> list[VariableSource]:
-    """Return the secrets and configs of a task that have a file."""
+    """Return the secrets and configs that a task mounts as files."""
     container = spec.ContainerSpec
     if container is None:
         return []
     secrets = [
         VariableSource(
-            "secret", r.SecretID, r.SecretName, to_secret_path(r.File.Name or r.SecretName)
+            "secret", r.SecretID, r.SecretName, resolve_secret_path(r.File.Name or r.SecretName)
         )
         for r in container.Secrets
         if r.File is not None
     ]
     configs = [
         VariableSource(
-            "config", r.ConfigID, r.ConfigName, to_config_path(r.File.Name or r.ConfigName)
+            "config", r.ConfigID, r.ConfigName, resolve_config_path(r.File.Name or r.ConfigName)
         )
         for r in container.Configs
         if r.File is not None
@@ -66,14 +66,17 @@ def find_sources(spec: TaskSpec, labels: Mapping[str, str]) -> dict[str, Variabl
     return {
         name: source
         for name, target in targets.items()
-        if (source := by_path.get(to_secret_path(target)) or by_path.get(to_config_path(target)))
+        if (
+            source := by_path.get(resolve_secret_path(target))
+            or by_path.get(resolve_config_path(target))
+        )
     }
 
 
 def find_source(spec: TaskSpec, target: str) -> VariableSource | None:
     """Return the secret, or else the config, that a task mounts at a target."""
     by_path = {source.path: source for source in list_sources(spec)}
-    return by_path.get(to_secret_path(target)) or by_path.get(to_config_path(target))
+    return by_path.get(resolve_secret_path(target)) or by_path.get(resolve_config_path(target))
 
 
 def find_env_files(spec: TaskSpec, labels: Mapping[str, str]) -> list[VariableSource]:
@@ -94,7 +97,7 @@ def list_variable_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
 
 
 def to_variable_value(name: str, content: bytes) -> str:
-    """Return a file's content as the value of a variable. A single line loses its line ending.
+    """Convert a file's content to a variable's value, stripping the newline of a one-line file.
 
     A byte order mark, which editors on Windows add, is stripped.
     Errors:  InvalidArgument, whose message gives only the reason.
@@ -115,11 +118,11 @@ def to_variable_value(name: str, content: bytes) -> str:
         raise InvalidArgument("it is not UTF-8 text") from None
 
 
-def to_secret_path(target: str) -> str:
+def resolve_secret_path(target: str) -> str:
     """Return the absolute path of a secret's target in the container."""
     return posixpath.normpath(posixpath.join(SECRETS_DIR, target))
 
 
-def to_config_path(target: str) -> str:
+def resolve_config_path(target: str) -> str:
     """Return the absolute path of a config's target in the container."""
     return posixpath.normpath(posixpath.join("/", target))

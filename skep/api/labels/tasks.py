@@ -1,6 +1,6 @@
 """Task labels: the service labels that count as part of the task template.
 
-Changing such a label replaces the tasks, creates a revision, and goes through the canary of a
+Changing such a label replaces the tasks, creates a revision, and is subject to any canary
 rollout. A task is not scheduled on a node that would ignore the label.
 """
 
@@ -24,7 +24,7 @@ TASK_LABELS: Final[Mapping[str, int]] = {
 _PREFIXES: Final = tuple(TASK_LABELS)
 
 WIRE_VERSION_LABEL: Final = "internal.skep.wire-version"
-"""Set on a task that needs a newer node for a reason outside its service, such as a secret."""
+"""A task's minimum wire version, if something outside its service, such as a secret, raises it."""
 
 
 def select_task_labels(labels: Mapping[str, str]) -> dict[str, str]:
@@ -38,11 +38,11 @@ def has_same_task_labels(first: Mapping[str, str], second: Mapping[str, str]) ->
 
 
 def with_task_labels(labels: dict[str, str], source: Mapping[str, str]) -> dict[str, str]:
-    """Return a service's labels, with the task labels of `source` instead of their own."""
+    """Return `labels` with its task labels replaced by the task labels in `source`."""
     if has_same_task_labels(labels, source):
         return labels
-    others = {key: value for key, value in labels.items() if not key.startswith(_PREFIXES)}
-    return others | select_task_labels(source)
+    non_task_labels = {key: value for key, value in labels.items() if not key.startswith(_PREFIXES)}
+    return non_task_labels | select_task_labels(source)
 
 
 def has_same_template(first: ServiceSpec, second: ServiceSpec) -> bool:
@@ -53,11 +53,11 @@ def has_same_template(first: ServiceSpec, second: ServiceSpec) -> bool:
 
 
 def has_same_tasks(first: ServiceSpec, second: ServiceSpec) -> bool:
-    """Return whether a change from one spec to the other replaces no tasks."""
+    """Return whether an update from one spec to the other keeps the existing tasks."""
     return has_same_template(first, second) and first.EndpointSpec == second.EndpointSpec
 
 
-def required_task_version(spec: TaskSpec, labels: Mapping[str, str]) -> int:
+def get_min_wire_version(spec: TaskSpec, labels: Mapping[str, str]) -> int:
     """Return the oldest wire version whose nodes can run a task with these service labels."""
     version = required_version(spec)
     for key, value in labels.items():

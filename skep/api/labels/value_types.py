@@ -100,15 +100,15 @@ def duration(minimum: str = "", maximum: str = "", example: str = "30s or 5m") -
 
 def choice(choices: Iterable[S], *, ignores: str = "", ignores_case: bool = True) -> ValueType[S]:
     """Return the type of a choice among fixed words. Separators in `ignores` are ignored."""
-    without_separators = str.maketrans("", "", ignores)
+    deletion_table = str.maketrans("", "", ignores)
     words = tuple(choices)
-    by_text = {word.translate(without_separators): word for word in words}
+    choices_by_key = {word.translate(deletion_table): word for word in words}
 
     def parse(value: str) -> S:
-        key = (value.lower() if ignores_case else value).translate(without_separators)
-        if key not in by_text:
+        key = (value.lower() if ignores_case else value).translate(deletion_table)
+        if key not in choices_by_key:
             raise ValueError
-        return by_text[key]
+        return choices_by_key[key]
 
     hint = f"{', '.join(words[:-1])} or {words[-1]}"
     return ValueType("choice", hint, parse, words[0], tuple(map(str, words)), respell=str)
@@ -132,10 +132,10 @@ def respell_switch(on: str, off: str) -> Callable[[str], str]:
 
 
 def or_off(base: ValueType[T], off: U, words: str = "off") -> ValueType[T | U]:
-    """Return a type that also accepts `OFF_WORDS`, as the value `off`.
+    """Extend `base` to also accept `OFF_WORDS`, which yield the value of the `off` argument.
 
-    words: the off words that are stored as written, separated by spaces. Any other off word is
-           normalized to the first of these.
+    words: a space-separated list of the `OFF_WORDS` that are stored as written. The others are
+           normalized to the first word in the list.
     """
     stored_words = words.split()
     return ValueType(
@@ -168,4 +168,4 @@ AUTO: Final = switch("auto", "off", _parse_auto)
 URL_PATTERN: Final = r"(?i)https?://[^\s/?#]+(?:[/?]\S*)?"
 URL: Final = text("an address such as http://host:port", URL_PATTERN, "URL")
 SECRET_NAME: Final = text("the name of one secret", "[^,]+", "secret")
-CONTENT_NAME: Final = text("the name of a secret or config", "[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+SECRET_OR_CONFIG: Final = text("the name of a secret or config", "[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")

@@ -79,11 +79,11 @@ class ProviderClient:
         return decode_metadata(self.provider.Name, self.provider.Issuer, content)
 
     def get(self, url: str, kind: type[T], headers: Mapping[str, str]) -> T:
-        """Return the JSON at a URL."""
+        """GET a URL and decode the JSON response."""
         return self._decode(url, self._send(url, None, headers), kind)
 
     def post(self, url: str, kind: type[T], form: Mapping[str, str]) -> T:
-        """Send a form together with the client's id; return the response's JSON."""
+        """POST a form with the client id added, and decode the JSON response."""
         fields = {"client_id": self.provider.ClientID, **form}
         if self.provider.PublicClientSecret:
             fields["client_secret"] = self.provider.PublicClientSecret
@@ -95,8 +95,8 @@ class ProviderClient:
         An access token may be valid elsewhere, so it is dropped unless managers need it.
         """
         tokens = self.post(metadata.token_endpoint, ProviderTokens, form)
-        is_complete = all(_has_claim(tokens.id_token, claim) for claim in self.provider.Claims)
-        return ProviderTokens(tokens.id_token) if is_complete else tokens
+        has_all_claims = all(_has_claim(tokens.id_token, claim) for claim in self.provider.Claims)
+        return ProviderTokens(tokens.id_token) if has_all_claims else tokens
 
     def _send(self, url: str, data: bytes | None, headers: Mapping[str, str]) -> bytes:
         if not is_secure_url(url):
@@ -115,12 +115,14 @@ class ProviderClient:
         if status == HTTPStatus.OK:
             return response.body
         try:
-            refusal = msgspec.json.decode(response.body, type=_ErrorResponse)
+            error_body = msgspec.json.decode(response.body, type=_ErrorResponse)
         except ValueError:
-            refusal = None
-        if refusal is None or data is None or not _is_oauth_error(status, refusal.error):
+            error_body = None
+        if error_body is None or data is None or not _is_oauth_error(status, error_body.error):
             raise self._fail(url, f"status {status}")
-        raise ProviderRefused(self.provider.Name, refusal.error, refusal.error_description or "")
+        raise ProviderRefused(
+            self.provider.Name, error_body.error, error_body.error_description or ""
+        )
 
     def _decode(self, url: str, content: bytes, kind: type[T]) -> T:
         try:  # some providers send numbers as strings
@@ -167,7 +169,7 @@ def begin_authorization(provider: LoginProvider, nonce: str) -> tuple[dict[str, 
 def build_authorization_url(
     provider: LoginProvider, metadata: ProviderMetadata, redirect_uri: str, state: str, nonce: str
 ) -> tuple[str, str]:
-    """Return the address of the login page, and the verifier. Errors: ProviderUnavailable."""
+    """Return the authorization URL and the PKCE code verifier. Errors: ProviderUnavailable."""
     if not (endpoint := metadata.authorization_endpoint):
         raise ProviderUnavailable(provider.Name, "it offers no login in a browser")
     parameters, verifier = begin_authorization(provider, nonce)
@@ -182,7 +184,7 @@ def redeem_code(
     redirect_uri: str,
     verifier: str,
 ) -> ProviderTokens:
-    """Return the tokens for a redirect's parameters, whose state the caller has checked.
+    """Exchange a redirect's authorization code for tokens. The caller must check `state` first.
 
     Errors:  Unauthenticated, ProviderUnavailable.
     """

@@ -26,12 +26,12 @@ def get_proxies() -> Proxies:
 
 
 def get_proxy(url: str) -> str:
-    """Return the proxy that the settings name for a URL, or "". Errors: InvalidArgument."""
+    """Return the proxy configured for a URL, or "". Errors: InvalidArgument."""
     return select_proxy(get_proxies(), url)
 
 
-def find_proxy(url: str) -> str:
-    """Return the proxy for a server that may be inside the cluster; "" if none is needed.
+def get_proxy_if_needed(url: str) -> str:
+    """Return the proxy for a URL; "" if the server is directly reachable, as within the cluster.
 
     Blocks for up to `PROBE_TIMEOUT_S`. Errors: InvalidArgument.
     """
@@ -43,26 +43,30 @@ def find_proxy(url: str) -> str:
 
 
 def build_curl_environment(url: str) -> dict[str, str]:
-    """Return the variables that make a program with libcurl, such as Git, follow the same rules.
+    """Return environment variables that apply these proxy rules to libcurl programs such as Git.
 
-    May block, as `find_proxy` does.
+    May block, as `get_proxy_if_needed` does.
     """
     proxies = read_proxies(os.environ, reads_all_proxy=True)
     if not proxies.http and not proxies.https:
         return {}
-    direct = ["localhost", "127.0.0.1", "::1", *proxies.direct]
+    no_proxy_hosts = ["localhost", "127.0.0.1", "::1", *proxies.direct]
     variables = {"https_proxy": proxies.https}
     with suppress(InvalidArgument, ValueError):  # curl also speaks SOCKS, and reports a bad URL
         if url.startswith(("http://", "https://")) and not proxies.applies_to(url):
-            direct.append(urlsplit(url).hostname or "")  # curl does not support ports in the list
-        elif url.startswith("http://") and find_proxy(url):
+            no_proxy_hosts.append(
+                urlsplit(url).hostname or ""
+            )  # curl's no_proxy does not support ports
+        elif url.startswith("http://") and get_proxy_if_needed(url):
             variables["http_proxy"] = proxies.http  # curl ignores HTTP_PROXY in capitals
-    variables["no_proxy"] = variables["NO_PROXY"] = "*" if "*" in direct else ",".join(direct)
+    variables["no_proxy"] = variables["NO_PROXY"] = (
+        "*" if "*" in no_proxy_hosts else ",".join(no_proxy_hosts)
+    )
     return {name: value for name, value in variables.items() if value}
 
 
 class DirectServers:
-    """Finds out which servers this machine reaches without a proxy.
+    """Probes and caches which servers are reachable without a proxy.
 
     A server that was reachable once stays direct, so no token reaches the proxy during an outage.
     """

@@ -13,7 +13,7 @@ from yarl import URL
 
 from skep.api.errors import InvalidArgument
 from skep.api.outbound.core.senders import OutboundResponse
-from skep.api.outbound.route import find_proxy, get_proxies, get_proxy
+from skep.api.outbound.route import get_proxies, get_proxy, get_proxy_if_needed
 from skep.api.outbound.timeouts import CONNECT_TIMEOUT_S, READ_TIMEOUT_S
 from skep.process.libraries import import_library, is_imported
 
@@ -30,7 +30,7 @@ class ProxyUse(Enum):
 
     ALWAYS = auto()
     IF_NEEDED = auto()
-    """Only if the server is not reachable directly: it is often inside the cluster."""
+    """Use the proxy only if the server is not directly reachable; for servers in the cluster."""
     NEVER = auto()
 
 
@@ -38,7 +38,7 @@ class UnusableProxy(OSError):
     """The configured proxy is not an HTTP proxy."""
 
 
-class _FinalFailure(Exception):
+class _NoRetryError(Exception):
     """Wraps a network error, so that aiohttp does not retry the request."""
 
 
@@ -49,7 +49,7 @@ class OutboundSession:
     is_transfer:     the session transfers large bodies, which are not decompressed.
     repeats_reads:   a GET is retried if a keep-alive connection turns out to be closed.
     max_connections: 0 for no limit.
-    socket_path:     a unix socket that gets all requests.
+    socket_path:     if set, all requests are sent to this unix socket.
     """
 
     def __init__(
@@ -113,11 +113,11 @@ class OutboundSession:
                     total=timeout_s, sock_connect=CONNECT_TIMEOUT_S, sock_read=read_timeout_s
                 ),
             )
-        except _FinalFailure as failure:
+        except _NoRetryError as failure:
             raise failure.args[0] from None
 
     async def describe(self, response: aiohttp.ClientResponse, body: bytes) -> OutboundResponse:
-        """Convert a response to the input of `is_foreign`."""
+        """Convert an aiohttp response to an `OutboundResponse`, for `is_foreign`."""
         is_relayed = response.url.scheme == "http" and bool(await self._select_proxy(response.url))
         return OutboundResponse(response.status, response.headers, body, is_relayed)
 
@@ -143,7 +143,7 @@ class OutboundSession:
         try:
             if self._proxy_use is ProxyUse.ALWAYS:
                 return get_proxy(str(url))
-            return await asyncio.to_thread(find_proxy, str(url))
+            return await asyncio.to_thread(get_proxy_if_needed, str(url))
         except InvalidArgument as error:
             raise UnusableProxy(error.message) from None
 
@@ -151,17 +151,17 @@ class OutboundSession:
 async def _prevent_retry(
     request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
-    """Hide the errors after which aiohttp would send an idempotent request again."""
+    """Wrap the errors on which aiohttp would retry an idempotent request."""
     import aiohttp  # noqa: PLC0415 - a large library
 
     try:
         return await send(request)
     except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
-        raise _FinalFailure(error) from error
+        raise _NoRetryError(error) from error
 
 
 def list_network_errors() -> tuple[type[Exception], ...]:
-    """Return the errors of a request or of reading its body. Their text may contain credentials."""
+    """Return the exception types of a failed request or read. Messages may contain credentials."""
     if not is_imported("aiohttp"):
         return OSError, ValueError
     import aiohttp  # noqa: PLC0415 - a large library

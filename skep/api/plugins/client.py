@@ -59,14 +59,14 @@ class _Manifest(Struct, frozen=True):
     Implements: list[str] = field(default_factory=list)
 
 
-class _Outcome(Struct, frozen=True):
-    """The field that every response may have."""
+class _ErrorResponse(Struct, frozen=True):
+    """The error field, which any response may contain."""
 
     Err: str = ""
 
 
 _decode_manifest = build_json_decoder(_Manifest)
-_decode_outcome = build_json_decoder(_Outcome)
+_decode_error_response = build_json_decoder(_ErrorResponse)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class _Endpoint:
 
 
 class PluginClient:
-    """The client of one plugin, which must have `capability`.
+    """A client for one plugin, which must implement `capability`.
 
     After a failure the plugin is found and activated again: it may have restarted or moved.
     """
@@ -106,7 +106,7 @@ class PluginClient:
     ) -> T:
         """Call a method, such as `SecretProvider.GetSecret`, and decode its response.
 
-        Errors:  PluginError. It quotes the response's `Err` only: the rest may be a secret.
+        Errors:  PluginError. It quotes only the response's `Err`, since the rest may be secret.
         """
         timeout_s = timeout_s or self._timeout_s
         with self._translate_errors(timeout_s):
@@ -152,7 +152,9 @@ class PluginClient:
             raise
         except list_network_errors() as error:
             self._endpoint = None
-            raise PluginError(f"cannot reach the plugin: {_describe(error, timeout_s)}") from None
+            raise PluginError(
+                f"cannot reach the plugin: {_describe_network_error(error, timeout_s)}"
+            ) from None
 
     async def _activate(self) -> _Endpoint:
         async with self._activation_lock:
@@ -176,7 +178,7 @@ class PluginClient:
         return _Endpoint(spec.Addr.rstrip("/"), ssl_context=context)
 
 
-def _describe(error: Exception, timeout_s: float) -> str:
+def _describe_network_error(error: Exception, timeout_s: float) -> str:
     """Describe an error without its message, which may quote the address or the response."""
     if isinstance(error, TimeoutError):
         return f"no response within {timeout_s:g} s"
@@ -231,7 +233,7 @@ async def _read_body(
     body = await read_within_limit(response.content.iter_any(), max_bytes)
     if body is None:
         raise PluginError(f"the response is larger than {max_bytes} bytes")
-    if reason := _read_error(body):
+    if reason := _parse_error(body):
         raise CallRefused(reason)
     if response.status != HTTPStatus.OK:
         error_type = NoSuchMethod if response.status == HTTPStatus.NOT_FOUND else PluginError
@@ -239,10 +241,10 @@ async def _read_body(
     return body
 
 
-def _read_error(body: bytes) -> str:
+def _parse_error(body: bytes) -> str:
     """Return a response's `Err` as one printable line; "" if it has none."""
     try:
-        text: str = _decode_outcome(body).Err
+        text: str = _decode_error_response(body).Err
     except InvalidArgument:
         return ""
     return sanitize_line(text)

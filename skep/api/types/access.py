@@ -26,7 +26,7 @@ class Entitlement(StrEnum):
 
 
 class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Limits on a scope's tasks in total; None is no limit. `Memory` is a size, as in `8g`."""
+    """Aggregate limits on a scope's tasks; None is unlimited. `Memory` is a size, as in `8g`."""
 
     CPUs: float | None = None
     Memory: str | None = None
@@ -34,15 +34,15 @@ class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A set of stacks, and everything outside them that they may use.
+    """A set of stacks, and the external resources that they may use.
 
     Stacks:      defaults to the stack named like the scope. A stack is in at most one scope.
-    Nodes:       placement constraints, which all must hold.
+    Nodes:       placement constraints, all of which must hold.
     Managers:    whether its tasks, containers and builds may run on managers.
-    Hosts:       host names of the HTTP gateway; `*.DOMAIN` matches the names below a domain.
+    Hosts:       host names of the HTTP gateway; `*.DOMAIN` matches subdomains.
     Ports:       published ports and ranges, as in `8000-8099`.
     VaultPaths:  paths in Vault; `PATH/*` matches the paths below PATH.
-    HostPaths:   exact sources of bind mounts; `PATH:ro` allows only reading.
+    HostPaths:   exact sources of bind mounts; `PATH:ro` allows only read-only mounts.
     Images:      repositories that the scope may tag, build and remove, besides those named after
                  its stacks.
     Networks, Secrets, Configs, Volumes: the names of unowned objects that the scope may use.
@@ -77,7 +77,7 @@ class RoleRule(Struct, frozen=True, kw_only=True):
 
 
 class AccessRole(Struct, frozen=True, kw_only=True):
-    """A named set of rights."""
+    """A named set of permissions."""
 
     Name: str
     Rules: list[RoleRule]
@@ -94,7 +94,7 @@ class Grant(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class AccessPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The rights of all users. Access control is on while the cluster has a policy."""
+    """The permissions of all users. Access control is enabled while the cluster has a policy."""
 
     Scopes: list[AccessScope] = field(default_factory=list)
     Roles: list[AccessRole] = field(default_factory=list)
@@ -119,7 +119,7 @@ class User(Struct, frozen=True, kw_only=True):
 
 
 class CredentialKind(StrEnum):
-    """The ways in which a user proves an identity."""
+    """The kinds of credential with which a user authenticates."""
 
     CERTIFICATE = "certificate"
     TOKEN = "token"  # noqa: S105 - not a password
@@ -165,7 +165,7 @@ class ScopeStatus(Struct, frozen=True, kw_only=True):
 
 
 class WhoAmI(Struct, frozen=True, kw_only=True):
-    """The sender of a request, as the access policy sees it.
+    """The caller's identity, and its permissions under the access policy.
 
     Method:          how the user was identified, such as `unix-user`, `login` or `token`.
     Expires:         when the credential expires, in seconds since the epoch; 0 if it does not.
@@ -184,7 +184,7 @@ class WhoAmI(Struct, frozen=True, kw_only=True):
 
 
 class AccessDecision(Struct, frozen=True, kw_only=True):
-    """Whether a user has a right. `Reason` names what is missing."""
+    """The result of a permission check. `Reason` names the missing permission."""
 
     IsAllowed: bool
     Reason: str = ""

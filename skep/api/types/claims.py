@@ -16,7 +16,7 @@ CLAIMED_VOLUMES_LABEL: Final = "internal.skep.claimed-volumes"
 CLAIMS_LABEL: Final = "internal.skep.claims"
 """A task label: `CLAIM=SOURCE` for each claimed mount. If absent, the slot's claim applies."""
 
-KEEPS_UNNAMED_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
+KEEPS_ANONYMOUS_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
 """Marks a task whose anonymous volumes carry over to the next task in its slot."""
 
 
@@ -25,14 +25,14 @@ WARNING_HEADER: Final = "Skep-Warning"
 
 
 class VolumeUse(StrEnum):
-    """How a volume differs from the default: one home node, and one writer for each slot."""
+    """How a volume differs from the default, which is pinned to a node with one writer per slot."""
 
     CACHE = "cache"
     """Every node may have its own copy."""
     REMOTE = "remote"
-    """Every node reaches the same data."""
+    """All nodes access the same remote storage."""
     SHARED = "shared"
-    """It has a home node; during an update, the old and the new task may both write to it."""
+    """The volume is pinned to a node; during an update, old and new tasks may both write to it."""
 
 
 class ClaimState(StrEnum):
@@ -46,8 +46,10 @@ class ClaimState(StrEnum):
 class ClaimStatus(Struct, frozen=True, kw_only=True):
     """A claim. `Reason` says why its tasks do not run, or that they run on a down node.
 
-    Name: `<service>.<slot>` for a stateful slot, a volume's name, or `<stack>:<path>` for a folder.
-    Service: for a volume or folder, the first service that mounted it. Slot is 0 if slots share it.
+    Name:     `<service>.<slot>` for a stateful slot, the name of a volume, or `<stack>:<path>` for
+              a bind mount.
+    Service:  for a volume or bind mount, the first service that mounted it.
+    Slot:     0 if the service's slots share the volume or bind mount.
     """
 
     Name: str

@@ -18,7 +18,7 @@ COLD_START_TIMEOUT_S: Final = 60
 """How long a request waits for a task, if its route has `waits_for_task`."""
 
 MAX_PEM_BYTES: Final = 24 * 1024
-"""Maximum size of a chain plus its key: a command and its payload must fit HAProxy's buffer."""
+"""Maximum size of a certificate chain plus its key, which must fit in HAProxy's command buffer."""
 MAX_HOSTS_PER_LABEL: Final = 100
 MAX_CERTIFICATE_NAMES: Final = 2 * MAX_HOSTS_PER_LABEL
 """Twice the limit per label, since a certificate covers both regular and preview host names."""
@@ -35,8 +35,8 @@ def gateway_id(node_id: str) -> str:
     return f"{node_id}+gateway"
 
 
-def streams_marker(task_id: str) -> str:
-    """Return the marker by which a gateway reports that a draining task has only streams left."""
+def streams_only_id(task_id: str) -> str:
+    """Return the id that a gateway reports once a draining task has only open streams left."""
     return f"{task_id}+streams"
 
 
@@ -49,7 +49,7 @@ class TaskProtocol(StrEnum):
 
 
 class Side(StrEnum):
-    """A side of a rollout: the stable (old) or the canary (new) tasks."""
+    """One of the two groups of tasks in a rollout: stable (old) or canary (new)."""
 
     STABLE = "stable"
     CANARY = "canary"
@@ -69,9 +69,9 @@ class Split(Struct, frozen=True, kw_only=True):
     canaries:  the ids of the canary targets; all other targets are stable.
     share:     the canary weight, as a percentage of requests.
     matches:   requests with one of these fields go to the canary, regardless of the weight.
-    sticky:    a field that identifies a user; its hash with `salt` selects the side.
+    sticky:    a field that identifies a user; it is hashed with `salt` to pick stable or canary.
     sets_sticky_cookie: the gateway sets `sticky` to a random value if a request lacks it.
-    period:    the key under which requests are counted; a new period starts at zero.
+    period:    the id of the current measurement period; request counts restart when it changes.
 
     Without canary targets, all requests go to the stable side. Without stable targets, all go to
     the canary, unless the weight is 0.
@@ -135,7 +135,7 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
 
 
 class StatusClass(IntEnum):
-    """The classes of responses that rollouts compare; each is an index of `statuses`."""
+    """The response classes that rollouts compare; each is an index into `RequestCount.statuses`."""
 
     SUCCESS = 0
     REDIRECT = 1
@@ -176,7 +176,7 @@ class RequestCount(Struct, frozen=True, gc=False):
 
 
 class SideRequestCount(Struct, frozen=True, kw_only=True):
-    """The requests to one side in one period, since the node's proxy started.
+    """Request counts of the stable or canary tasks in one period, since the proxy started.
 
     is_chosen: the requests were routed by a header, cookie or preview host, not by weight.
     """

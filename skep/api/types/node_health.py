@@ -1,7 +1,7 @@
-"""A node's report on its health: its broken paths to other nodes, and its problems.
+"""A node's health report: its broken network paths to other nodes, and its local problems.
 
 A node sends a report to the leader whenever it changes. A healthy node's report is empty, so the
-cost for the leader grows with the faults, not with the cluster.
+leader's load grows with the number of faults, not with the size of the cluster.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _REASON: Final = re.compile(r"[a-z][a-z0-9-]{0,39}")
 
 
 class PathFault(StrEnum):
-    """How the probes of a path fail."""
+    """The failure mode of a network path, as detected by probes."""
 
     SILENT = "silent"  # neither the tunnel nor the peer's machine answers
     BLOCKED = "blocked"  # the machine answers, but the tunnel does not
@@ -43,7 +43,7 @@ class PathFault(StrEnum):
 class BrokenPath(Struct, frozen=True, kw_only=True):
     """A tunnel to another node that fails its probes.
 
-    address:     the peer's address for tunnels.
+    address:     the peer's tunnel endpoint address.
     port:        the tunnel's UDP port. An encrypted path needs ESP instead.
     network_ids: the networks that the reporting node shares with the peer over this path.
     mtu_bytes:   the path MTU between the machines; 0 if it is not known.
@@ -82,7 +82,7 @@ class HealthReport(Struct, frozen=True, kw_only=True):
     link_mtu_bytes: int = 0
 
 
-def limit_report(report: HealthReport) -> HealthReport:
+def sanitize_report(report: HealthReport) -> HealthReport:
     """Sort and truncate a report, and sanitize its text for display in a terminal."""
     paths = sorted(report.broken_paths, key=lambda path: (path.node_id, path.is_encrypted))
     problems = sorted(set(report.problems), key=lambda p: (not p.is_error, p.reason, p.message))
@@ -92,26 +92,26 @@ def limit_report(report: HealthReport) -> HealthReport:
         problems = [*problems[: _MAX_PROBLEMS - 1], notice]
     return replace(
         report,
-        broken_paths=tuple(map(_limit_path, paths[:MAX_BROKEN_PATHS])),
-        problems=tuple(map(_limit_problem, problems)),
+        broken_paths=tuple(map(_sanitize_path, paths[:MAX_BROKEN_PATHS])),
+        problems=tuple(map(_sanitize_problem, problems)),
         has_more_paths=report.has_more_paths or len(paths) > MAX_BROKEN_PATHS,
     )
 
 
-def _limit_path(path: BrokenPath) -> BrokenPath:
+def _sanitize_path(path: BrokenPath) -> BrokenPath:
     return replace(
         path,
-        node_id=_limit_id(path.node_id),
-        address=_limit_id(path.address),
-        network_ids=tuple(map(_limit_id, sorted(path.network_ids)[:_MAX_NETWORKS])),
+        node_id=_sanitize_id(path.node_id),
+        address=_sanitize_id(path.address),
+        network_ids=tuple(map(_sanitize_id, sorted(path.network_ids)[:_MAX_NETWORKS])),
     )
 
 
-def _limit_id(text: str) -> str:
+def _sanitize_id(text: str) -> str:
     return text if len(text) <= _MAX_ID_LENGTH and text.isprintable() else "?"
 
 
-def _limit_problem(problem: NodeProblem) -> NodeProblem:
+def _sanitize_problem(problem: NodeProblem) -> NodeProblem:
     return replace(
         problem,
         reason=problem.reason if _REASON.fullmatch(problem.reason) else "node-problem",

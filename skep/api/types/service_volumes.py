@@ -10,23 +10,23 @@ from skep.api.types.hazards import Hazard
 
 
 class VolumePlacement(StrEnum):
-    """The mechanism that keeps a service's tasks with a volume's data."""
+    """How a service's tasks are placed relative to a volume's data."""
 
     HOME = "home"
-    """The tasks run on the volume's home node."""
+    """The volume is pinned to one node, its home, and the tasks run there."""
     PER_NODE = "per-node"
     """Each node may have its own copy, as with a cache or a global service."""
     REMOTE = "remote"
-    """Every node may reach the same data."""
+    """The volume is on remote storage that any node can access."""
     NONE = "none"
-    """The tasks only prefer the nodes that have it."""
+    """The tasks prefer nodes that have the volume, but may run elsewhere."""
 
 
 class ServiceVolume(Struct, frozen=True, kw_only=True):
     """A named volume of a service.
 
     Placement:  a `VolumePlacement`.
-    Home:       the name of its home node; "" if it has none, or none yet.
+    Home:       the name of the node that it is pinned to; "" if it is not pinned, or not yet.
     Nodes:      the first few of the `NodeCount` nodes that have a copy, most recently used first.
     """
 

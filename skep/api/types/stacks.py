@@ -20,7 +20,7 @@ IMAGE_LABEL = "com.docker.stack.image"
 """The service label that holds the image as written in the stack file, before digest pinning."""
 
 DEFAULT_DEADLINE_NS = 10 * MINUTE_NS
-"""How long a deploy may go without progress, unless its request sets another time."""
+"""The default progress deadline: how long a deploy may go without progress."""
 
 MAX_MESSAGE_LENGTH = 4000
 MAX_COMMIT_LENGTH = 100
@@ -76,18 +76,18 @@ class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The body of a request for a plan or a deploy.
 
-    Prune: remove the stack's objects that Spec lacks, once the deploy has succeeded.
+    Prune: remove the stack's objects that are not in Spec, once the deploy has succeeded.
     RegistryAuth: credentials by service name, encoded as in X-Registry-Auth. Other services keep
     their stored credentials.
     Deadline: nanoseconds without progress after which the deploy is rolled back.
-    Replace: end a deploy in progress, and undo it too if this deploy fails.
-    SkipCanary: update services without their rollouts.
+    Replace: supersede a deploy in progress; if this deploy fails, both are rolled back.
+    SkipCanary: update services directly, skipping canary and blue-green rollouts.
     Message, Commit: notes for the history. An empty Commit falls back to CheckoutCommit, unless
     the stack uses the 0.3.0 defaults.
-    PlanID: deploy only if the changes are still those of this plan.
+    PlanID: deploy only if the changes still match this plan.
     Defaults: switch the stack to these defaults. If unset, a new stack gets the newest defaults.
-    RestoreSecrets: whether a secret may return to a value that a rotation has replaced. Without
-    it, the stack's defaults decide. If false, even a failed deploy keeps its new values.
+    RestoreSecrets: whether a secret may revert to a value that a rotation has replaced. If
+    unset, the stack's defaults apply. If false, even a failed deploy keeps its new values.
     DeniedServices: the services whose registry denied access because the client is not logged in.
     Project: the settings that later clients use to load the files; null keeps the stored settings.
     """
@@ -119,7 +119,7 @@ class StackSettings(Struct, frozen=True, kw_only=True):
 class StackRollbackRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The body of a rollback. Revision 0 means the previous revision that was deployed.
 
-    RestoreSecrets: whether secrets are rolled back too. Without it, the stack's defaults decide.
+    RestoreSecrets: whether secrets are rolled back too. If unset, the stack's defaults apply.
     Immediate: replace all tasks at once, without waiting for old tasks' stop delays or streams.
     """
 
@@ -262,7 +262,7 @@ class ServiceState(StrEnum):
     CRASHING = "crashing"
     ROLLING_OUT = "rolling_out"
     PAUSED = "paused"
-    """Its rollout is at a gate, or a user has paused it."""
+    """Its rollout is waiting for manual promotion, or a user has paused it."""
     HALTED = "halted"
     """Its rollout was paused by a failure or by missing data."""
     FAILED = "failed"
@@ -326,7 +326,7 @@ class StackServiceStatus(Struct, frozen=True, kw_only=True):
 class StackStatus(Struct, frozen=True, kw_only=True):
     """A stack. Revision is null if only `docker stack deploy` has deployed it.
 
-    FailedTasks:  the revision's failed tasks; a list of stacks leaves them out.
+    FailedTasks:  the revision's failed tasks; omitted when listing stacks.
     """
 
     Name: str

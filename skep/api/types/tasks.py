@@ -169,10 +169,10 @@ def _initial_state() -> TaskState:
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
-WAITS_FOR_REGISTRY = "waits for its image: the registry"
+PULL_STALLED_PREFIX = "waits for its image: the registry"
 """Prefix of the error of a task whose pull hangs."""
 
-LEASE_ENDING = "a leased secret expires soon"
+LEASE_EXPIRING = "a leased secret expires soon"
 """The message of a running task that must be replaced to get new credentials."""
 
 CREDENTIALS_EXPIRED = "the credentials have expired"
@@ -182,7 +182,7 @@ PORT_TIMEOUT_LABEL = "internal.skep.port-timeout"
 """A label on canary and relocated tasks: how long the node waits for the task's ports to open."""
 
 READY_PORT_LABEL = "internal.skep.ready-port"
-"""A label with the port to which a proxy sends requests as soon as the task is running."""
+"""A task label: the port to which a proxy sends requests as soon as the task is running."""
 
 NODE_RESTARTED = "the container ended while its node's daemon was down"
 """Suffix of the error of a task that died with its node. Rollouts do not count it as a failure."""
@@ -200,7 +200,7 @@ class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fal
 
 
 class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """A task's last report; Err is the failed step's error, Message describes the last step."""
+    """A task's last reported status. Message describes the last step; Err is set if it failed."""
 
     Timestamp: str = field(default_factory=lambda: ZERO_TIME)
     State: TaskState = field(default_factory=_initial_state)
@@ -210,7 +210,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     PortStatus: PortStatus = field(default_factory=PortStatus)
     Reload: ReloadStatus | None = None
     UnnamedVolumes: list[str] | None = None
-    """The names of the container's unnamed volumes, if its slot keeps them."""
+    """The names of the container's anonymous volumes, if they carry over to the next task."""
 
 
 class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -11,7 +11,7 @@ from skep.api.errors import Conflict, InvalidArgument
 from skep.api.raft_timing import TIMING_SCHEMA, list_tick_violations
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
-from skep.client.connection.node import CLUSTER_PATH, NODE_PATH, fetch_level
+from skep.client.connection.node import CLUSTER_PATH, NODE_PATH, fetch_compatibility_level
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import colored, print_lines, print_warning
@@ -116,9 +116,9 @@ def _add_show_level_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _show_level(args: argparse.Namespace) -> int:
-    level = fetch_level(connect(args))
+    level = fetch_compatibility_level(connect(args))
     lines = [f"The compatibility level is {level}."]
-    if withheld := [change for change in CHANGES if change.is_withheld_at(level)]:
+    if withheld := [change for change in CHANGES if change.is_disabled_at(level)]:
         lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
         lines += (f"- {change.describe()}" for change in withheld)
     print_object(args, Compatibility(level), [level.value] if args.quiet else lines)

@@ -1,4 +1,4 @@
-"""`skep doctor` and `skep network doctor`: find the problems of a node."""
+"""`skep doctor` and `skep network doctor`: diagnose problems on a node."""
 
 from __future__ import annotations
 
@@ -59,20 +59,20 @@ def _run_doctor(args: argparse.Namespace) -> int:
 def _run_network_doctor(args: argparse.Namespace) -> int:
     api = connect(args)
     try:
-        problems = _get_network_differences(api)
+        problems = _fetch_network_differences(api)
     except ErrorResponse as error:
         if error.http_status < 500:
             raise
         problems = [f"the comparison failed: {error.message}"]
-    problems += _probe("paths", _diagnose_paths, api)
+    problems += _run_probe("paths", _diagnose_tunnels, api)
     return _print_problems(args, problems, "The networks match the managers' state.")
 
 
-def _print_problems(args: argparse.Namespace, problems: Sequence[str], all_clear: str) -> int:
+def _print_problems(args: argparse.Namespace, problems: Sequence[str], ok_message: str) -> int:
     if args.quiet:
         print_lines(problems)
     else:
-        lines = [colored(problem, "red") for problem in problems] or [colored(all_clear, "green")]
+        lines = [colored(problem, "red") for problem in problems] or [colored(ok_message, "green")]
         print_object(args, DoctorReport(problems), lines)
     return ExitCode.FAILED if problems else ExitCode.OK
 
@@ -86,18 +86,18 @@ def _diagnose(api: ApiClient) -> list[str]:
             raise
         problems = [f"daemon: {error.message}"]
     else:
-        problems = _probe("disk", _diagnose_data_root, api, info.DockerRootDir)
+        problems = _run_probe("disk", _diagnose_data_root, api, info.DockerRootDir)
         problems += diagnose_node(info.Swarm)
         if info.Swarm.ControlAvailable and info.Swarm.Error != MANAGER_TIMEOUT_MESSAGE:
-            problems += _probe("managers", _diagnose_cluster, api)
-    problems += _probe("network", _diagnose_networks, api)
+            problems += _run_probe("managers", _diagnose_cluster, api)
+    problems += _run_probe("network", _diagnose_networks, api)
     try:
         return _merge_daemon_problems(api, problems)
     except (SkepError, OSError) as error:
         return [*problems, f"node: the check failed: {error}"]
 
 
-def _probe(
+def _run_probe(
     subject: str, diagnose: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs
 ) -> list[str]:
     """Return the problems that a probe finds. If the probe fails, return that as a problem."""
@@ -111,8 +111,8 @@ def _diagnose_cluster(api: ApiClient) -> list[str]:
     cluster = api.get("/cluster/status", ClusterStatusView)
     problems = diagnose_managers(cluster)
     if cluster.HasQuorum:
-        problems += _probe("gateway", _diagnose_gateway, api)
-        problems += _probe("secrets", _diagnose_secrets, api)
+        problems += _run_probe("gateway", _diagnose_gateway, api)
+        problems += _run_probe("secrets", _diagnose_secrets, api)
     return problems
 
 
@@ -148,7 +148,7 @@ def _diagnose_secrets(api: ApiClient) -> list[str]:
 
 def _diagnose_networks(api: ApiClient) -> list[str]:
     try:
-        return [f"network: {difference}" for difference in _get_network_differences(api)]
+        return [f"network: {difference}" for difference in _fetch_network_differences(api)]
     except ErrorResponse as error:
         if error.http_status != 403:
             raise
@@ -157,7 +157,7 @@ def _diagnose_networks(api: ApiClient) -> list[str]:
 
 
 def _merge_daemon_problems(api: ApiClient, problems: Sequence[str]) -> list[str]:
-    """Add the errors that the daemon reports to the problems, without duplicates."""
+    """Merge the daemon's errors into `problems` without duplicates, and print its warnings."""
     findings = _fetch_problems_if_permitted(api)
     known = [explain_disk_problem(problem, findings) for problem in problems]
     findings = [finding for finding in findings if not is_known(finding, known)]
@@ -177,11 +177,11 @@ def _fetch_problems_if_permitted(api: ApiClient) -> list[Finding]:
         return []
 
 
-def _diagnose_paths(api: ApiClient) -> list[str]:
+def _diagnose_tunnels(api: ApiClient) -> list[str]:
     return [f.Message for f in _fetch_problems_if_permitted(api) if is_tunnel_finding(f)]
 
 
-def _get_network_differences(api: ApiClient) -> list[str]:
+def _fetch_network_differences(api: ApiClient) -> list[str]:
     return api.get("/skep/networks/differences", list[str])
 
 

@@ -13,7 +13,7 @@ from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.exit_codes import ExitCode
 from skep.client.filters import add_filter_flag, group_filters
-from skep.client.output.formats import add_format_flags, print_item
+from skep.client.output.formats import add_format_flags, print_stream_item
 from skep.client.output.terminal import print_warning
 from skep.client.times import parse_since
 from skep.client.waiting import is_transient, parse_seconds
@@ -48,7 +48,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _run(args: argparse.Namespace) -> int:
     for event in _read_events(connect(args), args):
-        print_item(args, event, _format_event(event))
+        print_stream_item(args, event, _format_event(event))
     return ExitCode.OK
 
 

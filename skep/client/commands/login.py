@@ -43,17 +43,17 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="?",
         help="a manager's TLS port, as HOST[:PORT] (default: that of the last login)",
     )
-    proof = parser.add_mutually_exclusive_group()
-    proof.add_argument(
+    auth_flags = parser.add_mutually_exclusive_group()
+    auth_flags.add_argument(
         "--token-stdin", action="store_true", help="read the token from the standard input"
     )
-    proof.add_argument(
+    auth_flags.add_argument(
         "--flow",
         choices=("browser", "device"),
         default="",
         help="browser: log in at the provider on this machine; device: confirm a code on any",
     )
-    proof.add_argument(
+    auth_flags.add_argument(
         "--id-token-file",
         default="",
         metavar="FILE",
@@ -84,9 +84,9 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _log_in(args: argparse.Namespace) -> int:
     context, endpoint, previous = _choose_target(args)
-    workers = _choose_workers(args, context, is_renewal=bool(previous.Host))
+    workers = _plan_worker_contexts(args, context, is_renewal=bool(previous.Host))
     if _only_adds_workers(args, previous):
-        _write_workers(args, context, workers)
+        _write_worker_contexts(args, context, workers)
         if args.use:
             context.make_current()
         return ExitCode.OK
@@ -101,31 +101,31 @@ def _log_in(args: argparse.Namespace) -> int:
     response, provider = _request_certificate(api, args, request, previous)
     login = LoginRecord(str(endpoint), response.User, response.Expires, provider)
     if not previous.Host:  # any worker contexts belong to the login that is being replaced
-        _remove_workers(args, context)
+        _remove_worker_contexts(args, context)
     context.write(login, key, response.Certificate, ca)
     if args.use:
         context.make_current()
     print_warnings(response.Warnings)
     print_lines(_describe_login(args, context, login))
-    _write_workers(args, context, workers)
+    _write_worker_contexts(args, context, workers)
     return ExitCode.OK
 
 
 def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
     """Return whether the command only adds --worker contexts to a login that is still valid."""
     has_auth_flags = args.token_stdin or args.flow or args.id_token_file or args.provider
-    is_login = has_auth_flags or args.address or args.host or args.ttl or args.tlscacert
-    return bool(args.worker) and not is_login and previous.Expires > time.time()
+    has_login_flags = has_auth_flags or args.address or args.host or args.ttl or args.tlscacert
+    return bool(args.worker) and not has_login_flags and previous.Expires > time.time()
 
 
-def _choose_workers(
+def _plan_worker_contexts(
     args: argparse.Namespace, login: LoginContext, *, is_renewal: bool
 ) -> dict[str, str]:
     """Map each worker context's name to its address. Errors: Conflict."""
     existing = login.list_workers()
     workers = dict(existing) if is_renewal else {}
     for endpoint in map(_parse_address, args.worker):
-        name = f"{login.name}-{_derive_name(endpoint)}"
+        name = f"{login.name}-{_derive_context_name(endpoint)}"
         is_foreign = LoginContext(get_config_dir(args), name).exists() and name not in existing
         if is_foreign and not args.force:
             raise Conflict(f'the context "{name}" exists: replace it with --force')
@@ -133,7 +133,9 @@ def _choose_workers(
     return workers
 
 
-def _write_workers(args: argparse.Namespace, login: LoginContext, workers: dict[str, str]) -> None:
+def _write_worker_contexts(
+    args: argparse.Namespace, login: LoginContext, workers: dict[str, str]
+) -> None:
     config_dir = get_config_dir(args)
     new_hosts = {str(_parse_address(address)) for address in args.worker}
     for name, host in workers.items():
@@ -146,12 +148,12 @@ def _write_workers(args: argparse.Namespace, login: LoginContext, workers: dict[
                 print_warnings([f'the context "{name}" does not work now: {error.message}'])
 
 
-def _remove_workers(args: argparse.Namespace, login: LoginContext) -> None:
+def _remove_worker_contexts(args: argparse.Namespace, login: LoginContext) -> None:
     for name in login.list_workers():
         LoginContext(get_config_dir(args), name).remove()
 
 
-def _derive_name(endpoint: Endpoint) -> str:
+def _derive_context_name(endpoint: Endpoint) -> str:
     return re.sub(r"[^a-zA-Z0-9.-]+", "-", endpoint.host).strip("-")
 
 
@@ -172,7 +174,7 @@ def _check_connection(api: ApiClient) -> None:
 def _request_certificate(
     api: ApiClient, args: argparse.Namespace, request: CertificateRequest, previous: LoginRecord
 ) -> tuple[LoginResponse, str]:
-    """Authenticate the user; return the certificate, and the provider if one was used."""
+    """Authenticate the user; return the login response, and the provider if one was used."""
     providers = _find_providers(api, args, previous)
     if providers is None:
         body = TokenLoginRequest(CSR=request.CSR, TTL=request.TTL, Token=_read_token(args))
@@ -233,7 +235,7 @@ def _prompt_for_token() -> str:
 
 
 def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, LoginRecord]:
-    """Return the context to write, the manager, and the login being renewed (empty if none)."""
+    """Return the context to write, the manager's endpoint, and the login to renew (or empty)."""
     if args.address and args.host:
         raise UsageError("name the manager once: either as ADDRESS or with --host")
     address = args.address or args.host
@@ -243,7 +245,7 @@ def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, Lo
         context, previous = _find_login(args, "name a manager: `skep login ADDRESS`")
         return context, _parse_address(previous.Host), previous
     endpoint = _parse_address(address)
-    name = args.context or _derive_name(endpoint)
+    name = args.context or _derive_context_name(endpoint)
     context = LoginContext(get_config_dir(args), name)
     login = context.read_login()
     if login is not None and login.Host == str(endpoint):
@@ -321,7 +323,7 @@ def _log_out(args: argparse.Namespace) -> int:
                 f"{reason}\nTry again, or remove only the context with --force."
             ) from error
         print_warnings([reason])
-    _remove_workers(args, context)
+    _remove_worker_contexts(args, context)
     context.remove()
     print_lines([f'Logged out of {login.Host}, and removed the context "{context.name}".'])
     return ExitCode.OK

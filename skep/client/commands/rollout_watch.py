@@ -21,12 +21,12 @@ from skep.client.waiting import add_timeout_flag, wait
 NO_LEADER_MESSAGE = "the swarm does not have a leader"
 _LINE_POLL_S = 1.0
 _IN_PROGRESS_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
-_UPDATE_FAILURES: Mapping[str, ExitCode] = {
+_UPDATE_EXIT_CODES: Mapping[str, ExitCode] = {
     UpdateState.PAUSED: ExitCode.HALTED,
     UpdateState.ROLLBACK_PAUSED: ExitCode.FAILED,
     UpdateState.ROLLBACK_COMPLETED: ExitCode.FAILED,
 }
-_ROLLBACK_FAILURES: Mapping[str, ExitCode] = {
+_ROLLBACK_EXIT_CODES: Mapping[str, ExitCode] = {
     UpdateState.PAUSED: ExitCode.HALTED,
     UpdateState.ROLLBACK_PAUSED: ExitCode.HALTED,
 }
@@ -113,7 +113,7 @@ class _RolloutWatch:
 
 def _poll_rollback(api: ApiClient, path: str, progress: Progress) -> ExitCode | None:
     job_error = SkepError("the rollback of a job cannot be watched: see `docker service ps`")
-    return _poll_service(api, path, progress, job_error, _ROLLBACK_FAILURES)
+    return _poll_service(api, path, progress, job_error, _ROLLBACK_EXIT_CODES)
 
 
 def _poll_service(
@@ -121,27 +121,30 @@ def _poll_service(
     path: str,
     progress: Progress,
     job_error: SkepError,
-    failures: Mapping[str, ExitCode] = _UPDATE_FAILURES,
+    failures: Mapping[str, ExitCode] = _UPDATE_EXIT_CODES,
 ) -> ExitCode | None:
-    """Poll a service that changed without a rollout; return None until all its tasks run."""
+    """Poll a service that changed without a rollout; return None until all its tasks run.
+
+    Raises `job_error` if the service is a job, which cannot be watched.
+    """
     service = api.get(path, Service)
     filters = {"service": [service.ID], "desired-state": ["running"]}
     if service.Spec.Mode.Replicated is not None:
-        wanted = service.Spec.Mode.Replicated.Replicas or 0
+        desired_count = service.Spec.Mode.Replicated.Replicas or 0
     elif service.Spec.Mode.Global is not None:
         # A new service has no tasks yet, which must not count as success.
-        wanted = len({task.NodeID for task in _list_tasks(api, filters)}) or 1
+        desired_count = len({task.NodeID for task in _list_tasks(api, filters)}) or 1
     else:
         raise job_error
     tasks = _list_tasks(api, {**filters, "_up-to-date": ["true"]})
     running = sum(task.Status.State is TaskState.RUNNING for task in tasks)
     update = service.UpdateStatus or UpdateStatus()
-    summary = f"{running} of {wanted} tasks are up to date"
+    summary = f"{running} of {desired_count} tasks are up to date"
     message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
     progress.report({"Service": service.Spec.Name, "Message": message}, message)
     if update.State in failures:
         return failures[update.State]
-    is_done = update.State not in _IN_PROGRESS_STATES and running >= wanted
+    is_done = update.State not in _IN_PROGRESS_STATES and running >= desired_count
     return ExitCode.OK if is_done else None
 
 

@@ -1,6 +1,6 @@
-"""`rotate` and `rollback` of `skep secret` and `skep config`: change the current version.
+"""The `rotate` and `rollback` subcommands of `skep secret` and `skep config`.
 
-Both can wait until that version has reached its services.
+Both change the current version, and can wait until the services that use it are updated.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import add_timeout_flag, wait
 
 _MAX_DATA_BYTES = 1000 * 1024
-_EFFECTS = {
+_ACTION_DESCRIPTIONS = {
     UpdateAction.RESTART: "{tasks} would be restarted",
     UpdateAction.SIGNAL: "{tasks} would get the new file and a signal",
     UpdateAction.SWITCH: "{tasks} would get the new file, without a signal",
@@ -101,21 +101,21 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
         args.detach = True
         if not args.format:  # keep stdout to one line, which scripts parse
             result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])
-    return _finish(api, args, kind, result, outcome)
+    return _print_and_wait(api, args, kind, result, outcome)
 
 
 def _add_rollback_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
     _add_common_arguments(kind, parser)
     parser.add_argument(
         "--to",
-        type=_parse_number,
+        type=_parse_version,
         default=0,
         metavar="VERSION",
         help=f"a number from `skep {kind} history`; by default the version before the current one",
     )
 
 
-def _parse_number(text: str) -> int:
+def _parse_version(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text) < 2**63:
         raise argparse.ArgumentTypeError(f"{text!r} is not the number of a version")
     return int(text)
@@ -127,15 +127,15 @@ def _roll_back(kind: str, args: argparse.Namespace) -> int:
     outcome = (
         f"is back at the content of version {result.RestoredVersion}, as version {result.Version}"
     )
-    return _finish(
+    return _print_and_wait(
         api, args, kind, result, "already has this content" if result.Unchanged else outcome
     )
 
 
-def _finish(
+def _print_and_wait(
     api: ApiClient, args: argparse.Namespace, kind: str, result: RotateResponse, outcome: str
 ) -> int:
-    """Print the services that get the version, and wait for them."""
+    """Print the services that receive the new version, and wait for their updates."""
     lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
     lines += _describe_jobs(result)
     if args.quiet:
@@ -168,7 +168,7 @@ def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:
 def _format_update(update: PlannedUpdate) -> str:
     tasks = f"{update.Tasks} task{'' if update.Tasks == 1 else 's'}"
     rollout = f", in a {update.Strategy} rollout" if update.Strategy else ""
-    return f"{update.Service}: {_EFFECTS[update.Action].format(tasks=tasks)}{rollout}"
+    return f"{update.Service}: {_ACTION_DESCRIPTIONS[update.Action].format(tasks=tasks)}{rollout}"
 
 
 def _read_data(name: str) -> bytes:
@@ -224,7 +224,7 @@ def watch_rotation(
 def _poll(
     api: ApiClient, kind: str, name: str, version_id: str, watched: set[str], progress: Progress
 ) -> ExitCode | None:
-    """Poll the rotation, also watching services whose update from an earlier command is pending."""
+    """Poll the rotation, including services with an update pending from an earlier command."""
     try:
         status = api.get(api_path(f"{kind}s", version_id, "rotation"), RotationStatus)
     except ErrorResponse as error:

@@ -17,7 +17,7 @@ from skep.client.command import Command
 from skep.client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from skep.client.commands.stack_secrets import add_secret_flags
 from skep.client.connection.api_client import ApiClient, api_path, connect
-from skep.client.connection.node import is_withheld, require_newer_manager
+from skep.client.connection.node import is_withheld, require_flag_support
 from skep.client.core.spec_changes import describe_changes
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing
@@ -108,10 +108,10 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
 def _roll_back(args: argparse.Namespace) -> int:
     api = connect(args)
     path = api_path("services", args.service, "revisions", args.to)
-    require_newer_manager(api, ["--keep-secrets"] if args.restore_secrets is False else [])
+    require_flag_support(api, ["--keep-secrets"] if args.restore_secrets is False else [])
     query = {} if args.restore_secrets is None else {"restoreSecrets": int(args.restore_secrets)}
     if args.now:
-        require_newer_manager(api, ["--now"])
+        require_flag_support(api, ["--now"])
         query["immediate"] = 1
     for warning in api.post(path, ServiceUpdateResponse, query=query).Warnings or ():
         print_warning(warning)

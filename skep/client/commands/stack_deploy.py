@@ -33,22 +33,22 @@ from skep.client.commands.stack_format import (
 )
 from skep.client.commands.stack_hotfix import (
     add_hotfix_flags,
-    allow_waiting,
+    apply_hotfix_flags,
+    downgrade_busy_error,
     send_when_idle,
-    with_hotfix_flags,
 )
 from skep.client.commands.stack_notes import add_commit_flag, add_message_flag, with_notes
 from skep.client.commands.stack_secrets import (
     add_secret_flags,
-    add_values_flag,
-    check_keeps_secrets,
+    add_show_values_flag,
     check_plan_keeps_secrets,
     fetch_rollback_plan,
-    with_hidden_values,
+    redact_result,
+    require_keep_secrets,
 )
 from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.connection.node import require_newer_manager
+from skep.client.connection.node import require_flag_support
 from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
@@ -59,7 +59,7 @@ from skep.client.waiting import is_transient, parse_seconds
 if TYPE_CHECKING:
     from skep.client.compose.load import LoadedStack
 
-_NEWER_FLAGS = ("message", "commit", "replace", "skip_canary", "now")
+_FLAGS_SINCE_0_4 = ("message", "commit", "replace", "skip_canary", "now")
 
 
 def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
@@ -88,7 +88,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         "newest, and another keeps its own)",
     )
     add_secret_flags(parser)
-    add_values_flag(parser)
+    add_show_values_flag(parser)
     add_hotfix_flags(parser)
 
 
@@ -102,7 +102,7 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
         help="roll back after this long without progress (default: 10m)",
     )
     parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
-    # Accept the spellings that scripts written for docker use.
+    # Accept docker's spellings, so that existing scripts keep working.
     for flag, action in (("--detach=true", "store_true"), ("--detach=false", "store_false")):
         parser.add_argument(
             flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
@@ -123,7 +123,7 @@ def _build_request(
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
     pinned, denied = pin_images(
-        api, stack, args.resolve_image, auth, partial(_advise_on_auth, args)
+        api, stack, args.resolve_image, auth, partial(_suggest_registry_auth, args)
     )
     request = StackDeployRequest(
         Spec=pinned,
@@ -136,7 +136,7 @@ def _build_request(
     return replace(request, Project=loaded.project), loaded
 
 
-def _advise_on_auth(args: argparse.Namespace, image: str) -> str:
+def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
     """Suggest --with-registry-auth if `docker login` has stored credentials for the image."""
     with suppress(InvalidArgument):  # a broken credential helper must not stop this deploy
         if not args.with_registry_auth and find_registry_auth(args, image):
@@ -158,14 +158,14 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
     request, loaded = _build_request(api, args)
-    request = with_hotfix_flags(request, args)
-    require_newer_manager(api, _list_newer_flags(args))
+    request = apply_hotfix_flags(request, args)
+    require_flag_support(api, _list_flags_since_0_4(args))
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
-    plan = allow_waiting(plan, args)
+    plan = downgrade_busy_error(plan, args)
     if args.restore_secrets is False:
         check_plan_keeps_secrets(plan)
     plan = replace(plan, Hazards=merge_hazards(plan.Hazards, loaded.hazards))
-    plan = with_hidden_values(plan, args, loaded)
+    plan = redact_result(plan, args, loaded)
     print_hazards(plan.Hazards)
     for warning in plan.Warnings:
         print_warning(warning)
@@ -199,7 +199,7 @@ def _deploy(args: argparse.Namespace) -> int:
     api = connect(args)
     request, loaded = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
-    request = with_hotfix_flags(with_notes(request, args), args)
+    request = apply_hotfix_flags(with_notes(request, args), args)
     return _start(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
 
 
@@ -217,7 +217,7 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
         help="replace all tasks at once, and wait for no delay or stream of the present ones",
     )
     add_secret_flags(parser)
-    add_values_flag(parser)
+    add_show_values_flag(parser)
     _add_progress_arguments(parser)
 
 
@@ -233,7 +233,7 @@ def _roll_back(args: argparse.Namespace) -> int:
 
 
 def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> int:
-    plan = with_hidden_values(fetch_rollback_plan(connect(args), args.stack, request), args)
+    plan = redact_result(fetch_rollback_plan(connect(args), args.stack, request), args)
     print_hazards(plan.Hazards)
     print_warnings(plan.Warnings)
     print_object(args, plan, [] if args.quiet else format_rollback_plan(plan))
@@ -256,8 +256,8 @@ def _start(
     """Start a deploy or a rollback, show its changes, and wait for its result."""
     _check_reachable(api, stack)
     if args.restore_secrets is False:
-        check_keeps_secrets(api, stack, body)
-    require_newer_manager(api, _list_newer_flags(args))
+        require_keep_secrets(api, stack, body)
+    require_flag_support(api, _list_flags_since_0_4(args))
     send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
     try:
         response = send_when_idle(api, args, stack, send)
@@ -272,7 +272,7 @@ def _start(
     if isinstance(response, ExitCode):
         return response
     hazards = merge_hazards(response.Hazards, loaded.hazards if loaded else ())
-    response = with_hidden_values(replace(response, Hazards=hazards), args, loaded)
+    response = redact_result(replace(response, Hazards=hazards), args, loaded)
     print_hazards(response.Hazards)
     for warning in response.Warnings:
         print_warning(warning)
@@ -290,17 +290,17 @@ def _start(
         return ExitCode.OK
     if not args.quiet and not args.format:
         print_lines(lines)
-    goal = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
-    return watch_deploy(api, args, stack, response.Revision, goal)
+    target_state = DeployState.ROLLED_BACK if response.IsAborted else DeployState.DEPLOYED
+    return watch_deploy(api, args, stack, response.Revision, target_state)
 
 
-def _list_newer_flags(args: argparse.Namespace) -> list[str]:
+def _list_flags_since_0_4(args: argparse.Namespace) -> list[str]:
     """Return the command-line flags in use that a 0.3.0 manager would ignore."""
-    return [f"--{name.replace('_', '-')}" for name in _NEWER_FLAGS if getattr(args, name, None)]
+    return [f"--{name.replace('_', '-')}" for name in _FLAGS_SINCE_0_4 if getattr(args, name, None)]
 
 
 def _check_reachable(api: ApiClient, stack: str) -> None:
-    """Fail early without a manager or leader; a later failure would leave the outcome unknown."""
+    """Fail early if no manager or leader responds; failing later leaves the outcome unknown."""
     try:
         api.call("GET", api_path("stacks", stack, "revisions"))
     except ErrorResponse as error:

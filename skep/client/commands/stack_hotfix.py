@@ -39,12 +39,12 @@ def add_hotfix_flags(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def with_hotfix_flags(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
-    """Return the request with the values of --replace and --skip-canary."""
+def apply_hotfix_flags(request: StackDeployRequest, args: argparse.Namespace) -> StackDeployRequest:
+    """Return a copy of the request with --replace and --skip-canary applied."""
     return replace(request, Replace=args.replace, SkipCanary=args.skip_canary)
 
 
-def allow_waiting(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
+def downgrade_busy_error(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
     """Downgrade a plan's "deploy in progress" error to a warning under --queue or --replace."""
     busy = _IN_PROGRESS.match(plan.Errors[0]) if plan.Errors else None
     if busy is None or not (args.queue or args.replace):

@@ -22,7 +22,9 @@ from skep.client.output.terminal import print_warning
 
 _PARALLEL_LOOKUPS = 8
 # Docker's API has no distinct status code for registry auth failures, so match the message.
-_DENIAL = re.compile(r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]")
+_AUTH_ERROR = re.compile(
+    r"no basic auth credentials|unauthorized|denied: |access denied|40[13] [UF]"
+)
 
 
 class _ImageDescriptor(Struct, frozen=True):
@@ -59,18 +61,20 @@ def pin_images(
 
     policy: `always`, `changed` or `never`. The manager keeps the stored digest of a tag that is
     sent without one.
-    advise: returns advice for an image whose registry gave no digest, or "".
+    advise: returns a hint for an image whose digest could not be resolved, or "".
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":
         return stack, []
-    unchanged = _list_unchanged(api, stack) if policy == "changed" else set()
-    wanted = {s.Name: get_image(s) for s in stack.Services if s.Name not in unchanged}
+    unchanged = _list_unchanged_services(api, stack) if policy == "changed" else set()
+    image_by_service = {s.Name: get_image(s) for s in stack.Services if s.Name not in unchanged}
     auth_by_image = {
-        image: auth_by_service.get(name, "") for name, image in wanted.items() if image
+        image: auth_by_service.get(name, "") for name, image in image_by_service.items() if image
     }
     with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
-        results = pool.map(partial(_look_up, api), auth_by_image, auth_by_image.values())
+        results = pool.map(
+            partial(_inspect_remote_image, api), auth_by_image, auth_by_image.values()
+        )
         lookups = dict(zip(auth_by_image, results, strict=True))
     for image, remote in lookups.items():
         if isinstance(remote, str):
@@ -79,19 +83,19 @@ def pin_images(
                 print_warning(advice)
     services = [
         _pin(service, found)
-        if isinstance(found := lookups.get(wanted.get(service.Name, "")), _RemoteImage)
+        if isinstance(found := lookups.get(image_by_service.get(service.Name, "")), _RemoteImage)
         else service
         for service in stack.Services
     ]
     denied = [
         name
-        for name, image in wanted.items()
-        if isinstance(reason := lookups.get(image), str) and _DENIAL.search(reason)
+        for name, image in image_by_service.items()
+        if isinstance(reason := lookups.get(image), str) and _AUTH_ERROR.search(reason)
     ]
     return replace(stack, Services=services), denied
 
 
-def _list_unchanged(api: ApiClient, stack: StackSpec) -> set[str]:
+def _list_unchanged_services(api: ApiClient, stack: StackSpec) -> set[str]:
     """Return the services whose image name is unchanged since their last deploy."""
     filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
     stored = api.get("/services", list[Service], query={"filters": filters})
@@ -99,8 +103,8 @@ def _list_unchanged(api: ApiClient, stack: StackSpec) -> set[str]:
     return {s.Name for s in stack.Services if images.get(s.Name) == s.Labels.get(IMAGE_LABEL, "")}
 
 
-def _look_up(api: ApiClient, image: str, auth: str) -> _RemoteImage | str:
-    """Return an image's description from its registry, or the error message if the lookup fails."""
+def _inspect_remote_image(api: ApiClient, image: str, auth: str) -> _RemoteImage | str:
+    """Return an image's digest and platforms, or the error message if the lookup fails."""
     headers = {"X-Registry-Auth": auth} if auth else {}
     try:
         return api.get(

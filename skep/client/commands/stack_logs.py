@@ -12,7 +12,7 @@ from skep.client.command import Command
 from skep.client.commands.stack import add_stack_argument
 from skep.client.connection.api_client import api_path, connect
 from skep.client.exit_codes import ExitCode
-from skep.client.output.formats import add_format_flags, print_item
+from skep.client.output.formats import add_format_flags, print_stream_item
 from skep.client.times import parse_since
 
 # Strip ANSI colour codes from log lines: once escaped for output, they would only be noise.
@@ -60,7 +60,7 @@ def _show_logs(args: argparse.Namespace) -> int:
         origin = f"{line.Task}.{short_id(line.TaskID)}@{line.Node}"
         width = max(width, len(origin))
         text = f"{origin:{width}} | {_COLOR_SEQUENCE.sub('', line.Text)}"
-        print_item(args, line, f"{line.Time} {text}" if args.timestamps else text)
+        print_stream_item(args, line, f"{line.Time} {text}" if args.timestamps else text)
     if args.follow:
         raise Unavailable("the manager has ended the stream: run the command again with --since")
     return ExitCode.OK

@@ -36,7 +36,7 @@ def add_secret_flags(parser: argparse.ArgumentParser) -> None:
         )
 
 
-def add_values_flag(parser: argparse.ArgumentParser) -> None:
+def add_show_values_flag(parser: argparse.ArgumentParser) -> None:
     """Add --show-values."""
     parser.add_argument(
         "--show-values",
@@ -45,7 +45,7 @@ def add_values_flag(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def with_hidden_values(
+def redact_result(
     result: _Result, args: argparse.Namespace, loaded: LoadedStack | None = None
 ) -> _Result:
     """Redact a result's values, except for 0.3.0 stacks, whose scripts may depend on them."""
@@ -59,7 +59,7 @@ def fetch_rollback_plan(api: ApiClient, stack: str, request: object) -> StackRol
     return api.post(api_path("stacks", stack, "rollback", "plan"), StackRollbackPlan, body=request)
 
 
-def check_keeps_secrets(api: ApiClient, stack: str, request: object) -> None:
+def require_keep_secrets(api: ApiClient, stack: str, request: object) -> None:
     """Fail if the leader would ignore --keep-secrets, as release 0.3.0 does."""
     if not isinstance(request, StackDeployRequest):
         fetch_rollback_plan(api, stack, request)
@@ -68,6 +68,6 @@ def check_keeps_secrets(api: ApiClient, stack: str, request: object) -> None:
 
 
 def check_plan_keeps_secrets(plan: StackPlan) -> None:
-    """Fail if a plan comes from a leader that has ignored --keep-secrets."""
+    """Fail if the plan comes from a leader that does not support --keep-secrets."""
     if plan.Defaults is None:
         raise SkepError("--keep-secrets needs release 0.4.0: upgrade the managers first")

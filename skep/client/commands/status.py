@@ -35,7 +35,7 @@ _MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
 _SLOW_ANSWER_S = 1.0
 _HANGING_MANAGER_S = 3.0  # grace period once the daemon reports its manager unresponsive
-_NO_OVERVIEW = Overview(
+_EMPTY_OVERVIEW = Overview(
     IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
 )
 
@@ -47,8 +47,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _show_status(args: argparse.Namespace) -> int:
     overview = _fetch_overview(connect(args))
-    failing = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
-    names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing)
+    failing_levels = (Level.ERROR, Level.WARNING) if args.strict else (Level.ERROR,)
+    names = dict.fromkeys(_format_object(f) for f in overview.Problems if f.Level in failing_levels)
     if not args.quiet and not args.format:
         print_hazards(overview.Hazards[:_MAX_HAZARDS])
         if len(overview.Hazards) > _MAX_HAZARDS:
@@ -60,30 +60,32 @@ def _show_status(args: argparse.Namespace) -> int:
 
 
 def _fetch_overview(api: ApiClient) -> Overview:
-    """Return the managers' overview. Without a leader, use the node's own diagnosis too."""
+    """Return the managers' overview. If there is no leader, add the node's own problems."""
     request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
-    get_local: Callable[[], list[Finding]] = partial(_fetch_local_problems, api)
+    get_local_problems: Callable[[], list[Finding]] = partial(_fetch_local_problems, api)
     if not wait([request], _SLOW_ANSWER_S).done:
         diagnosis = _start_in_thread(partial(_fetch_local_problems, api))
-        get_local = diagnosis.result
-        both: list[Future[Any]] = [request, diagnosis]
-        wait(both, return_when=FIRST_COMPLETED)
-        is_hanging = not request.done() and any(f.Reason == MANAGER_SILENT for f in get_local())
+        get_local_problems = diagnosis.result
+        both_futures: list[Future[Any]] = [request, diagnosis]
+        wait(both_futures, return_when=FIRST_COMPLETED)
+        is_hanging = not request.done() and any(
+            f.Reason == MANAGER_SILENT for f in get_local_problems()
+        )
         if is_hanging and not wait([request], _HANGING_MANAGER_S).done:
-            return add_node_problems(_NO_OVERVIEW, get_local())
+            return add_node_problems(_EMPTY_OVERVIEW, get_local_problems())
     try:
         overview = request.result()
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
             raise
-        local_problems = get_local()
+        local_problems = get_local_problems()
         if not any(finding.Level is Level.ERROR for finding in local_problems):
             raise
         print_error(f"skep status: {error.message}")
-        return add_node_problems(_NO_OVERVIEW, local_problems)
+        return add_node_problems(_EMPTY_OVERVIEW, local_problems)
     if not overview.IsStale:
         return overview
-    return add_node_problems(overview, get_local())
+    return add_node_problems(overview, get_local_problems())
 
 
 def _fetch_local_problems(api: ApiClient) -> list[Finding]:

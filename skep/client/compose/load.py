@@ -80,19 +80,19 @@ def load_stack(
 ) -> LoadedStack:
     """Read compose files; `-` is standard input. Errors: ComposeError.
 
-    Arguments that are empty or None have Compose's defaults (docs/compose-files.md).
+    Empty or None arguments fall back to Compose's defaults (docs/compose-files.md).
     fetch_settings: returns the settings of the stack with this name.
     """
     cwd = cwd or _get_working_directory(environment)
     request = _Request(paths, name, environment, env_files, profiles, cwd, Files(cwd, stdin))
     settings = fetch_settings(_find_name(request))
     if settings.Defaults is StackDefaults.V0_3:
-        return _load_by_syntax(request, settings)
+        return _load_detecting_dialect(request, settings)
     if settings.IsNew:
         return _load_new(request, settings)
     if settings.Project.Dialect == Dialect.COMPOSE:
         return _load(request, settings, Dialect.COMPOSE)
-    return _load_by_syntax(request, settings)
+    return _load_detecting_dialect(request, settings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +125,7 @@ def _find_name(request: _Request) -> str:
     return _choose_name(request, *_find_project(request, report), report)
 
 
-def _load_by_syntax(request: _Request, settings: StackSettings) -> LoadedStack:
+def _load_detecting_dialect(request: _Request, settings: StackSettings) -> LoadedStack:
     try:
         return _load(request, settings, Dialect.STACK)
     except ComposeRequired:
@@ -201,35 +201,35 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         project.resolve_environments(model, scope)
     model = report_unsupported(model, report)
     contents = {
-        user["file"]: request.files.read_bytes(user["file"], user.locate("file"))
-        for user in iterate_file_users(model)
+        reference["file"]: request.files.read_bytes(reference["file"], reference.locate("file"))
+        for reference in iterate_file_users(model)
     }
-    namespace, stored = Namespace(name, model, report), None
+    namespace, project_settings = Namespace(name, model, report), None
     if report.acts_as_compose:
         model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
         sources = {mount["source"] for mount in iterate_local_binds(model)}
         trees = {source: read_tree(source) for source in sources}
-        homes = {mount["source"] for mount in iterate_local_binds(model, "home")}
-        vacant = set(filter(is_missing_or_empty, homes))
+        home_sources = {mount["source"] for mount in iterate_local_binds(model, "home")}
+        vacant = set(filter(is_missing_or_empty, home_sources))
         binds = BindPlacer(namespace, scope.directory, settings.Project, trees, vacant, contents)
         binds.place()
-        stored = StackProject(
+        project_settings = StackProject(
             Dialect=dialect, Directory=binds.node_directory, Folders=binds.folders
         )
     spec = convert_stack(namespace, inactive, contents)
     report.check()
     try:
-        msgspec.json.encode((spec, stored))
+        msgspec.json.encode((spec, project_settings))
     except UnicodeEncodeError:
         raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
     commands = list_secret_commands(namespace)
     return LoadedStack(
-        spec, report.warnings, tuple(report.hazards), stored, commands, report.private
+        spec, report.warnings, tuple(report.hazards), project_settings, commands, report.private
     )
 
 
 def _find_project(request: _Request, report: Report) -> tuple[list[str], Scope]:
-    """Return the absolute paths of the compose files, and their folder and variables."""
+    """Return the compose files' absolute paths, and the project's directory and variables."""
     variables, paths = request.environment, request.paths
     env_files = request.env_files or _split(variables.get("COMPOSE_ENV_FILES", ""), ",")
 

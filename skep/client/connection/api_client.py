@@ -94,7 +94,7 @@ class ApiClient:
     def open(
         self, method: str, path: str, **options: Unpack[RequestOptions]
     ) -> Iterator[HTTPResponse]:
-        """Send a request, and yield the response. `read_chunks` notices a truncated body."""
+        """Send a request, and yield the response. Use `read_chunks` to detect a truncated body."""
         stream, response = self._send_until_admitted(method, path, options)
         is_reusable = False
         try:
@@ -213,7 +213,7 @@ class ApiClient:
 
 
 def connect(args: argparse.Namespace) -> ApiClient:
-    """Return a client for the daemon that the command line and Docker's settings choose."""
+    """Return a client for the daemon selected by the command line and Docker's settings."""
     endpoint = resolve_endpoint(args)
     return ApiClient(endpoint, build_token_headers(endpoint))
 
@@ -231,7 +231,7 @@ def _close_connections() -> None:
 
 
 @contextmanager
-def limit_requests(timeout_s: float) -> Iterator[None]:
+def limit_request_timeout(timeout_s: float) -> Iterator[None]:
     """Shorten the default time-out of requests in this block, so that --timeout is honoured."""
     token = _default_timeout_s.set(min(timeout_s, DEFAULT_TIMEOUT_S))
     try:
@@ -278,7 +278,7 @@ def encode_request(
     method: str,
     path: str,
     options: RequestOptions,
-    own_headers: Mapping[str, str],
+    default_headers: Mapping[str, str],
 ) -> Iterable[bytes]:
     """Return a request's head and body, in parts. Errors: InvalidArgument."""
     body = options.get("body")
@@ -295,7 +295,7 @@ def encode_request(
         "User-Agent": "skep",
         "Content-Type": "application/json",
         **framing,
-        **own_headers,
+        **default_headers,
         **options.get("headers", {}),
     }
     query = _encode_query(options.get("query", {}))
@@ -335,8 +335,8 @@ def check_status(response: HTTPResponse) -> None:
 def _get_retry_after_s(response: HTTPResponse) -> int | None:
     """Return the Retry-After delay of a 503 response; None for other responses."""
     seconds = response.getheader("Retry-After", "")
-    is_refusal = response.status == 503 and seconds.isdecimal() and len(seconds) < 6
-    return max(int(seconds), 1) if is_refusal else None
+    is_retryable = response.status == 503 and seconds.isdecimal() and len(seconds) < 6
+    return max(int(seconds), 1) if is_retryable else None
 
 
 def is_lost_connection(error: BaseException) -> bool:

@@ -24,7 +24,7 @@ NODE_PATH = "/skep/compatibility"
 _TIMEOUT_S: Final = 20.0
 
 
-def fetch_level(api: ApiClient) -> CompatibilityLevel:
+def fetch_compatibility_level(api: ApiClient) -> CompatibilityLevel:
     """Return the cluster's level, or the node's if it is not a manager. Errors: SkepError."""
     with suppress(ErrorResponse):
         return api.get(CLUSTER_PATH, Compatibility).Level
@@ -32,7 +32,7 @@ def fetch_level(api: ApiClient) -> CompatibilityLevel:
 
 
 def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
-    """Return a node's level, which needs no manager. Errors: SkepError."""
+    """Return a node's compatibility level without contacting a manager. Errors: SkepError."""
     try:
         return api.get(NODE_PATH, Compatibility).Level
     except ErrorResponse as error:
@@ -45,14 +45,14 @@ def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
 def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
     """Return whether the server's compatibility level disables a behaviour change."""
     try:
-        level = fetch_level(api)
+        level = fetch_compatibility_level(api)
     except SkepError:  # the command's own request reports the error, or waits for the server
         level = NEWEST_LEVEL
-    return change.is_withheld_at(level)
+    return change.is_disabled_at(level)
 
 
-def require_newer_manager(api: ApiClient, flags: Sequence[str]) -> None:
-    """Fail if the manager would ignore flags of release 0.4.0. Errors: SkepError.
+def require_flag_support(api: ApiClient, flags: Sequence[str]) -> None:
+    """Fail if the manager would ignore flags that were added in 0.4.0. Errors: SkepError.
 
     A 0.4.0 manager itself rejects requests with these flags while any other manager is older.
     """

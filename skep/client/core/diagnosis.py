@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.path_remedies import PATH_REASONS
+from skep.api.path_remedies import REASON_BY_FAULT
 from skep.api.types.overview import Finding, FindingLevel, Overview
 from skep.api.types.swarm import LocalNodeState
 
@@ -95,11 +95,11 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
 
 def is_tunnel_finding(finding: Finding) -> bool:
     """Return whether a node's finding is about a tunnel to another node."""
-    return finding.Reason in PATH_REASONS.values()
+    return finding.Reason in REASON_BY_FAULT.values()
 
 
 def is_known(finding: Finding, problems: Sequence[str]) -> bool:
-    """Return whether another probe has already reported a problem that the node has found."""
+    """Return whether a node's finding duplicates a problem reported by another probe."""
     if finding.Reason in ("no-session", "manager-stopped"):
         return any(problem.startswith("swarm: ") for problem in problems)
     if finding.Reason == "manager-unreachable":
@@ -118,7 +118,7 @@ def explain_disk_problem(problem: str, findings: Sequence[Finding]) -> str:
 
 
 def format_node_problem(finding: Finding) -> str:
-    """Return the line for a problem that the node has found itself."""
+    """Format a finding from the node's own diagnosis as one line."""
     return f"{'network' if is_tunnel_finding(finding) else finding.Reason}: {finding.Message}"
 
 

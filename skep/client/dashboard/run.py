@@ -30,7 +30,7 @@ from skep.client.oidc.browser import has_browser
 from skep.client.output.terminal import print_error, print_lines, print_warning
 
 _STDIN_RETRY_S: Final = 1
-_NO_MANAGER_REASONS: Final = {
+_NOT_MANAGER_HINTS: Final = {
     NotManager().message: "is not part of a swarm: run `docker swarm init`, or choose a manager",
     ManagerRequired().message: "is a worker: choose a manager",
 }
@@ -46,21 +46,21 @@ def run_dashboard(
         listener = _listen(stack, port, may_move=may_move)
         server = LoopbackDashboard(UpstreamPool(endpoint, headers), name, listener.getsockname()[1])
         stack.callback(server.close)
-        _handle_signals()
+        _install_signal_handlers()
         serve_in_background(listener, server.serve)
         print_error(
             f"Serving the dashboard of {name} until Ctrl-C. This address works once, within "
             f"{CODE_LIFETIME_S // 60} minutes; press Enter for another."
         )
-        print_lines([server.create_address(page)])
+        print_lines([server.create_login_url(page)])
         if should_open and has_browser():
-            _open_browser(stack, server.create_address(page))
+            _open_browser(stack, server.create_login_url(page))
         for _ in _wait_for_enter():
-            print_lines([server.create_address(page)])
+            print_lines([server.create_login_url(page)])
 
 
 def check_daemon(endpoint: Endpoint, headers: Mapping[str, str]) -> None:
-    """Refuse a daemon that cannot serve the dashboard. Neither request needs a leader."""
+    """Check that the daemon can serve the dashboard. Neither request needs a leader."""
     with closing(ApiClient(endpoint, headers)) as api:
         try:
             api.call("GET", "/access/whoami")  # new in 0.3.0
@@ -71,7 +71,7 @@ def check_daemon(endpoint: Endpoint, headers: Mapping[str, str]) -> None:
                     f"{endpoint} is Docker's daemon, or a Skep older than 0.3.0: upgrade it, or "
                     "choose a manager with --context or -H"
                 ) from error
-            if reason := _NO_MANAGER_REASONS.get(error.message):
+            if reason := _NOT_MANAGER_HINTS.get(error.message):
                 raise SkepError(f"{endpoint} {reason} with --context or -H") from error
             if error.http_status < 500 and error.http_status != HTTPStatus.FORBIDDEN:
                 raise
@@ -88,8 +88,8 @@ def _listen(stack: ExitStack, port: int, *, may_move: bool) -> socket.socket:
         return listen(stack, [HOST], 0)[0]
 
 
-def _handle_signals() -> None:
-    """Handle termination signals like Ctrl-C, and keep serving as a shell's background job."""
+def _install_signal_handlers() -> None:
+    """Treat SIGTERM and SIGHUP as Ctrl-C; ignore SIGTTIN to keep serving in the background."""
     for name, handler in (
         ("SIGTERM", signal.default_int_handler),
         ("SIGHUP", signal.default_int_handler),
@@ -110,9 +110,9 @@ def _wait_for_enter() -> Iterator[None]:
 
 
 def _open_browser(stack: ExitStack, address: str) -> None:
-    """Open the address via a private redirect file, since any user can read a command line.
+    """Open the URL via a private redirect file, since any user can read a command line.
 
-    The file is removed when its code expires, or when the stack is closed.
+    The file is removed when the login code expires, or when the stack is closed.
     """
     try:
         file = _write_redirect(address)

@@ -41,7 +41,7 @@ HOST: Final = "127.0.0.1"
 
 
 class LoopbackDashboard:
-    """The dashboard on one port. Each connection has a thread, which calls `serve`."""
+    """The dashboard's HTTP server on a loopback port. Call `serve` in one thread per connection."""
 
     def __init__(self, upstream: UpstreamPool, name: str, port: int) -> None:
         """Create a server whose pages show `name` as the name of the cluster."""
@@ -50,7 +50,7 @@ class LoopbackDashboard:
         self._cookie = SessionCookie(port, is_tls=False)
         self._sessions = LoopbackSessions()
 
-    def create_address(self, page: str) -> str:
+    def create_login_url(self, page: str) -> str:
         """Return a one-time login URL. The code is in the fragment, which browsers never send."""
         code = self._sessions.create_code(time.time())
         return f"http://{HOST}:{self._cookie.port}{ROOT}{page}#code={code}"

@@ -21,7 +21,7 @@ _WORKER_KEY = "SkepWorker"
 
 
 class LoginRecord(Struct, frozen=True):
-    """The metadata of a context that `skep login` wrote. `Provider` is "" for a login by token."""
+    """The metadata of a context that `skep login` wrote. `Provider` is "" for a token login."""
 
     Host: str = ""
     User: str = ""
@@ -59,7 +59,7 @@ class LoginContext:
         return (self._meta_dir / "meta.json").exists()
 
     def read_login(self) -> LoginRecord | None:
-        """Return the last login; None if the context is missing, or was changed since."""
+        """Return the login record; None if it is missing or the context's host has changed."""
         return _read_record(self._meta_dir, _LOGIN_KEY, LoginRecord)
 
     def read_worker(self) -> WorkerRecord | None:
@@ -78,7 +78,7 @@ class LoginContext:
         return workers
 
     def write_worker(self, login: LoginContext, host: str) -> None:
-        """Create or replace the context, for `host`, with the current files of a login."""
+        """Create or replace this context to point at `host`, copying the TLS files of `login`."""
         ca_file = login.tls_dir / "ca.pem"
         with self._translate_errors():
             key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))
@@ -171,7 +171,7 @@ def _read_record(meta_dir: Path, key: str, kind: type[_Record]) -> _Record | Non
 
 
 def _replace_files(files: Mapping[Path, bytes], staging_dir: Path) -> None:
-    """Write all files with the mode 0600, and only then move them into place, in order."""
+    """Stage all files with mode 0600, then rename them into place in order."""
     import tempfile  # noqa: PLC0415 - slow to import
 
     staged: dict[Path, Path] = {}

@@ -1,4 +1,4 @@
-"""The flags --format and -q, as in `docker`, and tables with aligned columns."""
+"""The Docker-style --format and -q flags, and tables with aligned columns."""
 
 from __future__ import annotations
 
@@ -66,13 +66,13 @@ def print_object(args: argparse.Namespace, item: object, lines: Iterable[str]) -
     print_lines(format_items(args.format, [item]) if args.format else lines)
 
 
-def print_item(args: argparse.Namespace, item: object, line: str) -> None:
+def print_stream_item(args: argparse.Namespace, item: object, line: str) -> None:
     """Print one object of a stream as the given line, or in the chosen format."""
     print_lines(format_items(args.format.removeprefix("table "), [item]) if args.format else [line])
 
 
 def format_items(output_format: str, items: Sequence[object]) -> Iterable[str]:
-    """Return the lines for objects, as JSON or by a template."""
+    """Render objects as lines of JSON or with a Go template."""
     if output_format == "json":
         return map(_encode_json, items)
     from skep.client.output.templates import render_items  # noqa: PLC0415 - slow to import
@@ -88,7 +88,7 @@ def _encode_json(item: object) -> str:
 
 
 def _parse_format(text: str) -> str:
-    """Check a format before the command changes anything."""
+    """Validate and normalize the value of --format before the command changes anything."""
     if text in ("", "table"):
         return ""
     if text != "json":

@@ -1,4 +1,4 @@
-"""Show the progress of a wait: redrawn in place on a terminal, and as plain lines in a log."""
+"""Show an operation's progress: redrawn in place on a terminal, and as plain lines otherwise."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Sequence
 
-from skep.client.output.formats import print_item
+from skep.client.output.formats import print_stream_item
 from skep.client.output.terminal import (
     colored,
     escape,
@@ -22,13 +22,13 @@ _HEARTBEAT_S = 60.0
 
 
 class Progress:
-    """The output of one wait. Call `finish` at its end."""
+    """Progress display for a command that waits. Call `finish` when the wait is over."""
 
     def __init__(self, args: argparse.Namespace) -> None:
         self._args = args
         self._is_quiet = getattr(args, "quiet", False)
         self._is_formatted = bool(getattr(args, "format", ""))
-        self._is_redrawn = is_terminal() and not self._is_quiet and not self._is_formatted
+        self._should_redraw = is_terminal() and not self._is_quiet and not self._is_formatted
         self._state: Sequence[str] = ()
         self._footer: Sequence[str] = ()
         self._drawn_lines = 0
@@ -39,7 +39,7 @@ class Progress:
         """Show the current state. Without a terminal, print only the lines that are new."""
         previous, self._state = set(self._state), lines
         self._last_warning = ""
-        if self._is_redrawn:
+        if self._should_redraw:
             self._redraw()
         elif not self._is_formatted:
             self.log(*(line for line in lines if line not in previous))
@@ -48,7 +48,7 @@ class Progress:
         """Show the current state; with --format, print `item` whenever the lines change."""
         if self._is_formatted and lines != self._state:
             self._last_output_s = self._elapsed_s
-            print_item(self._args, item, "")
+            print_stream_item(self._args, item, "")
         self.update(*lines)
 
     def log(self, *lines: str) -> None:
@@ -70,7 +70,7 @@ class Progress:
     def show_elapsed(self, elapsed_s: float) -> None:
         """Show the elapsed time."""
         self._elapsed_s = elapsed_s
-        if self._is_redrawn:
+        if self._should_redraw:
             self._footer = [colored(f"waiting for {elapsed_s:.0f} s", "dim")]
             self._redraw()
         elif elapsed_s - self._last_output_s >= _HEARTBEAT_S and not self._is_quiet:
@@ -78,14 +78,14 @@ class Progress:
             print_error(f"{self._args.prog}: still waiting after {elapsed_s:.0f} s")
 
     def finish(self) -> None:
-        """Leave the last state on the terminal, in full."""
-        if self._is_redrawn:
+        """Stop redrawing, and print the final state without truncation."""
+        if self._should_redraw:
             self._erase()
-            self._is_redrawn = False
+            self._should_redraw = False
             print_lines(self._state)
 
     def _redraw(self) -> None:
-        if not self._is_redrawn:
+        if not self._should_redraw:
             return
         self._erase()
         # The cursor cannot return to lines that have wrapped, or left the screen.

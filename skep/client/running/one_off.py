@@ -28,10 +28,10 @@ from skep.client.running.polling import (
 )
 
 _RENEWAL_S = LEASE_S / 10
-_QUIET_WAIT_S = 5.0
+_STARTUP_GRACE_S = 5.0
 _EXIT_POLL_S = 0.1
 # How long to wait for a task's exit status after its output has ended.
-_MAX_REPORT_DELAY_S = 30.0
+_EXIT_STATUS_TIMEOUT_S = 30.0
 # Use an unlikely key sequence: one-off tasks cannot be detached from, and the default sequence
 # would delay Ctrl-P.
 _DETACH_KEYS = "ctrl-^,ctrl-],ctrl-^,ctrl-],ctrl-@"
@@ -49,19 +49,19 @@ def run_one_off(api: ApiClient, service: str, request: OneOffRequest) -> int:
         return session.run()
 
 
-class _Exit(msgspec.Struct):
+class _WaitResponse(msgspec.Struct):
     StatusCode: int
 
 
 class _Session:
-    """One task, from its creation to its removal."""
+    """Manages a one-off task from creation to removal."""
 
     def __init__(self, api: ApiClient, task: RunTask, request: OneOffRequest) -> None:
         self._api = api
         self._task = task
         self._request = request
         self._stream: DaemonStream | None = None
-        self._is_over = threading.Event()
+        self._done = threading.Event()
         self._is_interrupted = False
         self._exit: Future[int] = Future()
 
@@ -80,7 +80,7 @@ class _Session:
 
     def keep_renewing(self) -> None:
         """Renew the lease periodically. If the task is lost, close its stream to unblock reads."""
-        while not self._is_over.wait(_RENEWAL_S):
+        while not self._done.wait(_RENEWAL_S):
             try:
                 task = self._renew()
                 is_lost = task.State > TaskState.RUNNING and task.ExitCode is None
@@ -90,7 +90,7 @@ class _Session:
                 self._stream.close()
 
     def remove(self) -> None:
-        self._is_over.set()
+        self._done.set()
         try:
             self._post_to_task("remove")
         except SkepError as error:
@@ -98,15 +98,15 @@ class _Session:
                 print_warning(f"the managers will remove {self._task.Name}: {error.message}")
 
     def _wait_until_ready(self) -> RunTask:
-        watch, notice_s = PlacementWatch(), time.monotonic() + _QUIET_WAIT_S
+        watch, notify_at_s = PlacementWatch(), time.monotonic() + _STARTUP_GRACE_S
         for task in poll(self._renew):
             if task.State >= TaskState.READY:
                 break
             if problem := watch.find_problem(task):
                 raise Conflict(f"the task cannot start: {problem}")
-            if task.State is TaskState.PREPARING and time.monotonic() > notice_s:
+            if task.State is TaskState.PREPARING and time.monotonic() > notify_at_s:
                 print_error(f"Waiting for node {task.Node} to prepare the image and the volumes")
-                notice_s = float("inf")
+                notify_at_s = float("inf")
         return task
 
     def _copy_streams(self) -> None:
@@ -130,7 +130,7 @@ class _Session:
     def _attach(self, stack: ExitStack, query: dict[str, int | str]) -> DaemonStream:
         """Attach to the container, retrying briefly in case a follower lags behind the leader."""
         path = api_path("containers", self._task.ContainerID, "attach")
-        deadline_s = time.monotonic() + _QUIET_WAIT_S
+        deadline_s = time.monotonic() + _STARTUP_GRACE_S
         while True:
             try:
                 return stack.enter_context(self._api.hijack("POST", path, query=query))
@@ -156,7 +156,7 @@ class _Session:
             try:
                 with stack:
                     body = response.read()
-                self._exit.set_result(msgspec.json.decode(body, type=_Exit).StatusCode)
+                self._exit.set_result(msgspec.json.decode(body, type=_WaitResponse).StatusCode)
             except (SkepError, msgspec.DecodeError):
                 self._exit.set_exception(self._connection_lost_error())
 
@@ -164,7 +164,7 @@ class _Session:
 
     def _wait_for_exit_code(self) -> int:
         """Return the exit code once the output has ended. Errors: Unavailable if truncated."""
-        deadline_s = time.monotonic() + _MAX_REPORT_DELAY_S
+        deadline_s = time.monotonic() + _EXIT_STATUS_TIMEOUT_S
         while time.monotonic() < deadline_s:
             code = self._exit.result() if wait([self._exit], _EXIT_POLL_S).done else None
             try:  # only the managers know whether the command could start, and who stopped it
@@ -199,13 +199,13 @@ class _Session:
             self._post_to_container("resize", sent := size)
 
     def _post_to_container(self, verb: str, query: dict[str, object]) -> None:
-        """Send a request that needs a running container, which may still be starting."""
+        """Send a request to the container, retrying while it is still starting."""
         path = api_path("containers", self._task.ContainerID, verb)
         for _ in range(50):
             try:
                 self._api.call("POST", path, query=query, timeout_s=REQUEST_TIMEOUT_S)
             except SkepError as error:
-                if not _has_status(error, HTTPStatus.FORBIDDEN) and not self._is_over.wait(0.2):
+                if not _has_status(error, HTTPStatus.FORBIDDEN) and not self._done.wait(0.2):
                     continue
             return
 

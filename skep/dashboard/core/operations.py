@@ -1,4 +1,4 @@
-"""The operations of the API that a browser may call through the dashboard."""
+"""The API operations that a browser may call through the dashboard."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from skep.api.errors import Forbidden, InvalidArgument
 from skep.dashboard.core.routes import API_PREFIX
 
 MAX_BODY_BYTES: Final = 4 << 20
-"""The limit of a request's body. The largest body is a service's spec."""
+"""Maximum size of a request body. The largest body is a service spec."""
 
 # fmt: off
 ALLOWED_OPERATIONS: Final = frozenset({
@@ -37,7 +37,7 @@ _TARGET = re.compile(r"[!\"$-~]*")  # printable ASCII without space and "#"
 
 
 class ApiCall(Struct, frozen=True):
-    """A request to send to the API, with the method of its operation."""
+    """A request to forward to the API. `operation` determines the HTTP method."""
 
     operation: Operation
     path: str
@@ -57,7 +57,7 @@ class ApiCall(Struct, frozen=True):
 
 
 def resolve_call(method: str, raw_path: str, query: str) -> ApiCall:
-    """Translate a request below /dashboard/api. Errors: Forbidden, InvalidArgument."""
+    """Map a request under /dashboard/api to an API call. Errors: Forbidden, InvalidArgument."""
     call = _resolve(method, raw_path, query)
     if call.operation.transfer is not Transfer.BUFFERED:
         raise InvalidArgument(f"{call.operation.name} is a stream: open it as a WebSocket")
@@ -65,7 +65,7 @@ def resolve_call(method: str, raw_path: str, query: str) -> ApiCall:
 
 
 def resolve_stream(raw_path: str, query: str) -> ApiCall:
-    """Translate a WebSocket below /dashboard/api. Errors: Forbidden, InvalidArgument."""
+    """Map a WebSocket under /dashboard/api to an API call. Errors: Forbidden, InvalidArgument."""
     is_exec = raw_path.startswith(f"{API_PREFIX}/exec/")
     call = _resolve("POST" if is_exec else "GET", raw_path, query)
     if call.operation.transfer is Transfer.BUFFERED:

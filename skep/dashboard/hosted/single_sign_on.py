@@ -1,4 +1,4 @@
-"""Get an ID token for a browser, by OpenID Connect's code flow with PKCE, a state and a nonce."""
+"""Get an ID token for a browser using the OIDC authorization code flow with PKCE."""
 
 from __future__ import annotations
 
@@ -41,17 +41,17 @@ class SingleSignOn:
         self._slots = asyncio.Semaphore(MAX_PENDING_REQUESTS)
         self._failures = FailureLimiter()
         self._providers: dict[str, LoginProvider] = {}
-        self._discoveries: dict[str, tuple[ProviderClient, ProviderMetadata, float]] = {}
+        self._metadata_cache: dict[str, tuple[ProviderClient, ProviderMetadata, float]] = {}
 
     async def list_names(self, api: LocalApi) -> tuple[str, ...]:
-        """Return the names of the interactive providers; without a leader, the last known names."""
+        """Return the interactive providers' names; use cached names if there is no leader."""
         with suppress(SkepError, TimeoutError):
             async with asyncio.timeout(_LIST_TIMEOUT_S):
                 await self._refresh(api)
         return tuple(self._providers)
 
     async def begin(self, api: LocalApi, name: str, redirect_uri: str) -> FlowCreateResponse:
-        """Return the address of a provider's login page. Errors: NotFound, ProviderUnavailable."""
+        """Return the provider's authorization URL. Errors: NotFound, ProviderUnavailable."""
         client, metadata = await self._discover(api, name)
         state, secret = secrets.token_urlsafe(32), secrets.token_urlsafe(32)
         url, verifier = build_authorization_url(
@@ -63,7 +63,7 @@ class SingleSignOn:
     async def finish(
         self, api: LocalApi, request: SessionCreateRequest, redirect_uri: str
     ) -> IdTokenSessionRequest:
-        """Redeem the code of a callback. Errors: as `begin`; Unauthenticated, TooManyFailures."""
+        """Redeem the authorization code. Errors: as `begin`; Unauthenticated, TooManyFailures."""
         flow = decode_login(request.flow.encode(), LoginFlow)
         response = parse_callback(flow, request.callback)
         client, metadata = await self._discover(api, flow.provider)
@@ -86,15 +86,15 @@ class SingleSignOn:
     async def _discover(self, api: LocalApi, name: str) -> tuple[ProviderClient, ProviderMetadata]:
         await self._refresh(api)
         if (provider := self._providers.get(name)) is None:
-            shown = sanitize_line(name, 64)
-            raise NotFound(f"the access policy has no provider {shown} for people")
-        if name in self._discoveries:
-            client, metadata, expires_s = self._discoveries[name]
+            safe_name = sanitize_line(name, 64)
+            raise NotFound(f"the access policy has no provider {safe_name} for people")
+        if name in self._metadata_cache:
+            client, metadata, expires_s = self._metadata_cache[name]
             if client.provider == provider and time.monotonic() < expires_s:
                 return client, metadata
         client = await self._run(name, lambda: ProviderClient(provider, _REQUEST_TIMEOUT_S))
         metadata = await self._run(name, client.discover)
-        self._discoveries[name] = client, metadata, time.monotonic() + _METADATA_LIFETIME_S
+        self._metadata_cache[name] = client, metadata, time.monotonic() + _METADATA_LIFETIME_S
         return client, metadata
 
     async def _run(self, provider: str, work: Callable[[], T]) -> T:

@@ -1,4 +1,4 @@
-"""Carry a stream or a terminal of the API over a WebSocket: see `dashboard.core.streams`."""
+"""Relay an API stream or an exec terminal over a WebSocket; see `dashboard.core.streams`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MAX_QUEUED_CHUNKS: Final = 4
 
 
 class StreamConnection(LocalConnection):
-    """Sends a successful response as it arrives. After `hijack`, it implements `Duplex`."""
+    """Streams a successful API response to a WebSocket. After `hijack`, it acts as a `Duplex`."""
 
     wants_upgrade = True
 
@@ -37,7 +37,7 @@ class StreamConnection(LocalConnection):
 
     async def run(self, call: Callable[[StreamConnection], Awaitable[None]]) -> None:
         """Run a call until it ends, or the browser disconnects. Errors: ConnectionError."""
-        # The call needs its own task, since a revocation cancels the task of a stream.
+        # The call needs its own task, since revoking access cancels the task serving a stream.
         async with race(call(self), self._watch_browser()) as (request, _):
             self.disconnected.set()
             if not request.done():

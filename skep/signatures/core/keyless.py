@@ -1,7 +1,7 @@
-"""Match a keyless signature with a signer, and prepare it for the `sigstore` library.
+"""Match a keyless signature against a signer, and prepare it for the `sigstore` library.
 
-The library verifies the certificate, the log entry and the signature. The identity is matched
-before that, so that signatures from untrusted identities never reach the library.
+The library runs in a child process and verifies the certificate, the log entry and the signature.
+The identity is matched first, so that signatures from untrusted identities never reach the library.
 Source:  Fulcio's docs/oid-info.md; Sigstore's protobuf-specs (sigstore_bundle.proto).
 """
 
@@ -34,8 +34,8 @@ _NO_CERTIFICATE = "it was made with a key, and has no certificate"
 class BundleCheck(Struct, frozen=True, kw_only=True):
     """A request to verify that `bundle` proves the holder of `certificate` signed `payload`.
 
-    The parent process extracts both fields from the bundle. The child parses the bundle again and
-    compares the results, so a bundle that the two parsers read differently is rejected.
+    The parent process extracts `certificate` and `payload`. The child process parses the bundle
+    again and compares the results, so a bundle that the two parsers read differently is rejected.
     """
 
     bundle: bytes
@@ -45,7 +45,7 @@ class BundleCheck(Struct, frozen=True, kw_only=True):
 
 
 class SigstoreRequest(Struct, frozen=True, kw_only=True):
-    """The child's input: bundles to verify against the trusted root of one instance."""
+    """The child process's input: bundles to verify against a Sigstore instance's trusted root."""
 
     instance: SigstoreInstance
     cache_dir: str
@@ -54,7 +54,7 @@ class SigstoreRequest(Struct, frozen=True, kw_only=True):
 
 
 class SigstoreResponse(Struct, frozen=True, kw_only=True):
-    """The child's output.
+    """The child process's output.
 
     `reasons` has an entry for each check: None if the bundle is valid. It is empty if there is an
     `error`, which means that no trusted root is available.

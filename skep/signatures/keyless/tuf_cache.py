@@ -1,7 +1,7 @@
-"""Fetch a Sigstore instance's trusted root by TUF, and cache it. Runs in the child process.
+"""Fetch a Sigstore instance's trusted root via TUF, and cache it. Runs in the child process.
 
 The repository is queried at most hourly. While it is unreachable, the cached root stays in use
-until the first of the signed metadata files expires.
+until any of the signed metadata files expires.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def fetch_trusted_root(
     Errors:  VerificationUnavailable; OSError.
     """
     mirror = instance.TUFMirror or DEFAULT_TUF_URL
-    first_root = instance.TUFRoot.encode() or read_embedded("root.json", DEFAULT_TUF_URL)
+    bootstrap_root = instance.TUFRoot.encode() or read_embedded("root.json", DEFAULT_TUF_URL)
     # Metadata that was trusted under one bootstrap root must not be used under another.
     directory = cache_dir / hashlib.sha256(f"{mirror} {instance.TUFRoot}".encode()).hexdigest()[:32]
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -75,7 +75,7 @@ def fetch_trusted_root(
             return cached.text, ""
         warning = ""
         try:
-            cached = _refresh(mirror, first_root, directory, now_s)
+            cached = _refresh(mirror, bootstrap_root, directory, now_s)
         except (DownloadError, RepositoryError) as error:
             warning = f"cannot get Sigstore's trusted root from {mirror}: {error}"
             if cached is None:
@@ -93,13 +93,13 @@ def _read_cache(path: Path, now_s: float) -> _CachedRoot | None:
     return cached if now_s < cached.expires_s else None
 
 
-def _refresh(mirror: str, first_root: bytes, directory: Path, now_s: float) -> _CachedRoot:
+def _refresh(mirror: str, bootstrap_root: bytes, directory: Path, now_s: float) -> _CachedRoot:
     updater = Updater(
         metadata_dir=str(directory),
         metadata_base_url=mirror,
         target_base_url=f"{mirror}/targets/",
         fetcher=_Fetcher(),
-        bootstrap=first_root,
+        bootstrap=bootstrap_root,
     )
     if (target := updater.get_targetinfo(_TARGET)) is None:
         raise RepositoryError(f"the repository has no {_TARGET}")

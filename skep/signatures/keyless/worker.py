@@ -20,7 +20,7 @@ from skep.signatures.core.keyless import BundleCheck, SigstoreRequest, SigstoreR
 from skep.signatures.keyless.tuf_cache import fetch_trusted_root
 
 
-class _ExpectedCertificate:
+class _PinnedCertificatePolicy:
     """A `sigstore` policy that accepts only the certificate matched by the parent process."""
 
     def __init__(self, der: bytes) -> None:
@@ -31,14 +31,14 @@ class _ExpectedCertificate:
             raise VerificationError("the bundle has more than one certificate")
 
 
-class _PromisedLogEntry(TransparencyLogEntry):
-    """A log entry of the tag format, verified by the log's signed promise, as cosign does."""
+class _PromiseOnlyLogEntry(TransparencyLogEntry):
+    """A tag-format Rekor entry, verified by its signed entry timestamp (SET), as cosign does."""
 
     def _verify(self, keyring: RekorKeyring) -> None:
         self._verify_set(keyring)
 
 
-def answer_request(request: SigstoreRequest) -> SigstoreResponse:
+def handle_sigstore_request(request: SigstoreRequest) -> SigstoreResponse:
     """Obtain the trusted root, and verify each bundle against it."""
     root, warning = request.instance.TrustedRoot, ""
     try:
@@ -51,17 +51,17 @@ def answer_request(request: SigstoreRequest) -> SigstoreResponse:
         return SigstoreResponse(error=error.message)
     except Exception as error:  # the library has no common base for its errors
         return SigstoreResponse(error=f"Sigstore's trusted root is unusable: {error}")
-    reasons = [_find_problem(verifier, check) for check in request.checks]
+    reasons = [_find_rejection_reason(verifier, check) for check in request.checks]
     return SigstoreResponse(reasons=reasons, warning=warning)
 
 
-def _find_problem(verifier: Verifier, check: BundleCheck) -> str | None:
+def _find_rejection_reason(verifier: Verifier, check: BundleCheck) -> str | None:
     try:
         bundle = Bundle.from_json(check.bundle)
-        policy = _ExpectedCertificate(check.certificate)
+        policy = _PinnedCertificatePolicy(check.certificate)
         if not check.is_dsse:
             # If a later release ignores this attribute, it rejects the entry's placeholder proof.
-            bundle._log_entry = _PromisedLogEntry(bundle.log_entry._inner)  # noqa: SLF001
+            bundle._log_entry = _PromiseOnlyLogEntry(bundle.log_entry._inner)  # noqa: SLF001
             verifier.verify_artifact(check.payload, bundle, policy)
         elif verifier.verify_dsse(bundle, policy) != (IN_TOTO_PAYLOAD, check.payload):
             return "the bundle has more than one payload"
@@ -81,7 +81,7 @@ def _main() -> None:
         os.dup2(null.fileno(), sys.stderr.fileno())
     for line in sys.stdin.buffer:
         request = msgspec.json.decode(line, type=SigstoreRequest)
-        responses.write(msgspec.json.encode(answer_request(request)) + b"\n")
+        responses.write(msgspec.json.encode(handle_sigstore_request(request)) + b"\n")
         responses.flush()
 
 

@@ -1,4 +1,4 @@
-"""Determine when credentials expire. Apart from leases, each secrets engine has its own field."""
+"""Determine when credentials expire. Without a lease, the expiry field varies by secrets engine."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ _SSH_CERTIFICATE: Final = re.compile(
     rb"(?:ssh|ecdsa)-[\w-]{1,20}-cert-v01@openssh\.com [A-Za-z0-9+/=]++"
 )
 _PEM_BODY: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]*+)")
-# Vault rotates a static role a little after its countdown has ended.
-_AFTER_ROTATION_S: Final = 1.0
+# Vault rotates a static role's password shortly after its TTL reaches zero.
+_ROTATION_MARGIN_S: Final = 1.0
 _MAX_ROTATION_POLL_S: Final = 60.0
 _ROTATION_BACKOFF_FACTOR: Final = 0.25
 
@@ -51,19 +51,19 @@ def is_stored(response: VaultResponse) -> bool:
     return get_version(response) is not None or (response.ttl_s > 0 and not response.lease_id)
 
 
-def find_rotation_s(response: VaultResponse, epoch_s: float) -> float | None:
-    """Return the seconds until a static role has a new password; None for other responses."""
+def find_rotation_delay_s(response: VaultResponse, epoch_s: float) -> float | None:
+    """Return the seconds until a static role's password is rotated; None for other responses."""
     data = response.data or {}
     countdown_s = _parse_seconds(data.get("ttl"))
     if "last_vault_rotation" not in data or countdown_s is None or is_stored(response):
         return None
-    last_s = _parse_time(data["last_vault_rotation"])
+    last_rotation_s = _parse_time(data["last_vault_rotation"])
     period_s = _parse_seconds(data.get("rotation_period"))
-    if countdown_s > 0 or not (last_s and period_s):
-        return max(countdown_s, 1) + _AFTER_ROTATION_S
+    if countdown_s > 0 or not (last_rotation_s and period_s):
+        return max(countdown_s, 1) + _ROTATION_MARGIN_S
     # Back off while a rotation is overdue, so that a failing rotation is not polled every second.
-    poll_s = (epoch_s - last_s - period_s) * _ROTATION_BACKOFF_FACTOR
-    return min(max(poll_s, _AFTER_ROTATION_S), _MAX_ROTATION_POLL_S)
+    poll_s = (epoch_s - last_rotation_s - period_s) * _ROTATION_BACKOFF_FACTOR
+    return min(max(poll_s, _ROTATION_MARGIN_S), _MAX_ROTATION_POLL_S)
 
 
 def find_lifetime_s(
@@ -76,12 +76,12 @@ def find_lifetime_s(
     """
     data = {} if is_stored(response) else response.data or {}
     texts = [*values, *(value.encode() for value in data.values() if isinstance(value, str))]
-    times_s = [*_iter_expiries(b"\n".join(texts)[:_MAX_SEARCHED_BYTES])]
+    expiries_s = [*_iter_expiries(b"\n".join(texts)[:_MAX_SEARCHED_BYTES])]
     durations_s: list[float] = []
     if not response.lease_id and "last_vault_rotation" not in data:
-        times_s += filter(None, (_parse_time(data.get(name)) for name in _TIME_FIELDS))
+        expiries_s += filter(None, (_parse_time(data.get(name)) for name in _TIME_FIELDS))
         durations_s += filter(None, (_parse_seconds(data.get(name)) for name in _DURATION_FIELDS))
-    lifetimes_s = [time_s - epoch_s for time_s in times_s]
+    lifetimes_s = [time_s - epoch_s for time_s in expiries_s]
     if (
         durations_s or response.lease_id
     ):  # unlike timestamps, durations are right even if the clocks disagree
@@ -92,9 +92,9 @@ def find_lifetime_s(
 def _iter_expiries(text: bytes) -> Iterator[float]:
     """Yield the expiries of the JWTs, SSH certificates and X.509 leaf certificates in a text."""
     for pattern, read in (
-        (_JWT_CLAIMS, _read_jwt),
-        (_SSH_CERTIFICATE, _read_ssh_certificate),
-        (_PEM_BODY, _read_certificate),
+        (_JWT_CLAIMS, _read_jwt_expiry),
+        (_SSH_CERTIFICATE, _read_ssh_expiry),
+        (_PEM_BODY, _read_x509_expiry),
     ):
         for found in islice(pattern.finditer(text), _MAX_MATCHES):
             with suppress(ValueError, RecursionError, UnsupportedAlgorithm, x509.InvalidVersion):
@@ -102,16 +102,16 @@ def _iter_expiries(text: bytes) -> Iterator[float]:
                     yield time_s
 
 
-def _read_jwt(found: re.Match[bytes]) -> Any:
+def _read_jwt_expiry(found: re.Match[bytes]) -> Any:
     claims = json.loads(urlsafe_b64decode(found[1] + b"=="))
     return claims.get("exp") if isinstance(claims, Mapping) else None
 
 
-def _read_ssh_certificate(found: re.Match[bytes]) -> Any:
+def _read_ssh_expiry(found: re.Match[bytes]) -> Any:
     return getattr(load_ssh_public_identity(found[0]), "valid_before", None)
 
 
-def _read_certificate(found: re.Match[bytes]) -> Any:
+def _read_x509_expiry(found: re.Match[bytes]) -> Any:
     body = found[1].replace(rb"\r", b"").replace(rb"\n", b"")  # JSON escapes line breaks
     certificate = x509.load_der_x509_certificate(b64decode(body))
     with suppress(x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):

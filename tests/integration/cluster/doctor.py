@@ -15,11 +15,11 @@ def wait_until_doctor_passes(hosts: Sequence[Host]) -> None:
     for host in hosts:
         outputs: list[str] = []
 
-        def has_passed(host: Host = host, outputs: list[str] = outputs) -> bool:
+        def has_passed_monitoring(host: Host = host, outputs: list[str] = outputs) -> bool:
             outputs.append(host.skep("network", "doctor", check=False))
             return outputs[-1] == _NO_PROBLEMS
 
         try:
-            wait_until(has_passed, f"the doctor to pass on {host.hostname}", 30)
+            wait_until(has_passed_monitoring, f"the doctor to pass on {host.hostname}", 30)
         except AssertionError as error:
             raise AssertionError(f"{error}: {outputs[-1]}") from None

@@ -18,7 +18,7 @@ from engine.overlay.ingress import (
     SANDBOX_TABLE,
     close_ingress,
     map_gwbridge_addresses,
-    new_host_mesh,
+    new_host_mesh_table,
     open_ingress,
     set_published_services,
 )
@@ -167,7 +167,7 @@ def test_blue_green_switch_is_atomic(pair, monkeypatch) -> None:
 
     async def apply_and_read(*transaction):
         await apply(*transaction)
-        host_targets = await targets(HOST_NETNS, new_host_mesh(env).table)
+        host_targets = await targets(HOST_NETNS, new_host_mesh_table(env).table)
         ingress_targets = await targets(
             env.networks.links.namespace_path(INGRESS_SANDBOX), SANDBOX_TABLE
         )

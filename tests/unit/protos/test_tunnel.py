@@ -23,8 +23,8 @@ class Tunnel:
         self.manager = Multiplexer()
         self.node = Multiplexer(lambda stream, _: self._accepted.put_nowait(stream))
         self.pumps = [
-            asyncio.create_task(self.node.receive(check_sizes(self.manager.send()))),
-            asyncio.create_task(self.manager.receive(check_sizes(self.node.send()))),
+            asyncio.create_task(self.node.receive(start_mtu_probes(self.manager.send()))),
+            asyncio.create_task(self.manager.receive(start_mtu_probes(self.node.send()))),
         ]
 
     async def open(self) -> tuple[TunnelStream, TunnelStream]:
@@ -32,7 +32,7 @@ class Tunnel:
         return self.manager.open(RequestHead()), await self._accepted.get()
 
 
-async def check_sizes(packets: AsyncIterator[Packet]) -> AsyncIterator[Packet]:
+async def start_mtu_probes(packets: AsyncIterator[Packet]) -> AsyncIterator[Packet]:
     async for packet in packets:
         assert packet.ByteSize() < MESSAGE_LIMIT_BYTES
         yield packet

@@ -1,9 +1,9 @@
-"""The state machine of a lease, with the token that owns it.
+"""The state machine of a Vault lease and of the token that owns it.
 
-    log in ─► PENDING ─read─► ACTIVE ─a successor is built─► REPLACED ─the task is told─► RETIRED
+    log in ─► PENDING ─read─► ACTIVE ─new files are built──► REPLACED ─task is notified─► RETIRED
                  │              │                               │                          ▲   │
                  └──────────────┴─ the read fails, or the task ends ───────────────────────┘   ▼
-                                                                     the token is revoked; forgotten
+                                                                       token revoked, record deleted
 
 Each lease has a token of its own. Vault revokes a token's leases with it, so a stored token is
 enough to clean up after a read whose response was lost. Token and lease are renewed until they are
@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from agent.secrets.leases.core.requests import LeaseRequest
 from skep.api.types.tasks import CREDENTIALS_EXPIRED
 from skep.process.backoff import Backoff
-from skep.vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_stored
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import UnusableValue, check_version, read_fields, render_value
@@ -31,14 +31,14 @@ from skep.vault.core.values import UnusableValue, check_version, read_fields, re
 BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 
 # The fraction of the TTL after which to renew, plus jitter so that replicas do not renew at once.
-_DUE_MIN: Final = 0.6
-_DUE_JITTER: Final = 0.1
+_RENEW_FRACTION: Final = 0.6
+_RENEW_JITTER: Final = 0.1
 # Do not report a single failure: it is often just an idle connection that Vault has closed.
 _TOLERATED_FAILURES: Final = 1
 # How long to tolerate refused renewals before replacing the lease: a Vault standby may lag, or a
 # policy may be mid-update. Most of the remaining TTL is reserved for the replacement.
-_MAX_REFUSED_S: Final = 15.0
-_REFUSED_FRACTION: Final = 1 / 3
+_MAX_REFUSAL_GRACE_S: Final = 15.0
+_REFUSAL_GRACE_FRACTION: Final = 1 / 3
 # Grace period for fetching a static role's next password before the old one is reported expired.
 _ROTATION_SLACK_S: Final = 15.0
 _MIN_REREAD_S: Final = 1.0
@@ -64,7 +64,7 @@ class LeaseAction(Enum):
 
 
 class Term(Struct, frozen=True):
-    """The validity of a token or lease. At `due_s` it is renewed, or else replaced.
+    """The validity period of a token or lease. At `due_s` it is renewed if possible, or replaced.
 
     ttl_s:  the TTL that Vault first granted. A shorter renewal means that the max TTL is near.
     give_up_s:  when to replace the lease if Vault keeps refusing renewals. Retries still continue.
@@ -78,9 +78,9 @@ class Term(Struct, frozen=True):
 
 
 class Lease(Struct, frozen=True, kw_only=True):
-    """The credentials of one request. A newer daemon reads these records, so only add fields.
+    """The credentials from one Vault request. Newer daemons read this record: only add fields.
 
-    number:    increases with each lease of a task.
+    number:    the lease's sequence number within its task.
     token:     "" once it is revoked.
     lease_id:  "" for values without a lease, such as certificates; these need no token either.
     values:    the secrets' data, by id.
@@ -111,13 +111,13 @@ class Lease(Struct, frozen=True, kw_only=True):
         return min(term.give_up_s if term.is_renewable else term.due_s for term in self._terms)
 
     @property
-    def may_repeat(self) -> bool:
+    def may_repeat_values(self) -> bool:
         """Whether the next read may return the same values, as with a static role."""
         return not self.lease_id and not self.request.params
 
     @property
     def is_refused(self) -> bool:
-        """Whether Vault has refused a renewal, and granted none since."""
+        """Whether Vault has refused a renewal, and no renewal has succeeded since."""
         return any(term.give_up_s < math.inf for term in self._terms)
 
     @property
@@ -134,7 +134,7 @@ def start_term(ttl_s: float, now_s: float, random: float, *, is_renewable: bool)
     """Return the term of a new token or lease; a `ttl_s` of 0 means no expiry."""
     if not ttl_s:
         return Term()
-    due_s = now_s + ttl_s * (_DUE_MIN + _DUE_JITTER * random)
+    due_s = now_s + ttl_s * (_RENEW_FRACTION + _RENEW_JITTER * random)
     return Term(ttl_s, now_s + ttl_s, due_s, is_renewable)
 
 
@@ -170,7 +170,7 @@ def _start_value_term(
     random: float,
 ) -> Term:
     """Return the credentials' own term, which is independent of a lease. Errors: UnusableValue."""
-    if (rotation_s := find_rotation_s(response, epoch_s)) is not None:
+    if (rotation_s := find_rotation_delay_s(response, epoch_s)) is not None:
         # The next password does not exist before the rotation.
         return Term(rotation_s, now_s + rotation_s + _ROTATION_SLACK_S, now_s + rotation_s)
     lifetime_s = find_lifetime_s(response, values, epoch_s)
@@ -195,13 +195,13 @@ def plan_action(lease: Lease, now_s: float) -> tuple[float, LeaseAction]:
         return math.inf, LeaseAction.REVOKE
     if not lease.token:
         return lease.revoke_s, LeaseAction.FORGET
-    options = [(lease.revoke_s if lease.lease_id else now_s, LeaseAction.REVOKE)]
+    candidates = [(lease.revoke_s if lease.lease_id else now_s, LeaseAction.REVOKE)]
     if lease.token_term.is_renewable:
-        options.append((lease.token_term.due_s, LeaseAction.RENEW_TOKEN))
+        candidates.append((lease.token_term.due_s, LeaseAction.RENEW_TOKEN))
     if lease.term.is_renewable:
-        options.append((lease.term.due_s, LeaseAction.RENEW_LEASE))
+        candidates.append((lease.term.due_s, LeaseAction.RENEW_LEASE))
     # Of several overdue actions, the first in the list wins.
-    time_s, action = min(options, key=lambda option: max(option[0], now_s))
+    time_s, action = min(candidates, key=lambda option: max(option[0], now_s))
     return max(time_s, lease.retry_s), action
 
 
@@ -233,7 +233,7 @@ def record_refusal(
     term = _get_term(failed, action)
     if action is LeaseAction.REVOKE or not term.is_renewable:
         return failed
-    tolerance_s = min((term.expires_s - now_s) * _REFUSED_FRACTION, _MAX_REFUSED_S)
+    tolerance_s = min((term.expires_s - now_s) * _REFUSAL_GRACE_FRACTION, _MAX_REFUSAL_GRACE_S)
     # Vault is reachable, so back off only this action, not the lease's other actions.
     term = replace(term, due_s=failed.retry_s, give_up_s=min(term.give_up_s, now_s + tolerance_s))
     return replace(_with_term(failed, action, term), retry_s=0)

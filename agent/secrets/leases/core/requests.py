@@ -22,7 +22,7 @@ class LeasedSecret(Struct, frozen=True, order=True):
 class LeaseRequest(Struct, frozen=True, kw_only=True):
     """A request to Vault, and the secrets that share its response.
 
-    A new version of any of these secrets makes a different request, and so takes a new lease.
+    A new version of any of these secrets changes the request, and so requires a new lease.
     """
 
     path: str
@@ -34,12 +34,12 @@ class LeaseRequest(Struct, frozen=True, kw_only=True):
 
     @property
     def subject(self) -> str:
-        """The secrets' names, as the start of a message."""
+        """A message prefix that names the secrets, such as "secrets a, b"."""
         names = sorted({secret.name for secret in self.secrets})
         return f"secret{'s' * (len(names) > 1)} {', '.join(names)}"
 
 
-def list_requests(
+def build_lease_requests(
     secrets: Iterable[AssignedSecret], expand: Callable[[str], str]
 ) -> list[LeaseRequest]:
     """Return a request for each combination of path, parameters and role.
@@ -51,16 +51,16 @@ def list_requests(
     for secret in secrets:
         source = parse_source_labels(expand_placeholders(secret.LeaseLabels, expand))
         params = tuple(sorted(source.params.items()))
-        member = LeasedSecret(secret.ID, secret.Name, source.field, source.template)
-        groups.setdefault((source.path, params, source.role), {})[member] = source
+        leased_secret = LeasedSecret(secret.ID, secret.Name, source.field, source.template)
+        groups.setdefault((source.path, params, source.role), {})[leased_secret] = source
     return [
         LeaseRequest(
             path=path,
             params=params,
             role=role,
-            grace_s=max(source.grace_s for source in members.values()),
-            refresh_s=min((s.refresh_s for s in members.values() if s.refresh_s), default=0),
-            secrets=tuple(sorted(members)),
+            grace_s=max(source.grace_s for source in sources.values()),
+            refresh_s=min((s.refresh_s for s in sources.values() if s.refresh_s), default=0),
+            secrets=tuple(sorted(sources)),
         )
-        for (path, params, role), members in groups.items()
+        for (path, params, role), sources in groups.items()
     ]

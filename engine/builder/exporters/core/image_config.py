@@ -16,14 +16,14 @@ def finalize_config(
     layer_times: Sequence[str],
     epoch: str = "",
 ) -> ImageConfigFile:
-    """Return a planned image config with its layers and timestamps, which are RFC 3339 text.
+    """Fill in the layers and the RFC 3339 timestamps of the planner's image config.
 
     `layer_times` are the layers' creation times, "" for base image layers. The config is
     reproducible if the layers are unchanged: a history entry without a layer gets the time of the
     next new layer, or else the time of the previous entry. `epoch` (SOURCE_DATE_EPOCH) clamps all
     times.
 
-    Source:  how BuildKit fills in times.
+    Source:  BuildKit's handling of history timestamps.
     """
     history = _fill_layer_times(config.history, layer_times)
     history = _fill_remaining_times(history)
@@ -42,9 +42,9 @@ def finalize_config(
 
 
 def _fill_layer_times(history: Sequence[History], layer_times: Sequence[str]) -> list[History]:
-    layer_entries = [index for index, entry in enumerate(history) if not entry.empty_layer]
+    layer_indexes = [index for index, entry in enumerate(history) if not entry.empty_layer]
     # A base image's history may omit layers, so match from the end, where the new layers are.
-    times = dict(zip(reversed(layer_entries), reversed(layer_times), strict=False))
+    times = dict(zip(reversed(layer_indexes), reversed(layer_times), strict=False))
     return [
         replace(entry, created=entry.created or times.get(index, ""))
         for index, entry in enumerate(history)
@@ -52,13 +52,13 @@ def _fill_layer_times(history: Sequence[History], layer_times: Sequence[str]) ->
 
 
 def _fill_remaining_times(history: Sequence[History]) -> list[History]:
-    """Fill in the times of history entries that have no layer."""
-    first_gap = next((n for n, entry in enumerate(history) if not entry.created), len(history))
-    later_times = (entry.created for entry in history[first_gap:] if entry.created)
-    earlier_times = (entry.created for entry in reversed(history[:first_gap]))
+    """Fill in the timestamps of history entries that have no layer."""
+    first_unset = next((n for n, entry in enumerate(history) if not entry.created), len(history))
+    later_times = (entry.created for entry in history[first_unset:] if entry.created)
+    earlier_times = (entry.created for entry in reversed(history[:first_unset]))
     created = next(later_times, next(earlier_times, ""))
-    result = list(history[:first_gap])
-    for entry in history[first_gap:]:
+    result = list(history[:first_unset])
+    for entry in history[first_unset:]:
         created = entry.created or created
         result.append(replace(entry, created=created))
     return result

@@ -5,10 +5,10 @@ and the canary tasks (the two sides of a rollout) each have one backend for gRPC
 requests, because an HAProxy server speaks only one protocol. Outside a rollout, gRPC uses a fifth
 backend, which avoids the cost of the Lua filter that reads trailers.
 
-Each side also has a backend for repeatable requests: idempotent requests that are safe to retry
-(see `rules.py`). That backend has servers only if the route enables retries, and gets new requests
-only while the side has more than one task. It times out quickly on an unresponsive node, and
-retries on another task. All other requests keep waiting, since a timeout would fail them.
+Each side also has a "repeatable" backend for idempotent requests, which are safe to retry (see
+`rules.py`). That backend has servers only if the route enables retries, and gets new requests only
+while the side has more than one task. It times out quickly on an unresponsive node, and retries on
+another task. Other backends have no such timeout, since it would make their requests fail.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _COMMON_OPTIONS: Final = (
 )
 _SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
 # A request is retried only once, so mark a task down at its first failed connection. If it was only
-# busy, the next check brings it back. If all tasks are down, the plain backend takes over.
+# busy, the next check brings it back. If all tasks are down, the regular backend takes over.
 _REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error mark-down"
 REPEATABLE_SETTINGS: Final = (
     "retry-on conn-failure empty-response",
@@ -100,7 +100,7 @@ def list_side_tasks(route: ProxyRoute, side: Side) -> list[str]:
 
 
 def get_side_backends(slot: RouteSlot, side: Side) -> tuple[str, str]:
-    """Return the names of a side's backends for plain HTTP and for gRPC."""
+    """Return the names of the HTTP and gRPC backends for the stable or canary tasks."""
     http_backend = f"{slot.number}.{side}"
     if slot.route is None or slot.route.http.protocol is TaskProtocol.HTTP1:
         return http_backend, http_backend
@@ -108,7 +108,7 @@ def get_side_backends(slot: RouteSlot, side: Side) -> tuple[str, str]:
 
 
 def get_repeatable_backend(slot: RouteSlot, side: Side) -> str | None:
-    """Return the name of a side's backend for repeatable requests; None if retries are off."""
+    """Return the stable or canary backend for retryable requests; None if retries are off."""
     if slot.route is None or not slot.route.http.repeats_requests:
         return None
     return f"{slot.number}.{side}{_REPEATABLE_SUFFIX}"

@@ -7,11 +7,11 @@ answers   KIND/SERVICE/PERIOD/SIDE    conn_cnt: answered by a task; gpc0: with a
                                       gpc1: logged
 streams   SERVER                      conn_cur: open WebSockets and event streams
 
-PERIOD changes with each canary weight, and is `NO_PERIOD` for an autoscaled service outside a
-rollout. SIDE is `stable`, `canary`, or `chosen` for canary requests that matched a header, cookie
-or preview host. KIND is the index of a latency histogram bucket, a hyphen, and the status. Streams
-routed by canary weight are missing from `streams`, since they already use all of HAProxy's sticky
-counters.
+PERIOD identifies a counting period, which starts whenever the canary weight changes. It is
+`NO_PERIOD` for an autoscaled service outside a rollout. SIDE is `stable`, `canary`, or `chosen` for
+canary requests that matched a header, cookie or preview host. KIND is `BUCKET-STATUS`: the index of
+a latency histogram bucket and the HTTP status code. Streams routed by canary weight are missing
+from `streams`, since they already use all of HAProxy's sticky counters.
 
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
 any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
@@ -42,7 +42,7 @@ NO_PERIOD: Final = "steady"
 SHOW_STREAMS: Final = "show table streams"
 _ROW = re.compile(r" key=(\S+) (.*)")
 _STREAMS_ROW = re.compile(r" key=(\S+) .*conn_cur=(\d+)")
-_CLASSES: Final[dict[int, StatusClass]] = {
+_STATUS_CLASSES: Final[dict[int, StatusClass]] = {
     HTTPStatus.NOT_MODIFIED: StatusClass.SUCCESS,
     HTTPStatus.UNAUTHORIZED: StatusClass.DENIED,
     HTTPStatus.FORBIDDEN: StatusClass.DENIED,
@@ -63,7 +63,7 @@ def parse_counts(
         bucket, _, status = key[0].partition("-")  # workers of older releases omit the status
         responses = counters["conn_cnt"]
         latencies = (0,) * int(bucket) + (responses,)
-        statuses = (0,) * _classify(int(status)) + (responses,) if status else ()
+        statuses = (0,) * _classify_status(int(status)) + (responses,) if status else ()
         counts[key[1:]] += RequestCount(
             responses, counters["gpc0"], latencies, -counters["gpc1"], statuses
         )
@@ -80,9 +80,9 @@ def parse_counts(
     )
 
 
-def _classify(status: int) -> StatusClass:
-    if status in _CLASSES:
-        return _CLASSES[status]
+def _classify_status(status: int) -> StatusClass:
+    if status in _STATUS_CLASSES:
+        return _STATUS_CLASSES[status]
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         return StatusClass.SERVER_ERROR
     if status >= HTTPStatus.BAD_REQUEST:
@@ -112,7 +112,8 @@ def build_clear_commands(
 ) -> list[str]:
     """Return the commands that delete all counts, except those that are still needed.
 
-    Rollout counts are kept for `services`, and `NO_PERIOD` counts for the `counted` services.
+    Rollout counts are kept for `services`, and `NO_PERIOD` counts for the autoscaled services in
+    `counted`.
     """
     return [
         f"clear table {table} key {key}"

@@ -39,7 +39,7 @@ HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
 MAPS: Final = (ROUTES, HOSTS, PROXIES)
 SAMPLE_RANGE: Final = 2**32
-"""Each request gets a number in this range; numbers below THRESHOLD go to the canary."""
+"""Each request draws a sample in this range; it goes to the canary if that is below THRESHOLD."""
 
 
 class EntryKey(NamedTuple):
@@ -53,19 +53,19 @@ class PlanField(IntEnum):
     """The positions of the fields in a plan. In `SplitMode.STEADY`, STABLE is the last field.
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
-    CANARY and MATCHED are destinations: the backend for plain requests, the backend for gRPC, and
-    the key under which the request is counted, delimited by `~`. A destination ends with three
-    optional parts: `wait` and the route's serial, if requests wait for a cold start; and the
-    backend for repeatable requests, if the side has more than one task. MATCHED is the canary
-    destination for requests that match a header or cookie.
+    CANARY and MATCHED are destinations: the HTTP backend, the gRPC backend, and the stick table key
+    that counts the request, delimited by `~`. A destination ends with three optional parts: `wait`
+    and the route's serial, if requests wait for a cold start; and the backend for retryable
+    requests, if the destination has more than one task. MATCHED is the canary destination for
+    requests that match a header or cookie.
     """
 
     TRUST = 1
-    """`nobody`, `everybody`, or the serial under which the trusted proxies are listed."""
+    """The trusted proxies: `nobody`, `everybody`, or the serial that keys them in `PROXIES`."""
     THRESHOLD = 2
     """The canary weight, scaled to `SAMPLE_RANGE`."""
     SEQUENCE = 3
-    """The id of the counter from which each request's number is derived."""
+    """The id of the counter from which each request's sample is derived."""
     HAS_PREFIX = 4
     """1 if the route is limited to a path prefix."""
     STABLE = 5
@@ -137,9 +137,9 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
     has_prefix = int(rule is not None and bool(rule.path))
     if (split := route.http.split) is None and route.http.is_counted:
         stable = _encode_destination(slot, Side.STABLE, f"{route.service_id}/{NO_PERIOD}/stable")
-        return _join([trust, 0, slot.serial, has_prefix, stable, stable, SplitMode.WEIGHTED])
+        return _join_fields([trust, 0, slot.serial, has_prefix, stable, stable, SplitMode.WEIGHTED])
     if split is None:
-        return _join(
+        return _join_fields(
             [trust, 0, 0, has_prefix, _encode_destination(slot, Side.STABLE, ""), SplitMode.STEADY]
         )
     key = f"{route.service_id}/{split.period}"
@@ -149,12 +149,14 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
     has_canaries = bool(list_side_tasks(route, Side.CANARY))
     if rule is not None and rule.is_preview and has_canaries:
         # No route uses counter 0, so preview requests do not skew the route's canary weight.
-        return _join([trust, SAMPLE_RANGE, 0, has_prefix, stable, matched, SplitMode.WEIGHTED])
+        return _join_fields(
+            [trust, SAMPLE_RANGE, 0, has_prefix, stable, matched, SplitMode.WEIGHTED]
+        )
     threshold = _compute_canary_threshold(route, split) if has_canaries else 0
     fields = [trust, threshold, slot.serial, has_prefix, stable, canary]
     matches = split.matches if has_canaries else ()
     if not matches and split.sticky is None:
-        return _join([*fields, SplitMode.WEIGHTED])
+        return _join_fields([*fields, SplitMode.WEIGHTED])
     fields += [
         matched,
         int.from_bytes(hashlib.sha256(split.salt.encode()).digest()[:4]),
@@ -164,10 +166,10 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
     for match in matches:
         fields += [_encode_field_name(match), _encode_field_value(match)]
     fields += ["-", "-"] * (MAX_MATCHES - len(matches))
-    return _join([*fields, SplitMode.MATCHING])
+    return _join_fields([*fields, SplitMode.MATCHING])
 
 
-def _join(fields: list[object]) -> str:
+def _join_fields(fields: list[object]) -> str:
     return "|".join(map(str, fields))
 
 

@@ -149,9 +149,9 @@ use_backend %[var(txn.plan),field(2,~)]
 
 
 def _render_repeatable_rules() -> str:
-    """Return the rules that select the backend for repeatable requests, if the plan has one.
+    """Return the rules that select the backend for retryable requests, if the plan has one.
 
-    A request is repeatable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
+    A request is retryable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
     buffer. WebSockets and event streams are excluded, so that they survive a short outage.
     """
     backend = "var(txn.plan),field(7,~)"
@@ -169,7 +169,7 @@ use_backend %[{backend}] if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
 
 
 def _join_header_lines(header: str) -> str:
-    """Return a format that joins a header's last three lines, each followed by a comma.
+    """Return a log-format string for a header's last three lines, each followed by a comma.
 
     The lines are merged because many applications read only one line of a repeated header.
     """
@@ -195,8 +195,9 @@ http-request allow if {{ sc0_tracked }}
 def _render_match_rules() -> str:
     """Return the rules that split by header, cookie or sticky session, and otherwise by weight.
 
-    `txn.wanted` is a match's expected value, and `txn.chosen` is the destination after a match.
-    `txn.place` is the user's sequence number, and `txn.draw` is compared with the threshold.
+    `txn.wanted` is the expected value of a header or cookie, and `txn.chosen` is the destination
+    of a matching request. `txn.place` is the user's sequence number, and `txn.draw` is the sample
+    that is compared with the canary threshold.
     """
     matches = ""
     for index in range(MAX_MATCHES):

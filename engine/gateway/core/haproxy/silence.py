@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from engine.gateway.core.haproxy.backends import is_repeatable_backend, parse_server_address
 
-SHOW_DESCRIPTORS: Final = "show fd"
+SHOW_FD: Final = "show fd"
 # Connections that carry retryable requests send a TCP keep-alive probe after one idle second.
-_REPEATABLE_SILENCE_S: Final = 1.1
+_ACK_TIMEOUT_S: Final = 1.1
 # With Linux's back-off, the seventh retransmission comes after 25 s or more.
 _MAX_RETRANSMITS: Final = 7
 _MAX_PROBES: Final = 3
@@ -23,7 +23,7 @@ _SERVER_CONNECTION: Final = re.compile(r" lport=(\d+) .*?\bsv=([^/ ]+)/(\S+)")
 
 
 class TcpConnection(Struct, frozen=True, kw_only=True):
-    """The kernel's view of a connection to a task.
+    """The kernel's TCP state for a connection to a task.
 
     retransmits, probes:  the number of consecutive unanswered retransmissions and probes.
     silent_s:             the time since the last acknowledgement.
@@ -43,7 +43,8 @@ class TcpConnection(Struct, frozen=True, kw_only=True):
 def should_abort(connection: TcpConnection, *, is_repeatable: bool, is_removed: bool) -> bool:
     """Return whether to abort a connection.
 
-    is_removed:  the task was removed from its route, so one unanswered packet is enough.
+    is_repeatable:  the connection carries retryable requests.
+    is_removed:     the task was removed from its route, so one unanswered packet is enough.
     """
     if connection.retransmits >= _MAX_RETRANSMITS or connection.probes >= _MAX_PROBES:
         return is_removed or is_repeatable
@@ -54,12 +55,12 @@ def should_abort(connection: TcpConnection, *, is_repeatable: bool, is_removed: 
         is_repeatable
         and is_unanswered
         and connection.awaits_response
-        and connection.silent_s >= _REPEATABLE_SILENCE_S + 2 * connection.round_trip_s
+        and connection.silent_s >= _ACK_TIMEOUT_S + 2 * connection.round_trip_s
     )
 
 
 def parse_repeatable_connections(response: str) -> set[tuple[int, str, int]]:
-    """Return (local port, remote address, remote port) of each repeatable-backend connection."""
+    """Return (local port, remote address, remote port) of connections for retryable requests."""
     return {
         (int(port), *parse_server_address(server))
         for port, backend, server in _SERVER_CONNECTION.findall(response)

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.access.admission.core.names import OPENING, fill_plain_placeholders
+from manager.access.admission.core.names import OPENING, expand_safe_placeholders
 from manager.rollouts.notifications.core.labels import is_inactive_label
 from skep.api.access import privileges
 from skep.api.access.fields.mounts import list_mount_requirements, list_target_requirements
@@ -115,7 +115,7 @@ def _has_own_network(spec: ServiceSpec) -> bool:
 def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator[Requirement]:
     """Yield a templated mount's worst-case requirements, since it expands per task and node."""
     if OPENING in mount.Target:
-        target = fill_plain_placeholders(mount.Target, name)
+        target = expand_safe_placeholders(mount.Target, name)
         if target is None:
             yield Requirement(f"{field} with a computed target", _SECURITY_OPTIONS)
         else:

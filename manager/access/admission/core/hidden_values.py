@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.access.field_plans import find_field_class
-from skep.api.access.redaction import HIDDEN, hide_variables
+from skep.api.access.redaction import HIDDEN, hide_env_values
 from skep.api.access.visibility import PUBLIC, VARIABLES
 from skep.api.errors import InvalidArgument
 from skep.api.types.services import ServiceSpec
@@ -46,7 +46,7 @@ def _restore(sent: Any, stored: Any) -> Any:
 
 def _restore_variables(sent: list[str], stored: list[str]) -> list[str]:
     originals = defaultdict(list)  # a name may occur several times
-    for hidden, original in zip(hide_variables(stored), stored, strict=True):
+    for hidden, original in zip(hide_env_values(stored), stored, strict=True):
         originals[hidden].append(original)
 
     def restore(entry: str) -> str:

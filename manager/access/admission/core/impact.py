@@ -22,7 +22,7 @@ from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.secret_versions import is_older_version
 from manager.trust.core.checks import parse_image
-from skep.api.access.fields.references import may_refer
+from skep.api.access.fields.references import may_reference
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.rights import Requirement, Rights
 from skep.api.access.roles import ADMIN, ALL
@@ -39,12 +39,12 @@ from skep.vault.core.sources import parse_source
 def list_impact(view: View, policy: AccessPolicy) -> list[str]:
     """Return a warning for each effect of `policy` that the stored policy does not have."""
     stored = get_access_policy(view) or NO_POLICY
-    known = set(_iter_effects(view, stored))
-    effects = (*_iter_lost_images(view, stored, policy), *_iter_effects(view, policy))
-    return [effect for effect in dict.fromkeys(effects) if effect not in known]
+    existing_effects = set(_iter_effects(view, stored))
+    effects = (*_iter_image_effects(view, stored, policy), *_iter_effects(view, policy))
+    return [effect for effect in dict.fromkeys(effects) if effect not in existing_effects]
 
 
-def _iter_lost_images(view: View, old: AccessPolicy, new: AccessPolicy) -> Iterator[str]:
+def _iter_image_effects(view: View, old: AccessPolicy, new: AccessPolicy) -> Iterator[str]:
     """Describe the services that leave their scope and may lose access to its images."""
     old_scopes, new_scopes = ScopeIndex(old.Scopes), ScopeIndex(new.Scopes)
     for scope in old.Scopes:
@@ -71,13 +71,15 @@ def _iter_effects(view: View, policy: AccessPolicy) -> Iterator[str]:
         if grant.Entitlements and (grant.Role, grant.Scope) != (ADMIN, ALL):
             grants.setdefault(grant.Scope, []).append(grant)
     for scope in policy.Scopes:
-        own = [Grant(Role=ADMIN, Scope=scope.Name), *grants.get(scope.Name, ())]
-        rights = index.sum_grants("every user of the scope", [*own, *grants.get(ALL, ())])
+        scope_grants = [Grant(Role=ADMIN, Scope=scope.Name), *grants.get(scope.Name, ())]
+        rights = index.merge_grants(
+            "every user of the scope", [*scope_grants, *grants.get(ALL, ())]
+        )
         for service in list_services(view, scope):
             effects = (
                 *_iter_volume_effects(rights, scope, service),
                 *_iter_node_effects(view, scope, service),
-                *_iter_change_effects(view, rights, scope, service),
+                *_iter_update_blockers(view, rights, scope, service),
             )
             yield from (f"service {service.spec.Name} {effect}" for effect in effects)
         yield from _iter_vault_effects(view, scope)
@@ -123,13 +125,13 @@ def _iter_node_effects(view: View, scope: AccessScope, service: Service) -> Iter
             )
 
 
-def _iter_change_effects(
+def _iter_update_blockers(
     view: View, rights: Rights, scope: AccessScope, service: Service
 ) -> Iterator[str]:
-    """Describe why the scope's users could not change a service, even with all of their grants."""
+    """Describe what would stop the scope's users from updating a service, given all grants."""
     stack, spec = get_owner(service), service.spec
     for kind, name, owner in iter_used_objects(view, spec):
-        if not may_refer(rights.scopes, stack, kind, name, owner):
+        if not may_reference(rights.scopes, stack, kind, name, owner):
             yield (
                 f"uses the {kind} {name}: its deployers cannot update it unless the scope "
                 f"{scope.Name} lists that in '{kind}s'"

@@ -81,15 +81,17 @@ def _list_ports(spec: ServiceSpec) -> set[tuple[int, str]]:
 
 
 def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requirement]:
-    """Return the requirements of a Vault path. Without a scope, it needs an entitlement.
+    """Return the requirements of a Vault path. Outside any scope, it needs an entitlement.
 
     A valid path contains no `..` or escapes, even after a node has expanded its placeholders.
     """
     if scope is None:
         return [Requirement(f"the Vault path {path}", Entitlement.DAEMON_REQUESTS)]
-    fixed = path.partition(OPENING)[0]
+    literal_prefix = path.partition(OPENING)[0]
     is_allowed = any(
-        fixed.startswith(pattern[:-1]) if pattern.endswith("*") else path == fixed == pattern
+        literal_prefix.startswith(pattern[:-1])
+        if pattern.endswith("*")
+        else path == literal_prefix == pattern
         for pattern in scope.VaultPaths
     )
     field = f"the path {path} (outside the scope's vault-paths)"
@@ -104,7 +106,7 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
         return
     existing_routes = set() if old is None else _list_routes(old)
     for name, path in sorted(_list_routes(spec) - existing_routes):
-        entry = _find_entry(rights.scopes, scope, name, path)
+        entry = _find_host_rule(rights.scopes, scope, name, path)
         subject = f"the host {name}{path} of service {spec.Name}"
         if entry is None:
             raise PermissionDenied(f"the hosts of the scope {scope.Name} do not allow {subject}")
@@ -115,21 +117,25 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
             raise PermissionDenied(
                 f"{subject} is in use outside the scope {scope.Name}, whose hosts do not name it"
             )
-    for name in sorted(_list_own_certificates(spec) - _list_own_certificates(old)):
-        if _find_entry(rights.scopes, scope, name, "") is None:
+    for name in sorted(_list_custom_cert_hosts(spec) - _list_custom_cert_hosts(old)):
+        if _find_host_rule(rights.scopes, scope, name, "") is None:
             raise PermissionDenied(
                 f"the certificate of service {spec.Name} would serve all of {name}, but the hosts "
                 f"of the scope {scope.Name} allow only a part: use the certificate acme"
             )
 
 
-def iter_foreign_hosts(scopes: ScopeIndex, scope: AccessScope, spec: ServiceSpec) -> Iterator[str]:
-    """Yield a service's host names, with their paths, that its scope does not allow."""
+def iter_disallowed_hosts(
+    scopes: ScopeIndex, scope: AccessScope, spec: ServiceSpec
+) -> Iterator[str]:
+    """Yield each route (host name and path) of a service that its scope does not allow."""
     routes = sorted(_list_routes(spec))
-    return (name + path for name, path in routes if not _find_entry(scopes, scope, name, path))
+    return (name + path for name, path in routes if not _find_host_rule(scopes, scope, name, path))
 
 
-def _find_entry(scopes: ScopeIndex, scope: AccessScope, name: str, path: str) -> HostRule | None:
+def _find_host_rule(
+    scopes: ScopeIndex, scope: AccessScope, name: str, path: str
+) -> HostRule | None:
     """Return the entry of `Hosts` that allows a route; None if another scope's is more specific."""
     index = _index_hosts(scopes)
     wildcards = (f"*{name[start:]}" for start, char in enumerate(name) if char == ".")
@@ -155,7 +161,7 @@ def _list_routes(spec: ServiceSpec) -> set[tuple[str, str]]:
     return set() if settings is None else {(rule.name, rule.path) for rule in settings.hosts}
 
 
-def _list_own_certificates(spec: ServiceSpec | None) -> set[str]:
+def _list_custom_cert_hosts(spec: ServiceSpec | None) -> set[str]:
     """Return the host names for which a service supplies its own certificate in a secret."""
     settings = None if spec is None else get_certificate_settings(spec.Labels)
     return set() if settings is None or settings.is_acme else {*settings.hosts}

@@ -9,7 +9,7 @@ from typing import Final
 
 from manager.state.objects.network import Network
 from manager.state.queries.scopes import get_short_name
-from skep.api.access.fields.references import check_unlisted
+from skep.api.access.fields.references import check_name_unlisted
 from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights
 from skep.api.access.scopes import ScopeIndex
@@ -21,7 +21,7 @@ OPENING: Final = "{{"
 
 _SERVICE_NAME: Final = re.compile(r"\{\{ *\.Service\.Name *\}\}")
 _TASK_NAME: Final = re.compile(r"\{\{ *\.Task\.Name *\}\}")
-_ID: Final = re.compile(r"\{\{ *\.(?:(?:Service|Task|Node)\.ID|Task\.Slot) *\}\}")
+_ID_PLACEHOLDER: Final = re.compile(r"\{\{ *\.(?:(?:Service|Task|Node)\.ID|Task\.Slot) *\}\}")
 
 
 def get_fixed_prefix(text: str, service_name: str) -> tuple[str, bool]:
@@ -31,10 +31,10 @@ def get_fixed_prefix(text: str, service_name: str) -> tuple[str, bool]:
     return (prefix.rstrip(), False) if opening else (prefix, True)  # `{{-` trims white space
 
 
-def fill_plain_placeholders(text: str, service_name: str) -> str | None:
-    """Return a typical expansion; None if a placeholder may yield more than letters and digits."""
-    filled = _ID.sub("0", _SERVICE_NAME.sub(lambda _: service_name, text))
-    return None if OPENING in filled else filled
+def expand_safe_placeholders(text: str, service_name: str) -> str | None:
+    """Return a sample expansion; None if a placeholder may yield non-alphanumeric characters."""
+    expanded = _ID_PLACEHOLDER.sub("0", _SERVICE_NAME.sub(lambda _: service_name, text))
+    return None if OPENING in expanded else expanded
 
 
 def check_dns_names(
@@ -57,11 +57,11 @@ def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
 
 def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network: str) -> None:
     """Allow only names that the scope has reserved: any other may be in use on another network."""
-    filled = fill_plain_placeholders(name, service)
-    reserving_stack = rights.scopes.find_reserving_stack(filled or "")
+    expanded = expand_safe_placeholders(name, service)
+    reserving_stack = rights.scopes.find_reserving_stack(expanded or "")
     if (
-        filled is None
-        or "." in filled
+        expanded is None
+        or "." in expanded
         or rights.get_scope(reserving_stack) is not rights.get_scope(stack)
         or _may_expand_outside_scope(rights, stack, name, service)
     ):
@@ -72,7 +72,7 @@ def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network
 
 
 def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> None:
-    """Check a volume's name. Only the node knows the owner, and checks it at task start.
+    """Check a volume's name. The node checks ownership at task start, as only it knows the owner.
 
     Errors:  PermissionDenied.
     """
@@ -82,7 +82,7 @@ def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> 
         return
     if is_literal:
         check_name(rights, "volume", prefix, stack)
-        check_unlisted(rights.scopes, "volume", prefix)
+        check_name_unlisted(rights.scopes, "volume", prefix)
     elif _may_expand_outside_scope(rights, stack, source, service):
         raise PermissionDenied(
             f"the volume name {source[:100]} of service {service} could become a name of another "
@@ -101,7 +101,7 @@ def _may_expand_outside_scope(rights: Rights, stack: str, name: str, service: st
         return True
     names, prefix = _sort_reserved_names(rights.scopes), prefix.lower()
     completions = names[bisect_left(names, (prefix,)) : bisect_left(names, (f"{prefix}~",))]
-    return any(rights.scopes.by_name[holder] is not scope for _, holder in completions)
+    return any(rights.scopes.by_name[scope_name] is not scope for _, scope_name in completions)
 
 
 @lru_cache(maxsize=2)

@@ -13,7 +13,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from skep.api.access.fields.references import check_unlisted
+from skep.api.access.fields.references import check_name_unlisted
 from skep.api.access.operation import Resource
 from skep.api.access.ownership import choose_owner
 from skep.api.errors import PermissionDenied
@@ -33,7 +33,7 @@ def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
     rights, name = review.rights, new.spec.Name
     stack = choose_owner(rights, kind, name, new.spec.Labels.get(NAMESPACE_LABEL, ""))
     if kind in ("network", "secret", "config"):
-        check_unlisted(rights.scopes, kind, name)
+        check_name_unlisted(rights.scopes, kind, name)
     _check_not_id(review, kind, name)
     _check_prefix_unused(review, kind, name)
     return stack

@@ -3,7 +3,7 @@
 A service is charged for its maximum task count: its replicas or its autoscaler's maximum, a job's
 concurrent tasks, or one task per node. A task is charged for its limit or its reservation,
 whichever is higher. A task with an older spec is charged for that spec's resources until it is
-replaced. Both sides of a canary or blue-green rollout are charged in full.
+replaced. During a canary or blue-green rollout, the stable and new specs are both charged in full.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def parse_quota(scope: AccessScope) -> QuotaLimits:
     """Return a scope's quota. Errors: InvalidSpec."""
     quota = scope.Quota or Quota()
     memory_bytes = None if quota.Memory is None else parse_size(quota.Memory)
-    if quota.Memory is not None and (memory_bytes is None or not _is_plausible(memory_bytes)):
+    if quota.Memory is not None and (memory_bytes is None or not _is_plausible_size(memory_bytes)):
         raise InvalidSpec(f"the memory quota {quota.Memory[:100]!r} is not a size such as 8g")
     if (quota.Tasks or 0) < 0 or not 0 <= (quota.CPUs or 0) <= _MAX_CPUS:
         raise InvalidSpec(f"a quota must not be negative, or above {_MAX_CPUS} CPUs")
@@ -71,7 +71,7 @@ def parse_quota(scope: AccessScope) -> QuotaLimits:
     return QuotaLimits(quota.Tasks, nano_cpus, memory_bytes)
 
 
-def _is_plausible(memory_bytes: int) -> bool:
+def _is_plausible_size(memory_bytes: int) -> bool:
     """Return False for a negative size, and for a number such as 16 that lacks its unit."""
     return memory_bytes == 0 or memory_bytes >= 1 << 20
 
@@ -79,7 +79,7 @@ def _is_plausible(memory_bytes: int) -> bool:
 def compute_scope_usage(state: View | Transaction, scope: AccessScope) -> QuotaUsage:
     """Return the quota usage of a scope's services and their one-off tasks."""
     services = [service for stack in scope.stacks for service in state.services.by(owner=stack)]
-    usages = [_measure(state, scope, s, state.rollouts.get(s.id)) for s in services]
+    usages = [_measure_service(state, scope, s, state.rollouts.get(s.id)) for s in services]
     one_offs = (task for service in services for task in state.tasks.by(one_off=service.id))
     return _add([*usages, *(_measure_task(task.spec) for task in one_offs if is_active(task))])
 
@@ -99,9 +99,9 @@ def check_quotas(review: Review) -> None:
         before = (
             QuotaUsage()
             if old is None
-            else _measure(tx, scope, old, review.get_old(ROLLOUTS, old.id))
+            else _measure_service(tx, scope, old, review.get_old(ROLLOUTS, old.id))
         )
-        after = _measure(tx, scope, new, tx.rollouts.get(new.id))
+        after = _measure_service(tx, scope, new, tx.rollouts.get(new.id))
         _check_has_limits(scope, new.spec.Name, before, after)
         changes[scope.Name].append((before, after))
     for name, pairs in changes.items():
@@ -118,7 +118,7 @@ def check_quotas(review: Review) -> None:
 
 
 def iter_quota_violations(usage: QuotaUsage, limits: QuotaLimits) -> Iterator[str]:
-    """Describe each amount that is above its limit."""
+    """Describe each resource whose usage exceeds its limit."""
     units = (("tasks", 1), ("CPUs", NANO_CPUS_PER_CPU), ("MiB of memory", 1 << 20))
     for used, limit, (unit, scale) in zip(usage, limits, units, strict=False):
         if limit is not None and used > limit:
@@ -149,14 +149,14 @@ def _check_has_limits(scope: AccessScope, name: str, before: QuotaUsage, after: 
             )
 
 
-def _measure(
+def _measure_service(
     state: View | Transaction, scope: AccessScope, service: Service, rollout: Rollout | None
 ) -> QuotaUsage:
     if service.is_removed:
         return QuotaUsage()
     if rollout is not None and not rollout.is_finished:
-        sides = (service, stable_service(state, service, rollout))
-        return _add(_measure_spec(state, scope, service, side.spec, ()) for side in sides)
+        versions = (service, stable_service(state, service, rollout))
+        return _add(_measure_spec(state, scope, service, side.spec, ()) for side in versions)
     resources = service.spec.TaskTemplate.Resources
     older = [
         _measure_task(task.spec)
@@ -201,7 +201,7 @@ def _count_tasks(state: View | Transaction, scope: AccessScope, service: Service
         nodes = state.nodes.scan()
         return max(sum(may_run_on(scope, n) and meets_constraints(service, n) for n in nodes), 1)
     if (job := service.spec.Mode.ReplicatedJob) is not None:
-        # A cron job's run keeps its tasks when the job shrinks.
+        # A cron job's current run keeps its tasks when the job is scaled down.
         live_count = sum(map(is_active, state.tasks.by(service=service.id)))
         return max(min(job.MaxConcurrent or 0, job.TotalCompletions or 0), live_count)
     policy = get_policy(service.spec)

@@ -31,8 +31,8 @@ def check_references(
 
     Unchanged references are checked too: changing a service's command can expose its secrets.
     """
-    for content in iter_contents(tx, spec):
-        _check_content(tx, rights, stack, content)
+    for content in iter_secrets_and_configs(tx, spec):
+        _check_secret_or_config(tx, rights, stack, content)
     if label := spec.Labels.get(NAMESPACE_LABEL):
         # Check the stack-prefixed name too, since such a secret takes precedence once it exists.
         for name in _list_label_secret_names(spec.Labels):
@@ -51,29 +51,31 @@ def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
     """
     stored = view.services.find(name=spec.Name)
     already_used_ids = (
-        {content.id for content in iter_contents(view, stored.spec)} if stored else set()
+        {content.id for content in iter_secrets_and_configs(view, stored.spec)} if stored else set()
     )
-    for content in iter_contents(view, spec):
+    for content in iter_secrets_and_configs(view, spec):
         kind, name = _get_kind(content), get_original_name(content)
-        listing_stacks = (
+        stacks_with_access = (
             stack
             for stack in rights.list_granted_stacks("use", kind)
             if name in get_listed_names(rights.scopes.by_stack[stack], kind)
         )
-        if content.id not in already_used_ids and not any(listing_stacks):
+        if content.id not in already_used_ids and not any(stacks_with_access):
             rights.require("use", kind, get_owner(content), name)
 
 
 def iter_used_objects(view: View, spec: ServiceSpec) -> Iterator[tuple[ListedKind, str, str]]:
     """Yield the kind, name and owner of each stored secret, config and network of a spec."""
-    for content in iter_contents(view, spec):
+    for content in iter_secrets_and_configs(view, spec):
         yield _get_kind(content), get_original_name(content), get_owner(content)
     for config in (*spec.TaskTemplate.Networks, *spec.Networks):
         if network := view.networks.get(config.Target):
             yield "network", network.spec.Name, get_owner(network)
 
 
-def iter_contents(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secret | Config]:
+def iter_secrets_and_configs(
+    state: View | Transaction, spec: ServiceSpec
+) -> Iterator[Secret | Config]:
     """Yield the stored secrets and configs that a spec mounts, or names in a label."""
     container = _get_container(spec)
     # Services from a stack file have no ids yet, so fall back to the names.
@@ -110,7 +112,9 @@ def _get_kind(content: Secret | Config) -> ListedKind:
     return "secret" if isinstance(content, Secret) else "config"
 
 
-def _check_content(tx: Transaction, rights: Rights, stack: str, content: Secret | Config) -> None:
+def _check_secret_or_config(
+    tx: Transaction, rights: Rights, stack: str, content: Secret | Config
+) -> None:
     """Check both the referenced version and the current one, which a rotation would swap in."""
     kind, name = _get_kind(content), get_original_name(content)
     current = (tx.secrets if kind == "secret" else tx.configs).find(name=name)
@@ -138,7 +142,7 @@ def _check_networks(
 
 
 def _check_services(tx: Transaction, rights: Rights, stack: str, spec: ServiceSpec) -> None:
-    """Check the services that a service waits for, and the job that its rollouts start."""
+    """Check a service's dependencies and the smoke-test job of its rollouts."""
     scope, smoke_test = rights.get_scope(stack), ROLLOUT_SMOKE.read(spec.Labels)
     for name in filter(None, [smoke_test, *(d.name for d in parse_dependencies(spec))]):
         service = find_service(tx, spec, name)

@@ -16,11 +16,11 @@ from manager.access.admission.core.limits import list_vault_requirements
 from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
 from manager.access.admission.core.references import iter_label_secrets
 from manager.access.admission.core.review import Review
-from manager.access.admission.core.services import require_held_entitlements
+from manager.access.admission.core.services import require_existing_entitlements
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
 from manager.secrets.core.usage import list_services_using
-from manager.state.core.secret_references import uses_any
+from manager.state.core.secret_references import references_any
 from manager.state.core.tables import CONFIGS, SECRETS, SERVICES, Table
 from manager.state.objects.config import Config
 from manager.state.objects.owners import get_owner
@@ -144,7 +144,7 @@ def _admit_spec(
     for service in _iter_services_using(review, table, new):
         if not rights.allows("update", kind, get_owner(service)):
             raise MissingRight(rights.user, "update", kind, f"for all services that use {name}")
-        require_held_entitlements(review, service)
+        require_existing_entitlements(review, service)
 
 
 def _iter_services_using(
@@ -156,7 +156,7 @@ def _iter_services_using(
     service_ids = {
         service.id
         for service in list_services_using(tx, ids)
-        if any(uses_any(spec, ids) for spec in task_specs_in_use(tx, service))
+        if any(references_any(spec, ids) for spec in task_specs_in_use(tx, service))
     }
     for label in (HTTP_CERTIFICATE.name, *SECRET_LABELS) if isinstance(stored, Secret) else ():
         service_ids.update(

@@ -62,13 +62,13 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
     review.service_ids.add(old.id)
 
 
-def require_held_entitlements(review: Review, service: Service) -> None:
+def require_existing_entitlements(review: Review, service: Service) -> None:
     """Require the entitlements of a service's existing spec and of its rollback target.
 
     Errors:  PermissionDenied.
     """
     specs = [service.spec]
-    if (stable := _find_stable_side(review, service)) is not None:
+    if (stable := _find_stable_service(review, service)) is not None:
         specs.append(stable.spec)
     elif service.previous_spec is not None and may_roll_back(review.tx, service):
         specs.append(service.previous_spec)
@@ -76,8 +76,8 @@ def require_held_entitlements(review: Review, service: Service) -> None:
         _require_entitlements(review, get_owner(service), spec)
 
 
-def _find_stable_side(review: Review, old: Service) -> Service | None:
-    """Return the stable side of the rollout that a service was in before the change."""
+def _find_stable_service(review: Review, old: Service) -> Service | None:
+    """Return the service at its stable revision if a rollout was in progress before the change."""
     rollout = review.get_old(ROLLOUTS, old.id)
     if rollout is None or rollout.is_finished:
         return None
@@ -89,7 +89,7 @@ def _is_abort(review: Review, old: Service, new: Service) -> bool:
     rollout = review.tx.rollouts.get(new.id)
     if rollout is None or rollout.state is not RolloutState.ABORTED:
         return False
-    stable = _find_stable_side(review, old)
+    stable = _find_stable_service(review, old)
     return (
         stable is not None and _is_scale_or_restart(stable, new) and new.spec.Mode == old.spec.Mode
     )
@@ -122,7 +122,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
     old_spec = None if old is None else old.spec
     _require_entitlements(review, stack, new.spec)
     if old is not None:
-        require_held_entitlements(review, old)
+        require_existing_entitlements(review, old)
         _check_registry_auth(old, new)
     check_references(review.tx, review.rights, stack, new.spec, old_spec)
     _check_audience(review, stack, new)
@@ -134,7 +134,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
 
 
 def choose_confinement(review: Review, stack: str) -> Confinement:
-    """Return the confinement for a user's services; NONE if a policy scope applies instead."""
+    """Return how to confine a user's services; NONE if a scope of the policy confines them."""
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
     return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE

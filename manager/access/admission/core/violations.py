@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from manager.access.admission.core.limits import iter_foreign_hosts, list_new_port_requirements
+from manager.access.admission.core.limits import iter_disallowed_hosts, list_new_port_requirements
 from manager.access.admission.core.quota import (
     compute_scope_usage,
     iter_quota_violations,
@@ -84,5 +84,5 @@ def _iter_violations(
         yield _describe_no_eligible_node(scope)
     for requirement in list_new_port_requirements(service.spec, None, scope):
         yield f"has {requirement.field}"
-    for host in iter_foreign_hosts(scopes, scope, service.spec):
+    for host in iter_disallowed_hosts(scopes, scope, service.spec):
         yield f"serves {host}, which the hosts of the scope {scope.Name} do not allow"

@@ -15,7 +15,7 @@ from manager.access.oidc.core.providers import (
     REF_CLAIMS,
     REPOSITORY_CLAIMS,
     find_job_rule,
-    get_person_claims,
+    get_user_claim_names,
 )
 from manager.access.oidc.core.tokens import InvalidIdToken
 from skep.api.errors import Unauthenticated
@@ -65,7 +65,7 @@ def derive_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderUser:
 
 def needs_userinfo(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
     """Return whether a person's ID token lacks the name, or groups that the policy may need."""
-    name_claim, groups_claim = get_person_claims(provider)
+    name_claim, groups_claim = get_user_claim_names(provider)
     if _find_claim(claims, name_claim) is None:
         return True
     has_groups = _find_claim(claims, groups_claim) is not None
@@ -75,7 +75,7 @@ def needs_userinfo(policy: AccessPolicy, provider: Provider, claims: Mapping[str
 
 def has_own_grant(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
     """Return whether a token's user has a direct grant, and so can log in without groups."""
-    name_claim, _ = get_person_claims(provider)
+    name_claim, _ = get_user_claim_names(provider)
     name = _find_claim(claims, name_claim)
     return name is not None and any(g.User == f"{provider.Name}:{name}" for g in policy.Grants)
 
@@ -113,7 +113,7 @@ def _derive_job_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderU
 
 
 def _read_name(provider: Provider, claims: Mapping[str, Any]) -> str:
-    claim, _ = get_person_claims(provider)
+    claim, _ = get_user_claim_names(provider)
     name = _find_claim(claims, claim)
     if name is None:
         raise InvalidIdToken(
@@ -128,7 +128,7 @@ def _read_name(provider: Provider, claims: Mapping[str, Any]) -> str:
 
 
 def _read_groups(provider: Provider, claims: Mapping[str, Any], user: str) -> list[str]:
-    _, claim = get_person_claims(provider)
+    _, claim = get_user_claim_names(provider)
     value = _find_claim(claims, claim)
     if value is None:
         is_elsewhere = _find_claim(claims, f"_claim_names.{claim}") is not None

@@ -1,8 +1,8 @@
 """Validate the providers of an access policy, apply their defaults, and report their failures.
 
-A provider's rules turn the claims of a CI job's token into a user.
-One issuer signs the tokens of all repositories, and a job chooses its own audience. So only a
-rule's claims keep other repositories out. Claim names follow GitHub Actions and GitLab CI.
+A provider's rules map the claims in a CI job's token to a user. One issuer signs the tokens of all
+repositories, and a job chooses its own audience, so only the claims that a rule requires keep other
+repositories out. Claim names follow GitHub Actions and GitLab CI.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _SCOPE: Final = re.compile(r"[!#-\[\]-~]{1,256}")  # RFC 6749, section 3.3
 _RESERVED_PREFIXES: Final = (UNIX_PREFIX, CERTIFICATE_PREFIX, SERVICE_PREFIX)
 _DEFAULT_SCOPES: Final = ("profile", "email")
 _DEFAULT_REDIRECT_URI: Final = "http://127.0.0.1/callback"
-_PERSON_LIFETIME_S: Final = 8 * 3600
+_USER_LIFETIME_S: Final = 8 * 3600
 _JOB_LIFETIME_S: Final = 3600
 _MIN_LIFETIME_S: Final = 60
 _MAX_LIFETIME_S: Final = 24 * 3600
@@ -55,7 +55,7 @@ def find_rule_problem(rule: JobRule) -> str:
             "it would admit the jobs of other repositories: "
             f"give an exact value to one of the claims {', '.join(REPOSITORY_CLAIMS)}"
         )
-    if not _binds_ref(claims):
+    if not _restricts_ref(claims):
         return (
             "it would admit the jobs of any branch: name a branch or tag in ref (GitHub) or "
             "ref_path (GitLab), as in refs/heads/main or refs/tags/v*, or name an environment"
@@ -71,7 +71,7 @@ def find_job_rule(rules: Iterable[JobRule], claims: Mapping[str, object]) -> Job
     return None
 
 
-def _binds_ref(claims: Mapping[str, str]) -> bool:
+def _restricts_ref(claims: Mapping[str, str]) -> bool:
     if claims.get("environment", _WILDCARD) != _WILDCARD:
         return True
     if any(_NAMED_REF.match(claims.get(name, "")) for name in ("ref", "ref_path")):
@@ -83,7 +83,7 @@ def _binds_ref(claims: Mapping[str, str]) -> bool:
 
 
 def _matches(value: object, pattern: str) -> bool:
-    if isinstance(value, int):  # a number or a Boolean, which the policy holds as text
+    if isinstance(value, int):  # the policy stores numbers and Booleans as strings
         value = str(value).lower()
     if not isinstance(value, str) or not value:
         return False
@@ -102,11 +102,11 @@ def validate_provider(provider: Provider) -> None:
 def get_lifetime_s(provider: Provider) -> int:
     """Return the lifetime of a login's certificate; 0 if the setting is invalid."""
     if not provider.Lifetime:
-        return _PERSON_LIFETIME_S if provider.ClientID else _JOB_LIFETIME_S
+        return _USER_LIFETIME_S if provider.ClientID else _JOB_LIFETIME_S
     return (parse_duration(provider.Lifetime) or 0) // SECOND_NS
 
 
-def get_person_claims(provider: Provider) -> tuple[str, str]:
+def get_user_claim_names(provider: Provider) -> tuple[str, str]:
     """Return the names of the username claim and the groups claim."""
     return provider.NameClaim or "preferred_username", provider.GroupsClaim or DEFAULT_GROUPS_CLAIM
 
@@ -125,7 +125,7 @@ def describe_provider(provider: Provider) -> LoginProvider:
         PublicClientSecret=provider.PublicClientSecret,
         Scopes=list(dict.fromkeys(["openid", *(provider.Scopes or _DEFAULT_SCOPES)])),
         RedirectURI=provider.RedirectURI or _DEFAULT_REDIRECT_URI,
-        Claims=list(get_person_claims(provider)),
+        Claims=list(get_user_claim_names(provider)),
     )
 
 

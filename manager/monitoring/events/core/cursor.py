@@ -1,9 +1,9 @@
 """Cursors of the event stream: a reader's position in the Raft log and in each node's history.
 
 A position on a node is a time on that node's clock. The stream resumes at the same event for any
-time between the node's last delivered event and the end of its last batch. So most nodes can share
-one recent timestamp, and a cursor lists only the exceptions: nodes that have newer events, have a
-skewed clock, or are unreachable.
+time between the node's last delivered event and the end of its last batch. Most nodes can therefore
+share one recent timestamp, and a cursor lists only the exceptions: nodes that have newer events,
+have a skewed clock, or are unreachable.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Cursor(Struct, frozen=True):
     node_times_ns: dict[str, int] = field(default_factory=dict)
 
 
-def to_key(object_id: str) -> str:
+def to_short_id(object_id: str) -> str:
     """Return the short form of a cluster or node id that cursors use."""
     return object_id[:_KEY_LENGTH]
 
@@ -69,39 +69,41 @@ class CursorTracker:
         self.log = start.log
         self._cluster_key = start.cluster_key
         self._shared_time_ns = start.shared_time_ns
-        self._listed = dict(start.node_times_ns)
+        self._node_times_ns = dict(start.node_times_ns)
         # For each node, the range of timestamps from which reading resumes at its next event.
-        self._ranges = {key: (time_ns, time_ns) for key, time_ns in self._listed.items()}
+        self._resume_ranges = {
+            key: (time_ns, time_ns) for key, time_ns in self._node_times_ns.items()
+        }
 
     def format(self) -> str:
-        """Return the current position as a cursor's text."""
+        """Return the current position as a cursor string."""
         return format_cursor(
-            Cursor(self._cluster_key, self.log, self._shared_time_ns, self._listed)
+            Cursor(self._cluster_key, self.log, self._shared_time_ns, self._node_times_ns)
         )
 
     def add_node(self, node_id: str) -> int:
         """Track a node, and return the timestamp after which to read its events."""
-        return self._ranges.setdefault(to_key(node_id), (self._shared_time_ns,) * 2)[1]
+        return self._resume_ranges.setdefault(to_short_id(node_id), (self._shared_time_ns,) * 2)[1]
 
     def advance_node(self, node_id: str, time_ns: int, *, has_event: bool) -> None:
         """Advance a node's position to `time_ns`, which is an event's timestamp if `has_event`."""
-        key = to_key(node_id)
-        if key in self._ranges:
-            earliest_ns = time_ns if has_event else min(self._ranges[key][0], time_ns)
-            self._ranges[key] = (earliest_ns, time_ns)
-            self._update_listing(key)
+        key = to_short_id(node_id)
+        if key in self._resume_ranges:
+            earliest_ns = time_ns if has_event else min(self._resume_ranges[key][0], time_ns)
+            self._resume_ranges[key] = (earliest_ns, time_ns)
+            self._update_node_time(key)
 
     def compact(self, node_ids: Collection[str], shared_time_ns: int) -> None:
         """Keep only `node_ids`, and advance the shared time. Call `add_node` first for new ids."""
         self._shared_time_ns = max(self._shared_time_ns, shared_time_ns)
-        self._ranges = {key: self._ranges[key] for key in map(to_key, node_ids)}
-        self._listed = {}
-        for key in self._ranges:
-            self._update_listing(key)
+        self._resume_ranges = {key: self._resume_ranges[key] for key in map(to_short_id, node_ids)}
+        self._node_times_ns = {}
+        for key in self._resume_ranges:
+            self._update_node_time(key)
 
-    def _update_listing(self, key: str) -> None:
-        earliest_ns, latest_ns = self._ranges[key]
+    def _update_node_time(self, key: str) -> None:
+        earliest_ns, latest_ns = self._resume_ranges[key]
         if earliest_ns <= self._shared_time_ns <= latest_ns:
-            self._listed.pop(key, None)
+            self._node_times_ns.pop(key, None)
         else:
-            self._listed[key] = latest_ns
+            self._node_times_ns[key] = latest_ns

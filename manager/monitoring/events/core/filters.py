@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from manager.monitoring.events.core.cursor import Cursor
 from skep.api.access.principal import Principal
-from skep.api.access.redactor import render_owned
+from skep.api.access.redactor import redact_owned
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import InvalidArgument
@@ -90,10 +90,10 @@ class EventFilter:
         if self._rights is UNRESTRICTED:
             return event
         if event.Type != "container":
-            return render_owned(event, self._rights, "service", [event.Stack])
+            return redact_owned(event, self._rights, "service", [event.Stack])
         # Only the node knows the owner. It redacts the event too, unless it runs an older release.
         watched = self._rights.list_granted_stacks("watch", "container")
-        return render_owned(
+        return redact_owned(
             event, self._rights, "container", [event.Stack] if event.Stack else watched
         )
 

@@ -27,7 +27,9 @@ from skep.api.types.overview import FindingLevel as Level
 from skep.pki.certificates import describe_weak_key, load_certificate
 from skep.pki.errors import BadCertificate
 
-_STILL_SERVING = "its containers still get traffic, so check its daemon and its link to the leader"
+_STILL_SERVING_HINT = (
+    "its containers still get traffic, so check its daemon and its link to the leader"
+)
 
 _CLUSTER: Final = FindingSubject("cluster")
 _MIN_SLOW_ROUND_TRIP_S: Final = 0.1  # TCP's delayed acknowledgements alone can add 40 ms
@@ -48,22 +50,22 @@ def check_quorum(
     voters: Sequence[Voter], cut_off_message: str = "", *, has_leader: bool
 ) -> Iterator[Finding]:
     """Report a missing leader, and managers that do not respond."""
-    missing = [voter.name for voter in voters if not voter.is_reachable]
-    reachable, quorum = len(voters) - len(missing), len(voters) // 2 + 1
-    counts = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
-    counts += f"; unreachable: {join_names(missing)}" if missing else ""
+    unreachable = [voter.name for voter in voters if not voter.is_reachable]
+    reachable, quorum = len(voters) - len(unreachable), len(voters) // 2 + 1
+    summary = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
+    summary += f"; unreachable: {join_names(unreachable)}" if unreachable else ""
     if addresses := [voter.address for voter in voters if voter.address and not voter.is_reachable]:
-        counts += f"; start their daemons, or open TCP to {join_names(addresses)}"
+        summary += f"; start their daemons, or open TCP to {join_names(addresses)}"
     command = "skep cluster status"
     if cut_off_message:
         yield _CLUSTER.report(Level.ERROR, "leader-unreachable", cut_off_message, command)
     elif not has_leader or reachable < quorum:
-        yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {counts}", command)
-    elif missing and reachable == quorum:
-        message = f"one more failure loses the quorum: {counts}"
+        yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {summary}", command)
+    elif unreachable and reachable == quorum:
+        message = f"one more failure loses the quorum: {summary}"
         yield _CLUSTER.report(Level.ERROR, "quorum-at-risk", message, command)
-    elif missing:
-        yield _CLUSTER.report(Level.WARNING, "manager-unreachable", counts, command)
+    elif unreachable:
+        yield _CLUSTER.report(Level.WARNING, "manager-unreachable", summary, command)
 
 
 def check_nodes(view: View) -> Iterator[Finding]:
@@ -78,7 +80,7 @@ def check_nodes(view: View) -> Iterator[Finding]:
             is_drained = node.spec.Availability == NodeAvailability.DRAIN
             message = "drained and down" if is_drained else "down"
             message += f": {node.status.Message}" if node.status.Message else ""
-            message += f"; {_STILL_SERVING}" if node.is_serving else ""
+            message += f"; {_STILL_SERVING_HINT}" if node.is_serving else ""
             level = Level.WARNING if is_drained else Level.ERROR
             yield subject.report(level, "node-down", message, f"docker node ps {ref}")
         elif is_disconnected(node):
@@ -96,12 +98,14 @@ def check_nodes(view: View) -> Iterator[Finding]:
 
 def check_versions(view: View) -> Iterator[Finding]:
     """Report nodes that run different versions."""
-    names: dict[str, list[str]] = {}
+    names_by_version: dict[str, list[str]] = {}
     for node in view.nodes.scan():
         if is_up(node) and (version := node.description.Engine.EngineVersion):
-            names.setdefault(version, []).append(node.display_name)
-    if len(names) > 1:
-        groups = "; ".join(f"{key} on {join_names(names[key])}" for key in sorted(names))
+            names_by_version.setdefault(version, []).append(node.display_name)
+    if len(names_by_version) > 1:
+        groups = "; ".join(
+            f"{key} on {join_names(names_by_version[key])}" for key in sorted(names_by_version)
+        )
         message = f"nodes run different versions: {groups}"
         yield _CLUSTER.report(Level.WARNING, "mixed-versions", message, "docker node ls")
 
@@ -118,7 +122,7 @@ def check_root_key(view: View) -> Iterator[Finding]:
 
 
 def check_root_rotation(view: View) -> Iterator[Finding]:
-    """Report a rotation of the root CA, and the nodes that it waits for."""
+    """Report a root CA rotation in progress, and the nodes yet to renew their certificates."""
     if any(cluster.root.rotation is not None for cluster in view.clusters):
         nodes = view.nodes.scan()
         waiting = [n.display_name for n in nodes if n.certificate.state is IssuanceState.RENEW]
@@ -129,7 +133,10 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
 
 
 class ManagerLink(Struct, frozen=True):
-    """A manager's link to the leader, and the seconds since each time it lost leadership."""
+    """The state of a manager's link to the leader.
+
+    deposition_ages_s:  the seconds elapsed since each of the manager's leadership losses.
+    """
 
     name: str
     round_trip_s: float = 0.0

@@ -10,7 +10,7 @@ from manager.orchestrator.core.blocked_update import (
     get_wait_reason,
 )
 from manager.orchestrator.core.updater import PAUSED_STATES, ROLLBACK_COMPLETED_MESSAGE
-from manager.reporting.finding import FindingSubject, is_recent, suggest_task_list
+from manager.reporting.finding import FindingSubject, is_recent, suggest_ps_command
 from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
@@ -39,7 +39,7 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
 
 def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
     subject = FindingSubject("service", service.spec.Name)
-    list_tasks = suggest_task_list(service.spec)
+    list_tasks = suggest_ps_command(service.spec)
     if blocked := get_blocked_reason(status):
         message = f"the update is blocked: {blocked}"
         command = f"docker service update --update-order stop-first {subject.name}"

@@ -1,4 +1,4 @@
-"""Findings about networks that run out of addresses, or that overlap host networks."""
+"""Findings about networks that are running out of addresses or overlap host networks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 
 from manager.allocator.core.addresses import describe_remedy, list_ipv4_capacities
 from manager.allocator.core.allocation import holds_addresses
-from manager.allocator.core.host_networks import find_hidden_networks
+from manager.allocator.core.host_networks import iter_shadowed_networks
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
 from manager.state.objects.network import Network
@@ -24,10 +24,10 @@ _WARNING_RATIO: Final = 0.8
 
 def check_addresses(view: View) -> Iterator[Finding]:
     """Report networks whose IPv4 addresses are all, or nearly all, in use."""
-    counts = _count_nodes_and_services(view)
+    counts = _count_non_task_addresses(view)
     for network in view.networks.scan():
         capacities = list_ipv4_capacities(network)
-        # A cheap upper bound: it includes ended tasks, but avoids visiting each task.
+        # A cheap upper bound: it includes terminated tasks, but avoids visiting each task.
         upper_bound = counts[network.id] + view.tasks.count(network=network.id)
         if not capacities or upper_bound < _WARNING_RATIO * capacities[0]:
             continue
@@ -47,27 +47,27 @@ def check_addresses(view: View) -> Iterator[Finding]:
 
 
 def check_subnets(view: View) -> Iterator[Finding]:
-    """Report overlay networks that overlap a network of a node."""
+    """Report overlay networks that overlap a node's host network."""
     pools = [pool for cluster in view.clusters for pool in cluster.address_pools]
-    for hidden in find_hidden_networks(view.networks.scan(), view.nodes.scan(), pools):
-        spec = hidden.network.spec
-        is_pool_taken = all(contains(hidden.host_network, pool) for pool in pools)
+    for overlap in iter_shadowed_networks(view.networks.scan(), view.nodes.scan(), pools):
+        spec = overlap.network.spec
+        covers_all_pools = all(contains(overlap.host_network, pool) for pool in pools)
         subnet_hint = (
-            f"with a --subnet outside {hidden.host_network}"
-            if is_pool_taken
+            f"with a --subnet outside {overlap.host_network}"
+            if covers_all_pools
             else "without --subnet"
         )
         page = '"Subnets" in docs/cluster-setup.md'
         yield FindingSubject("network", spec.Name).report(
             Level.WARNING,
             "subnet-overlaps",
-            f"{hidden.describe()}: remove the network, and create it again {subnet_hint} ({page})",
+            f"{overlap.describe()}: remove the network, and create it again {subnet_hint} ({page})",
             f"docker network inspect {shlex.quote(spec.Name)}",
         )
 
 
-def _count_nodes_and_services(view: View) -> Counter[str]:
-    """Count the addresses of nodes, their gateways and services, by network id."""
+def _count_non_task_addresses(view: View) -> Counter[str]:
+    """Count the node, gateway and service (VIP) addresses in use, by network id."""
     counts = Counter(
         attachment.network_id
         for node in view.nodes.scan()

@@ -52,7 +52,7 @@ _CLUSTER: Final = FindingSubject("cluster")
 class Observations(Struct, frozen=True, kw_only=True):
     """Runtime state that is not stored. `gateway_reports` is None except on the leader.
 
-    sees_whole_cluster:  the user is not limited to scopes, so messages may mention any object.
+    sees_whole_cluster:  the user has cluster-wide access, so messages may mention any object.
     secret_checks:       yields the secret checks; injected because secret sources do I/O.
     failed_checks:       maps the subject of each failed check to the reason.
     """
@@ -76,7 +76,7 @@ class Observations(Struct, frozen=True, kw_only=True):
 
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
-    """Return the cluster's problems and changes."""
+    """Return the cluster's problems and the changes in progress."""
     findings = sorted(
         _iter_findings(view, observed, now_ns),
         key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
@@ -115,8 +115,8 @@ def _iter_checks(
     view: View, observed: Observations, now_ns: int
 ) -> Iterator[tuple[str, FindingCheck]]:
     reports, shows_text = observed.health_reports, observed.sees_whole_cluster
-    quorum = partial(check_quorum, observed.voters, observed.cut_off_message)
-    yield "the quorum", partial(quorum, has_leader=observed.has_leader)
+    check_voters = partial(check_quorum, observed.voters, observed.cut_off_message)
+    yield "the quorum", partial(check_voters, has_leader=observed.has_leader)
     yield "overload", partial(check_overload, observed.overload_lags_s)
     yield "the managers' links", partial(check_manager_links, view, observed.manager_links)
     yield "lost nodes", partial(check_evictions, view)
@@ -129,8 +129,8 @@ def _iter_checks(
     yield "providers", partial(check_providers, observed.provider_failures)
     yield "scopes", partial(_check_scopes, view)
     yield "nodes", partial(check_nodes, view)
-    problems = partial(check_node_problems, view, reports, observed.leader_id)
-    yield "nodes' problems", partial(problems, shows_text=shows_text)
+    check_problems = partial(check_node_problems, view, reports, observed.leader_id)
+    yield "nodes' problems", partial(check_problems, shows_text=shows_text)
     yield "the paths between nodes", partial(check_paths, view, reports)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)

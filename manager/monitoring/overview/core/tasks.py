@@ -28,9 +28,9 @@ from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.slots import group_slot_histories, is_global, list_eligible_node_ids
 from manager.orchestrator.core.updater import is_updating
 from manager.orchestrator.drain.core.lifecycle import is_healthy
-from manager.reporting.finding import FindingSubject, suggest_task_list
-from manager.stacks.core.ended import is_ended_server
-from manager.stacks.core.history import find_origin
+from manager.reporting.finding import FindingSubject, suggest_ps_command
+from manager.stacks.core.ended import is_exited_server
+from manager.stacks.core.history import find_origin_revision
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.service import Service
@@ -44,12 +44,12 @@ from skep.api.labels.table.services import MAY_EXIT
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.tasks import CREDENTIALS_EXPIRED, UNHEALTHY, WAITS_FOR_REGISTRY, TaskState
+from skep.api.types.tasks import CREDENTIALS_EXPIRED, PULL_STALLED_PREFIX, UNHEALTHY, TaskState
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 SLOW_START_NS: Final = 5 * MINUTE_NS
 """A task that has not started after this time is a problem, even without an error."""
-_SLOW_START: Final = "not started after five minutes"
+_SLOW_START_MESSAGE: Final = "not started after five minutes"
 _DELAYED_START_NS: Final = 12 * SECOND_NS
 """Warn about a task that no node has accepted after this time. An image pull may take longer."""
 _LEVELS: Final = tuple(Level)
@@ -67,7 +67,7 @@ class _Cause(Struct, frozen=True):
     log_task_id: str = ""
 
 
-_SERVER_ENDED: Final = _Cause(
+_DEPENDENCY_EXITED: Final = _Cause(
     "exited",
     "it has exited with 0, although other services need it; `restart: always` would restart it",
 )
@@ -80,11 +80,11 @@ def check_tasks(
     if known is not None and known.steady_count >= get_replicas(service.spec):
         return
     is_complete = summaries.get("is_complete", service)
-    missing = [] if is_complete else [*_check_slots(view, summaries, service, now_ns, known)]
-    yield from missing
-    if all(finding.Reason != "crash-loop" for finding in missing):
+    slot_findings = [] if is_complete else [*_check_slots(view, summaries, service, now_ns, known)]
+    yield from slot_findings
+    if all(finding.Reason != "crash-loop" for finding in slot_findings):
         tasks = (
-            summaries.compute("looping", service, list_looping_tasks)
+            summaries.compute("looping", service, list_crash_looping_tasks)
             if known is None
             else _list_slot_tasks(view, service, known.other_slots)
         )
@@ -95,8 +95,8 @@ def _check_slots(
     view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
 ) -> Iterator[Finding]:
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
-    unsteady = None if known is None else _list_slot_tasks(view, service, known.other_slots)
-    slots = group_slot_histories(view, service, node_ids, unsteady).values()
+    unsteady_tasks = None if known is None else _list_slot_tasks(view, service, known.other_slots)
+    slots = group_slot_histories(view, service, node_ids, unsteady_tasks).values()
     unfilled = [
         tasks
         for tasks in slots
@@ -120,16 +120,16 @@ def _check_slots(
     starting = _Cause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
-    dependencies = find_wait(view, service).reason
+    wait_reason = find_wait(view, service).reason
     if cause.level is Level.PROGRESS:
-        if dependencies:
-            cause = _Cause("dependency", f"waits for {dependencies}", Level.PROGRESS)
+        if wait_reason:
+            cause = _Cause("dependency", f"waits for {wait_reason}", Level.PROGRESS)
         elif service.job is None and not running and _is_long_outage(unfilled, now_ns):
             cause = replace(cause, reason="start-delayed", level=Level.WARNING)
         elif service.job is not None or is_updating(service):
             return
-    elif cause.reason == "slow-start" and dependencies:
-        cause = replace(cause, message=f"{_SLOW_START}: waits for {dependencies}")
+    elif cause.reason == "slow-start" and wait_reason:
+        cause = replace(cause, message=f"{_SLOW_START_MESSAGE}: waits for {wait_reason}")
     name, command = service.spec.Name, _suggest_command(service, cause)
     counts = f"{running} of {desired} tasks run: " if service.job is None else ""
     message = counts + cause.message
@@ -137,7 +137,7 @@ def _check_slots(
 
 
 def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
-    """Return whether a slot has run before, and its new task has been starting for a while."""
+    """Return whether any slot that once ran a task now has a replacement that is slow to start."""
     return any(
         any(task.running_ns for task in tasks)
         and now_ns - max(task.meta.created_ns for task in tasks) >= _DELAYED_START_NS
@@ -148,9 +148,9 @@ def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
 def _suggest_command(service: Service, cause: _Cause) -> str:
     if cause.log_task_id:
         return f"docker service logs --tail 20 {cause.log_task_id}"
-    if cause is _SERVER_ENDED:
+    if cause is _DEPENDENCY_EXITED:
         return f"docker service update --force {service.spec.Name}"
-    return "skep claim ls" if cause.reason == "volume" else suggest_task_list(service.spec)
+    return "skep claim ls" if cause.reason == "volume" else suggest_ps_command(service.spec)
 
 
 def _list_slot_tasks(view: View, service: Service, slots: Collection[int]) -> list[Task]:
@@ -162,13 +162,13 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     """Report running tasks whose credentials cannot be renewed, or whose replacement is stuck."""
     tasks = view.tasks.by(service=service.id)
     healthy = {t.id: t for t in tasks if is_healthy(t) and t.desired_state <= TaskState.COMPLETE}
-    by_task = {
+    errors_by_task = {
         task.ending_task_id: f"its replacement cannot start: {task.status.Err}"
         for task in sorted(tasks, key=lambda task: task.meta.created_ns)
         if task.status.Err and task.ending_task_id in healthy
     }
-    by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
-    errors = [*by_task.values()]
+    errors_by_task |= {task.id: task.status.Err for task in healthy.values() if task.status.Err}
+    errors = [*errors_by_task.values()]
     if expired := [error for error in errors if CREDENTIALS_EXPIRED in error]:
         level, message = Level.ERROR, f"{len(expired)} of its tasks lack credentials: {expired[0]}"
     elif errors:
@@ -177,7 +177,7 @@ def check_credentials(view: View, service: Service) -> list[Finding]:
     else:
         return []
     name = service.spec.Name
-    command = suggest_task_list(service.spec)
+    command = suggest_ps_command(service.spec)
     return [FindingSubject("service", name).report(level, "credentials", message, command)]
 
 
@@ -192,7 +192,7 @@ def _is_stable_or_complete(view: View, task: Task, now_ns: int) -> bool:
 
 
 def _has_exited_as_expected(view: View, service: Service, task: Task) -> bool:
-    return has_completed(task) and not is_ended_server(view, service, task)
+    return has_completed(task) and not is_exited_server(view, service, task)
 
 
 def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
@@ -210,22 +210,22 @@ def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) 
 def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
     newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
     if is_refused_by_scheduler(newest):
-        is_bound = newest.status.Err.startswith(WAITS_FOR_DATA)
-        return _Cause("volume" if is_bound else "no-node", newest.status.Err)
-    if is_ended_server(view, service, newest):
-        return _SERVER_ENDED
+        waits_for_volume = newest.status.Err.startswith(WAITS_FOR_DATA)
+        return _Cause("volume" if waits_for_volume else "no-node", newest.status.Err)
+    if is_exited_server(view, service, newest):
+        return _DEPENDENCY_EXITED
     if is_finished(newest, now_ns):
         prefix = "not restarted" if service.job is None else "the job failed"
         cause = _describe_failure(newest, prefix, "exited")
         return cause if service.job is None else replace(cause, reason="job-failed")
-    ended = max(
+    last_ended = max(
         (task for task in tasks if task.ended_ns), key=lambda task: task.ended_ns, default=None
     )
-    is_restart = newest.attempt > 0 or ended is newest
-    if ended is not None and is_restart and ended.status.State in _FAILED_STATES:
+    is_restart = newest.attempt > 0 or last_ended is newest
+    if last_ended is not None and is_restart and last_ended.status.State in _FAILED_STATES:
         if newest.consecutive_early_exits >= CRASH_LOOP_EXITS:
-            return _describe_failure(ended, "crash loop", "crash-loop")
-        return _describe_failure(ended, "restarting", "exited")
+            return _describe_failure(last_ended, "crash loop", "crash-loop")
+        return _describe_failure(last_ended, "restarting", "exited")
     return _describe_start(view, newest, now_ns)
 
 
@@ -234,12 +234,12 @@ def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
         return _Cause("node-down", "a task's node is down")
     if (node := view.nodes.get(newest.node_id)) is not None and is_disconnected(node):
         return _Cause("node-disconnected", "a task's node has lost its connection to the leader")
-    if WAITS_FOR_REGISTRY in newest.status.Err:
+    if PULL_STALLED_PREFIX in newest.status.Err:
         return _Cause("image", f"a task {newest.status.Err}")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
     if waited_ns >= SLOW_START_NS:
-        return _Cause("slow-start", f"{_SLOW_START}: {state}")
+        return _Cause("slow-start", f"{_SLOW_START_MESSAGE}: {state}")
     is_due = TaskState.READY < newest.desired_state <= TaskState.COMPLETE
     if is_due and waited_ns >= _DELAYED_START_NS and newest.status.State <= TaskState.ASSIGNED:
         if node is not None and newest.status.State is TaskState.ASSIGNED:
@@ -259,7 +259,7 @@ def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:
     return _Cause(reason, f"{prefix}: {error}", log_task_id=task.id)
 
 
-def list_looping_tasks(view: View, service: Service) -> list[Task]:
+def list_crash_looping_tasks(view: View, service: Service) -> list[Task]:
     """Return the tasks that `check_crash_loop` may report, regardless of the current time."""
     return [*filter(is_in_slow_loop, view.tasks.by(service=service.id))]
 
@@ -267,7 +267,7 @@ def list_looping_tasks(view: View, service: Service) -> list[Task]:
 def check_crash_loop(
     view: View, service: Service, tasks: Iterable[Task], now_ns: int
 ) -> Iterator[Finding]:
-    """Report slow crash loops; downgrade to a warning once all tasks outlive their crashed runs."""
+    """Report slow crash loops; only as a warning if all tasks have since run far longer."""
     loops = [(task, crashes) for task in tasks if (crashes := find_slow_loop(task, now_ns))]
     if not loops:
         return
@@ -278,18 +278,20 @@ def check_crash_loop(
         f"crash loop: {count} crashes in {_format_span(span_ns)}"
         f"{_describe_origin(view, service, task)}: {last.error}"
     )
-    is_over = all(has_outlasted(task, crashes, now_ns) for task, crashes in loops)
+    has_recovered = all(has_outlasted(task, crashes, now_ns) for task, crashes in loops)
     name = service.spec.Name
     log_source = last.task_id if last.task_id in view.tasks else name
     command = f"docker service logs --tail 20 {log_source}"
-    level = Level.WARNING if is_over else Level.ERROR
+    level = Level.WARNING if has_recovered else Level.ERROR
     yield FindingSubject("service", name).report(level, "crash-loop", message, command)
 
 
 def _describe_origin(view: View, service: Service, task: Task) -> str:
-    """Name the deploy or the update that introduced a task's spec."""
+    """Describe the stack or service revision that introduced a task's spec."""
     stack = service.spec.Labels.get(NAMESPACE_LABEL, "")
-    if task.spec == service.spec.TaskTemplate and (origin := find_origin(view, stack, service)):
+    if task.spec == service.spec.TaskTemplate and (
+        origin := find_origin_revision(view, stack, service)
+    ):
         return f", since revision {origin.number} of stack {stack}"
     numbers = [r.number for r in revisions_of(view, service.id) if r.spec.TaskTemplate == task.spec]
     return f", since revision {numbers[-1]} of the service" if numbers else ""

@@ -1,6 +1,6 @@
 """Reject or warn about service specs that risk data loss or concurrent writers.
 
-The warnings are for clients that show no plan, such as `docker`.
+The warnings are for clients that do not show a deploy plan, such as `docker`.
 """
 
 from __future__ import annotations
@@ -74,12 +74,12 @@ def _may_have_several_slots(spec: ServiceSpec) -> bool:
     return (replicas or 0) > 1 or any(key.startswith(AUTOSCALING.prefix) for key in spec.Labels)
 
 
-def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
+def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard]:
     """Return a hazard if an update lets several replicas write to data that had one writer.
 
-    Errors:  InvalidSpec for a database: other services depend on it, and it depends on none.
+    Errors:  InvalidSpec if the service looks like a database (dependents but no dependencies).
     """
-    if not _has_several_tasks(new.spec) or _has_several_tasks(old.spec):
+    if not _is_multi_replica(new.spec) or _is_multi_replica(old.spec):
         return []
     source, user = find_exclusive_source(state, old), get_service_user(state, new)
     mounts = [] if user is None else user.in_slot(2).mounts
@@ -88,8 +88,8 @@ def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
         return []
     name = new.spec.Name
     revisions = list_revisions(state, new.spec.Labels.get(NAMESPACE_LABEL, ""))
-    deployed = filter(None, (revision.snapshot.services.get(name) for revision in revisions))
-    if any(_has_several_tasks(saved.spec) for saved in deployed):
+    past_versions = filter(None, (revision.snapshot.services.get(name) for revision in revisions))
+    if any(_is_multi_replica(saved.spec) for saved in past_versions):
         return []
     message = f"its replicas would all write to {describe_data(source)}, which destroys a database"
     is_volume = mount.kind is DataKind.VOLUME
@@ -107,21 +107,21 @@ def check_writers(state: State, old: Service, new: Service) -> list[Hazard]:
     return [Hazard(Kind=kind, Object=f"service {name}", Message=message, Remedy=remedy)]
 
 
-def _has_several_tasks(spec: ServiceSpec) -> bool:
+def _is_multi_replica(spec: ServiceSpec) -> bool:
     return has_several_replicas(spec) or is_scaled_automatically(spec)
 
 
 def list_update_warnings(state: State, old: Service, new: Service) -> list[str]:
-    """Return a warning for the data that an update of one service leaves behind, or endangers.
+    """Return warnings about data that a service update would abandon or put at risk.
 
-    Errors:  as `check_writers`.
+    Errors:  as `check_write_hazards`.
     """
     if not may_have_claims(state, old):
         return []
     name = old.spec.Name
     before, after = ({name: get_service_user(state, service)} for service in (old, new))
     hazards = dict.fromkeys(
-        [*iter_hazards(state, before, after, ()), *check_writers(state, old, new)]
+        [*iter_hazards(state, before, after, ()), *check_write_hazards(state, old, new)]
     )
     return [f"{hazard.Message}: {hazard.Remedy}" for hazard in hazards]
 

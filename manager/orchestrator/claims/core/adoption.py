@@ -1,4 +1,4 @@
-"""Find the nodes that already have a volume or folder, so that a claim can adopt the data."""
+"""Find the nodes that already have a volume or host directory, so that a claim can adopt it."""
 
 from __future__ import annotations
 
@@ -15,13 +15,15 @@ from skep.api.types.tasks import TaskState
 
 
 def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> list[Task]:
-    """Return the tasks, including ended ones, whose containers have mounted a volume or folder."""
-    others = (
+    """Return all tasks, even terminated, whose containers have mounted the source of `mount`."""
+    related_services = (
         state.services.by(label=f"{NAMESPACE_LABEL}={user.stack}")
         if mount.kind is DataKind.FOLDER
         else state.services.by(mount=mount.source)
     )
-    service_ids = {service.id for service in (*state.services.by(name=user.name), *others)}
+    service_ids = {
+        service.id for service in (*state.services.by(name=user.name), *related_services)
+    }
     return [
         task
         for service_id in sorted(service_ids)
@@ -29,11 +31,11 @@ def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> lis
         if has_container(task)
         and (other := get_task_user(state, task)) is not None
         and may_use_volume(state, other.stack, mount.source, user.stack)
-        and any(theirs.source == mount.source for theirs in other.mounts)
+        and any(other_mount.source == mount.source for other_mount in other.mounts)
     ]
 
 
-def list_nodes_in_use(state: State, tasks: Iterable[Task]) -> list[str]:
+def list_running_node_ids(state: State, tasks: Iterable[Task]) -> list[str]:
     """Return the nodes on which any of these tasks is running, and should keep running."""
     node_ids = {
         task.node_id
@@ -46,10 +48,14 @@ def list_nodes_in_use(state: State, tasks: Iterable[Task]) -> list[str]:
 def list_nodes_with_copy(
     state: State, user: VolumeUser, mount: DataMount, tasks: list[Task]
 ) -> list[str]:
-    """Return the nodes that have a volume or folder on a local disk, most recently used first."""
+    """Return the nodes with a local copy of the mount's data, most recently used first."""
     if mount.kind is DataKind.FOLDER:
-        ran = sorted((task for task in tasks if task.running_ns), key=lambda t: -t.running_ns)
-        return [*dict.fromkeys(task.node_id for task in ran if task.node_id in state.nodes)]
+        started_tasks = sorted(
+            (task for task in tasks if task.running_ns), key=lambda t: -t.running_ns
+        )
+        return [
+            *dict.fromkeys(task.node_id for task in started_tasks if task.node_id in state.nodes)
+        ]
     foreign_ids = {
         volume.node_id
         for volume in state.unfiltered.node_volumes.by(volume=mount.source)
@@ -71,6 +77,6 @@ def predates_claim_release(state: State, stack: str, source: str, node_id: str) 
     return bool(tombstones) and all(copy.meta.created_ns <= released_ns for copy in copies)
 
 
-def name_nodes(state: State, node_ids: Iterable[str]) -> str:
-    """Return the names of nodes, for a message."""
+def join_nodes(state: State, node_ids: Iterable[str]) -> str:
+    """Return the nodes' display names as a comma-separated string."""
     return ", ".join(state.nodes.require(node_id).display_name for node_id in node_ids)

@@ -12,9 +12,9 @@ A reserved claim has a node but no volumes. It already pins the slot, because an
 may have started the task. Two cases skip the reservation and are bound immediately: a slot that ran
 before `skep.stateful` was set, and volumes declared by an image, which only the node can discover.
 
-A service's new data is preferably placed on a node that holds the data of its dependencies.
-A service is down whenever its database is. With its own data on a second node, it would also be
-down whenever that node is.
+New data is preferably placed on a node that holds the data of the service's dependencies. The
+service is already down whenever its database is, so keeping its own data on a second node would
+only add another point of failure.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from manager.orchestrator.claims.core.homes import (
     get_service_user,
     get_task_user,
     iter_services_sharing_mount,
+    list_anonymous_claims,
     list_followed_claims,
     list_sharers,
     list_task_claims,
-    list_unnamed_claims,
     may_have_claims,
     needs_home,
 )
@@ -62,15 +62,15 @@ from skep.api.errors import SkepError
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
     CLAIMS_LABEL,
-    KEEPS_UNNAMED_LABEL,
+    KEEPS_ANONYMOUS_LABEL,
     format_claim_names,
 )
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
-from skep.api.unnamed_volumes import is_unnamed_volume
+from skep.api.unnamed_volumes import is_anonymous_volume_name
 
-# Earlier volumes stay in the claim, for rollbacks.
+# Volumes of earlier specs stay in the claim, so that a rollback finds them.
 _MAX_EARLIER_VOLUMES = 50
 
 
@@ -104,7 +104,7 @@ def adopt_slot(tx: Transaction, task: Task) -> None:
 def reserve_node(tx: Transaction, task: Task) -> Task | None:
     """Claim the node that a task is being assigned to, and return the task to store.
 
-    Returns None if the task's data has another home: the scheduler's decision is then outdated.
+    Returns None if the task's data is pinned to another node: the scheduler's decision is stale.
     """
     has_claims = may_have_claims(tx, task)
     user = get_task_user(tx, task) if has_claims or NAMESPACE_LABEL in task.service_labels else None
@@ -116,13 +116,13 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         home_id = find_home(tx, user).node_id
         if home_id not in ("", task.node_id):
             return None
-        home_id = home_id or _choose_first_home(tx, user, task.node_id)
+        home_id = home_id or _choose_initial_node(tx, user, task.node_id)
         _reserve(tx, user, replace(task, node_id=home_id))
         if home_id != task.node_id:
             return None
         labels = _build_claim_labels(tx, user)
-    if _keeps_unnamed(tx, user):
-        labels[KEEPS_UNNAMED_LABEL] = ""
+    if _keeps_anonymous_volumes(tx, user):
+        labels[KEEPS_ANONYMOUS_LABEL] = ""
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
 
 
@@ -131,13 +131,13 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
     if has_container(old):
         return
     if (claim := find_claim(tx, task)) is not None and claim.node_id == task.node_id:
-        _record_slot(tx, claim, task)
+        _update_slot_claim(tx, claim, task)
     user = get_task_user(tx, task) if is_bound_task(task) else None
     if user is None:
         return
     for claim in list_followed_claims(tx, user):
         if claim.source and claim.reserved and claim.node_id == task.node_id:
-            _record_source(tx, claim, task)
+            _update_source_claim(tx, claim, task)
     # A task that was stopped may report late, after its claims were released or moved.
     if task.desired_state <= TaskState.RUNNING:
         for source in task.status.UnnamedVolumes or ():
@@ -148,12 +148,12 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
 def build_claim(
     state: State, user: VolumeUser, source: str, node_id: str, *, is_bound: bool
 ) -> Claim:
-    """Return a new claim for a volume or a folder."""
+    """Return a new claim for a volume or a host directory."""
     node = state.nodes.get(node_id)
     return Claim(
         id=source_claim_id(user.realm, source),
         service_name=user.name,
-        slot=user.slot if is_unnamed_volume(user.name, user.slot, source) else 0,
+        slot=user.slot if is_anonymous_volume_name(user.name, user.slot, source) else 0,
         node_id=node_id,
         hostname=node_id if node is None else node.description.Hostname,
         owner=user.stack,
@@ -170,21 +170,21 @@ def store_claim(tx: Transaction, claim: Claim) -> Claim:
     return tx.claims.update(replace(claim, meta=released.meta))
 
 
-def _choose_first_home(tx: Transaction, user: VolumeUser, proposed_id: str) -> str:
+def _choose_initial_node(tx: Transaction, user: VolumeUser, proposed_id: str) -> str:
     group = list_sharers(tx, user)
-    gets_home = any(needs_home(tx, user, mount) for mount in group[0].mounts)
-    near_ids = list_dependency_homes(tx, group) if gets_home else []
-    has_choice = len(group) > 1 or near_ids or (gets_home and count_tasks(group) > 1)
-    return choose_home(tx, group, [*near_ids, proposed_id]) if has_choice else proposed_id
+    needs_pinning = any(needs_home(tx, user, mount) for mount in group[0].mounts)
+    preferred_ids = list_dependency_homes(tx, group) if needs_pinning else []
+    has_choice = len(group) > 1 or preferred_ids or (needs_pinning and count_tasks(group) > 1)
+    return choose_home(tx, group, [*preferred_ids, proposed_id]) if has_choice else proposed_id
 
 
 def _reserve(tx: Transaction, user: VolumeUser, task: Task) -> None:
-    """Claim the task's node for its slot, and for its data that has no home yet."""
+    """Reserve the task's node for its slot, and for any of its data that is not yet claimed."""
     if is_stateful_task(task):
         claim = find_claim(tx, task) or tx.claims.create(_new_claim(tx, task))
-        new = [name for name in _list_volumes(task) if name not in claim.sources]
-        if new and tx.schema >= FIELDS[Claim]["reserved"]:
-            tx.claims.update(replace(claim, reserved=new))
+        new_volumes = [name for name in _list_volumes(task) if name not in claim.sources]
+        if new_volumes and tx.schema >= FIELDS[Claim]["reserved"]:
+            tx.claims.update(replace(claim, reserved=new_volumes))
     for mount in user.mounts:
         has_claim = any(mount.source in c.sources for c in find_mount_claims(tx, user, mount))
         # A reader may start before the writer, and must not create the volume elsewhere.
@@ -205,11 +205,11 @@ def _build_claim_labels(tx: Transaction, user: VolumeUser) -> dict[str, str]:
     return labels
 
 
-def _keeps_unnamed(tx: Transaction, user: VolumeUser) -> bool:
-    return user.slot > 0 and (user.has_homes or bool(list_unnamed_claims(tx, user)))
+def _keeps_anonymous_volumes(tx: Transaction, user: VolumeUser) -> bool:
+    return user.slot > 0 and (user.has_homes or bool(list_anonymous_claims(tx, user)))
 
 
-def _record_slot(tx: Transaction, claim: Claim, task: Task) -> None:
+def _update_slot_claim(tx: Transaction, claim: Claim, task: Task) -> None:
     if has_container(task):
         bound = _with_volumes(claim, task)
         if bound != claim:
@@ -218,7 +218,7 @@ def _record_slot(tx: Transaction, claim: Claim, task: Task) -> None:
         tx.claims.remove(claim.id)
 
 
-def _record_source(tx: Transaction, claim: Claim, task: Task) -> None:
+def _update_source_claim(tx: Transaction, claim: Claim, task: Task) -> None:
     if has_container(task):
         user = get_task_user(tx, task)
         if user is not None and any(mount.source == claim.source for mount in user.mounts):
@@ -267,15 +267,15 @@ def _list_volumes(task: Task) -> list[str]:
 
 
 def list_dependency_homes(state: State, group: Sequence[VolumeUser]) -> list[str]:
-    """Return the ids of the nodes with the data of a group's dependencies, named volumes first."""
+    """Return the ids of nodes holding the data of `group`'s dependencies, named volumes first."""
     users = (get_service_user(state, s) for s in _list_dependencies(state, [u.spec for u in group]))
     claims = [c for user in users if user for c in list_followed_claims(state, user.in_slot(1))]
-    if not claims or _has_peers(state, group):
+    if not claims or _is_replicated_for_ha(state, group):
         return []
     return [*dict.fromkeys(claim.node_id for claim in sorted(claims, key=lambda c: c.slot))]
 
 
-def _has_peers(state: State, group: Sequence[VolumeUser]) -> bool:
+def _is_replicated_for_ha(state: State, group: Sequence[VolumeUser]) -> bool:
     """Return whether the group's application is replicated to survive a node failure.
 
     This applies to database replicas, whether they run as slots or as separate services.

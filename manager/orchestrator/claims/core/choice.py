@@ -1,4 +1,4 @@
-"""Choose the first *home* of shared data: a node that can run all the tasks that mount it.
+"""Choose the initial *home* node for shared data: it must fit all tasks that mount the data.
 
 A *sharer* is one of the services or slots that mount the data.
 """
@@ -25,7 +25,7 @@ from manager.state.queries.scopes import find_scope
 from manager.state.queries.targets import is_member
 from skep.api.types.tasks import TaskState
 
-_MAX_TRIED_TASKS: Final = 1000
+_MAX_SIMULATED_TASKS: Final = 1000
 
 
 class _Demand(Struct, frozen=True):
@@ -49,38 +49,38 @@ def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]
     return [info.node for info in infos]
 
 
-def iter_nodes_with_room(
+def iter_nodes_with_capacity(
     state: State, group: Sequence[VolumeUser], nodes: Sequence[Node]
 ) -> Iterator[Node]:
     """Yield each node in `nodes` that has enough free resources and ports for all sharers."""
     demands, names = _list_demands(state, group), {user.name for user in group}
-    is_limited = any(demand.pipeline.has_dynamic_filters for demand in demands)
+    needs_capacity = any(demand.pipeline.has_dynamic_filters for demand in demands)
     for node in nodes:
         info = NodeInfo(node, 0)
-        for task in state.tasks.by(node=node.id) if is_limited else ():
-            is_staying = is_member(task) and task.desired_state <= TaskState.COMPLETE
-            if is_staying and task.service_name not in names:
+        for task in state.tasks.by(node=node.id) if needs_capacity else ():
+            is_active = is_member(task) and task.desired_state <= TaskState.COMPLETE
+            if is_active and task.service_name not in names:
                 info.add(task, build_requirements(task))
-        if not is_limited or all(_place(info, demand) for demand in demands):
+        if not needs_capacity or all(_try_place(info, demand) for demand in demands):
             yield node
 
 
 def choose_home(state: State, group: Sequence[VolumeUser], wanted_ids: Sequence[str]) -> str:
     """Return the best node for all sharers: a preferred node if one fits, or else another.
 
-    wanted_ids:  node ids in order of preference; the last id is the scheduler's choice.
+    wanted_ids:  the preferred node ids, best first; the last id is the scheduler's choice.
     """
     ranks = {node_id: wanted_ids.index(node_id) for node_id in wanted_ids}
     nodes = sorted(
         list_suitable_nodes(state, group),
         key=lambda n: (ranks.get(n.id, len(wanted_ids)), state.tasks.count(node=n.id), n.id),
     )
-    best = next(iter_nodes_with_room(state, group, nodes), nodes[0] if nodes else None)
+    best = next(iter_nodes_with_capacity(state, group, nodes), nodes[0] if nodes else None)
     return wanted_ids[-1] if best is None else best.id
 
 
-def _place(info: NodeInfo, demand: _Demand) -> bool:
-    for number in range(min(demand.count, _MAX_TRIED_TASKS)):
+def _try_place(info: NodeInfo, demand: _Demand) -> bool:
+    for number in range(min(demand.count, _MAX_SIMULATED_TASKS)):
         if not demand.pipeline.has_capacity(info):
             return False
         info.assign(f"{demand.requirements.service_id}.{number}", demand.requirements)

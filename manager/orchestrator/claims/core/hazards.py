@@ -1,4 +1,4 @@
-"""Predict which data a change of a stack's services would leave unused on a node."""
+"""Predict which data would be left behind on a node by a change to a stack's services."""
 
 from __future__ import annotations
 
@@ -36,24 +36,24 @@ _RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")
 def iter_hazards(
     state: State, before: Planned, after: Planned, declared: Collection[str]
 ) -> Iterator[Hazard]:
-    """Yield the hazards for the data of a stack whose services change from `before` to `after`."""
-    kept = {c.id for user in after.values() for _, c in _list_claims(state, user)}
+    """Yield the data hazards of changing a stack's services from `before` to `after`."""
+    retained_claim_ids = {c.id for user in after.values() for _, c in _list_claims(state, user)}
     for name, old in before.items():
         for slot, claim in _list_claims(state, old):
             if name in after:
-                yield from _iter_changes(state, slot, after[name], claim)
-            elif claim.id not in kept and claim.volumes:
-                message = f"it is removed, and leaves {_locate(state, claim, claim.volumes[0])}"
+                yield from _iter_claim_hazards(state, slot, after[name], claim)
+            elif claim.id not in retained_claim_ids and claim.volumes:
+                message = f"it is removed, and leaves {_describe(state, claim, claim.volumes[0])}"
                 yield _build_hazard(name, message, _suggest_keeping_data(claim.volumes[0]))
     for name in declared:
         if (new := after[name]) is not None:
-            yield from _iter_missing(state, before.get(name), new)
+            yield from _iter_missing_volume_hazards(state, before.get(name), new)
 
 
 def iter_global_hazards(
     state: State, specs: Iterable[ServiceSpec], users: Planned
 ) -> Iterator[Hazard]:
-    """Yield a hazard for each global service that mounts a volume with a home."""
+    """Yield a hazard for each global service that mounts a volume pinned to a node."""
     writers = {
         mount.source: user.name
         for user in filter(None, users.values())
@@ -73,18 +73,18 @@ def iter_global_hazards(
 
 
 def iter_old_node_hazards(state: State, stack: str, users: Planned) -> Iterator[Hazard]:
-    """Yield a hazard if a service may run on a node that does not keep the volumes of images."""
-    old_ids = {
+    """Yield a hazard if a service may run on a node too old to keep image-declared volumes."""
+    old_node_ids = {
         node.id
         for node in state.nodes.scan()
         if node.description.Engine.EngineVersion.startswith(_RELEASES_WITHOUT_IMAGE_VOLUMES)
     }
     names = {
         node.display_name
-        for user in (users.values() if old_ids else ())
+        for user in (users.values() if old_node_ids else ())
         if user is not None and user.spec.Mode.Replicated is not None
         for node in list_suitable_nodes(state, [user])
-        if node.id in old_ids
+        if node.id in old_node_ids
     }
     if names:
         yield Hazard(
@@ -106,7 +106,7 @@ def _list_claims(state: State, user: VolumeUser | None) -> list[tuple[VolumeUser
     ]
 
 
-def _iter_changes(
+def _iter_claim_hazards(
     state: State, old: VolumeUser, new: VolumeUser | None, claim: Claim
 ) -> Iterator[Hazard]:
     """Yield the hazards for one claim of one slot."""
@@ -116,10 +116,10 @@ def _iter_changes(
     )
     mounts = [mount for mount in old.mounts if mount.source in claim.volumes]
     if not mounts and claim.slot and claim.volumes and not is_followed:
-        message = f"its tasks no longer get {_locate(state, claim, claim.volumes[0])}"
+        message = f"its tasks no longer get {_describe(state, claim, claim.volumes[0])}"
         yield _build_hazard(old.name, message, _suggest_keeping_data(claim.volumes[0]))
     for mount in mounts:
-        data = _locate(state, claim, mount.source)
+        data = _describe(state, claim, mount.source)
         if change := _describe_change(new, mount, data, is_followed=is_followed):
             yield _build_hazard(old.name, *change)
 
@@ -127,17 +127,17 @@ def _iter_changes(
 def _describe_change(
     new: VolumeUser | None, mount: DataMount, data: str, *, is_followed: bool
 ) -> tuple[str, str] | None:
-    """Return the message and the remedy if a mount loses its data, which `data` describes."""
-    same = [m for m in new.mounts if m.source == mount.source] if new else []
-    if same and is_followed:
-        if any(other.target == mount.target for other in same):
+    """Return a message and a remedy if a mount loses its data; `data` names it in the message."""
+    same_source = [m for m in new.mounts if m.source == mount.source] if new else []
+    if same_source and is_followed:
+        if any(other.target == mount.target for other in same_source):
             return None
         return (
-            f"it mounts {data} at {same[0].target} instead of {mount.target}",
-            f"keep the target {mount.target}, unless the program now uses {same[0].target}",
+            f"it mounts {data} at {same_source[0].target} instead of {mount.target}",
+            f"keep the target {mount.target}, unless the program now uses {same_source[0].target}",
         )
     sources = {m.Source for m in list_mounts(new.spec.TaskTemplate)} if new else set()
-    if new is None or same or mount.source in sources:
+    if new is None or same_source or mount.source in sources:
         return (
             f"it no longer stays with {data}: a new task may start on an empty volume",
             "take back the change of the label skep.stateful or skep.volume, or of the driver",
@@ -149,16 +149,24 @@ def _describe_change(
     return f"it no longer mounts {data}", _suggest_keeping_data(mount.source)
 
 
-def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iterator[Hazard]:
+def _iter_missing_volume_hazards(
+    state: State, old: VolumeUser | None, new: VolumeUser
+) -> Iterator[Hazard]:
     """Yield the hazards for deleted volumes, and for anonymous volumes that cannot be adopted."""
     for _, claim in _list_claims(state, new):
         inventory = find_inventory(state.unfiltered, claim.node_id)
-        is_reported = inventory is not None and inventory.meta.updated_ns > claim.meta.updated_ns
+        is_inventory_fresh = (
+            inventory is not None and inventory.meta.updated_ns > claim.meta.updated_ns
+        )
         is_volume = claim.source in claim.volumes and not claim.source.startswith("/")
-        if is_volume and is_reported and has_volume(state, claim.node_id, claim.source) is False:
+        if (
+            is_volume
+            and is_inventory_fresh
+            and has_volume(state, claim.node_id, claim.source) is False
+        ):
             yield _build_hazard(
                 new.name,
-                f"{_locate(state, claim, claim.source)} was deleted, so its tasks cannot start",
+                f"{_describe(state, claim, claim.source)} was deleted, so its tasks cannot start",
                 f"restore it, or use `skep claim release {claim.name}` to start on an empty volume",
             )
     if old is not None and new.has_homes and not old.has_homes:
@@ -173,7 +181,7 @@ def _iter_missing(state: State, old: VolumeUser | None, new: VolumeUser) -> Iter
                 )
 
 
-def _locate(state: State, claim: Claim, source: str) -> str:
+def _describe(state: State, claim: Claim, source: str) -> str:
     return f"{describe_data(source)} on {get_hostname(state, claim)}"
 
 

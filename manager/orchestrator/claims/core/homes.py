@@ -1,7 +1,7 @@
 """Find the claims that apply to a task, and the services that must run on the same node.
 
-A claim binds a volume, a folder or a stateful slot to a node, its *home*. A task *follows* the
-claims of the data that it mounts: it runs only on their home.
+A claim pins a volume, a host directory or a stateful slot to a node, called its *home*. A task
+*follows* the claims on the data that it mounts: it runs only on their home node.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.labels import is_stateful, is_unbound
+from manager.orchestrator.claims.core.labels import is_claim_exempt, is_stateful
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, list_data_mounts
 from manager.scheduler.core.constraint import is_met, parse_constraints
 from manager.state.core.query import View
@@ -38,7 +38,7 @@ _MAX_SLOTS: Final = 1000
 class VolumeUser(Struct, frozen=True, kw_only=True):
     """A slot that may mount data. Slot 0 stands for a job, or for all slots of a service.
 
-    has_homes:  the stack's defaults enable claims for the data that the slot writes.
+    has_homes:  whether the stack's defaults automatically claim the data that the slot writes.
     """
 
     spec: ServiceSpec
@@ -54,7 +54,7 @@ class VolumeUser(Struct, frozen=True, kw_only=True):
 
     @property
     def realm(self) -> str:
-        """The namespace for folder claims: the stack, or the service if it has no stack."""
+        """The namespace for bind mount claims: the stack, or the service if it has no stack."""
         return self.stack or self.name
 
     def in_slot(self, slot: int) -> VolumeUser:
@@ -73,9 +73,13 @@ def has_homes(state: State, stack: str) -> bool:
     return latest is not None and latest.defaults is not StackDefaults.V0_3
 
 
-def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser | None:
+def build_volume_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser | None:
     """Return a service's `VolumeUser` (slot 0); None if the service is exempt from claims."""
-    if spec.Mode.Global is not None or spec.Mode.GlobalJob is not None or is_unbound(spec.Labels):
+    if (
+        spec.Mode.Global is not None
+        or spec.Mode.GlobalJob is not None
+        or is_claim_exempt(spec.Labels)
+    ):
         return None
     mounts = list_data_mounts(spec, 0)
     return VolumeUser(spec=spec, stack=stack, has_homes=has_homes, slot=0, mounts=mounts)
@@ -84,7 +88,7 @@ def build_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser 
 def get_service_user(state: State, service: Service) -> VolumeUser | None:
     """Return the `VolumeUser` of a stored service; None if it is exempt from claims."""
     stack = get_owner(service)
-    return build_user(service.spec, stack, has_homes=has_homes(state, stack))
+    return build_volume_user(service.spec, stack, has_homes=has_homes(state, stack))
 
 
 def get_task_user(state: State, task: Task) -> VolumeUser | None:
@@ -96,12 +100,12 @@ def get_task_user(state: State, task: Task) -> VolumeUser | None:
     labels = task.service_labels if task.one_off is None else service.spec.Labels
     spec = replace(service.spec, TaskTemplate=task.spec, Labels=labels)
     stack = get_owner(service)
-    user = build_user(spec, stack, has_homes=has_homes(state, stack))
+    user = build_volume_user(spec, stack, has_homes=has_homes(state, stack))
     return user and user.in_slot(task.slot)
 
 
 def may_have_claims(state: State, template_owner: Task | Service) -> bool:
-    """Return whether a task or a service can have a claim at all. This test is cheap."""
+    """Return whether a task or a service can have a claim at all; a cheap precheck."""
     if isinstance(template_owner, Task):
         template, name = template_owner.spec, template_owner.service_name
     else:
@@ -133,8 +137,8 @@ def has_claims(state: State, service: Service) -> bool:
 def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool:
     """Return whether a service is protected from silently moving away from a volume.
 
-    It is protected if the volume has a home or will get one, or if a label on the service or the
-    volume declares that each node may have its own copy.
+    It is protected if the volume is or will be pinned to a node, or if a label on the service or
+    the volume declares that each node may have its own copy.
     """
     service_user = get_service_user(state, service)
     user = service_user and service_user.in_slot(slot)
@@ -152,12 +156,16 @@ def is_on_shared_storage(state: State, volume: str) -> bool:
 
 def list_followed_claims(state: State, user: VolumeUser) -> list[Claim]:
     """Return the claims for the data that a slot mounts. The slot's own claim comes first."""
-    own = state.claims.get(claim_id(user.name, user.slot)) if is_stateful(user.spec) else None
-    claims = [] if own is None else [own]
+    slot_claim = (
+        state.claims.get(claim_id(user.name, user.slot)) if is_stateful(user.spec) else None
+    )
+    claims = [] if slot_claim is None else [slot_claim]
     for mount in user.mounts:
-        is_own = own is not None and mount.source in own.sources
-        claims += [c for c in find_mount_claims(state, user, mount) if c.source or not is_own]
-    return _unique([*claims, *list_unnamed_claims(state, user)])
+        is_in_slot_claim = slot_claim is not None and mount.source in slot_claim.sources
+        claims += [
+            c for c in find_mount_claims(state, user, mount) if c.source or not is_in_slot_claim
+        ]
+    return _unique([*claims, *list_anonymous_claims(state, user)])
 
 
 def list_task_claims(state: State, task: Task) -> list[Claim]:
@@ -181,7 +189,7 @@ def list_claim_services(state: State, claim: Claim) -> list[Service]:
 
 
 def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[Claim]:
-    """Return the claims on a mount's volume or folder, including the claims of stateful slots."""
+    """Return the claims on a mount's volume or host directory, including stateful slots'."""
     if mount.kind is DataKind.FOLDER:
         return [c for c in state.claims.by(folders=user.realm) if mount.overlaps(c.source)]
     claims = [
@@ -194,8 +202,8 @@ def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[
     return [claim for claim in claims if claim.owner == user.stack] or claims
 
 
-def list_unnamed_claims(state: State, user: VolumeUser) -> list[Claim]:
-    """Return the claims of a slot's unnamed volumes, unless another mount replaces the volume.
+def list_anonymous_claims(state: State, user: VolumeUser) -> list[Claim]:
+    """Return the claims on a slot's anonymous volumes, except those replaced by another mount.
 
     Managers do not inspect images, so a volume missing from the spec may be declared by the image.
     """
@@ -213,12 +221,12 @@ def list_sharers(
 ) -> list[VolumeUser]:
     """Return a service, and all services that share data with it, directly or indirectly.
 
-    planned:  by name, the services that a deploy is about to write. By default, the services of the
-              running deploy, which starts its jobs before it writes the other services.
+    planned:  the services that a deploy is about to write, keyed by name. Defaults to those of the
+              deploy in progress, which starts its jobs before it writes the other services.
     """
     if not any(not mount.is_per_slot for mount in user.mounts):
         return [user.in_slot(0)]
-    planned = _list_planned(state, user) if planned is None else planned
+    planned = _get_planned_services(state, user) if planned is None else planned
     group = {user.name: user.in_slot(0)}
     queue, visited = [*group.values()], set[tuple[str, str]]()
     for member in queue:
@@ -235,10 +243,12 @@ def iter_services_sharing_mount(
     state: State, user: VolumeUser, mount: DataMount, planned: Planned | None = None
 ) -> Iterator[tuple[VolumeUser, DataMount]]:
     """Yield the other services whose slots all mount this data, with their mounts."""
-    planned = _list_planned(state, user) if planned is None else planned
-    is_folder = mount.kind is DataKind.FOLDER
+    planned = _get_planned_services(state, user) if planned is None else planned
+    is_bind_mount = mount.kind is DataKind.FOLDER
     label = f"{NAMESPACE_LABEL}={user.stack}"
-    stored = state.services.by(label=label) if is_folder else state.services.by(mount=mount.source)
+    stored = (
+        state.services.by(label=label) if is_bind_mount else state.services.by(mount=mount.source)
+    )
     others = (get_service_user(state, s) for s in stored if not s.is_removed)
     for other in (*planned.values(), *(o for o in others if o and o.name not in planned)):
         if other is None or other.name == user.name:
@@ -285,12 +295,12 @@ def _follows_slot_claim(state: State, user: VolumeUser, claim: Claim) -> bool:
     return not constraints or (node is not None and is_met(constraints, node))
 
 
-def _list_planned(state: State, user: VolumeUser) -> dict[str, VolumeUser | None]:
+def _get_planned_services(state: State, user: VolumeUser) -> dict[str, VolumeUser | None]:
     revision = _find_latest_revision(state, user.stack)
     if revision is None or revision.state.is_final:
         return {}
     return {
-        name: build_user(saved.spec, user.stack, has_homes=user.has_homes)
+        name: build_volume_user(saved.spec, user.stack, has_homes=user.has_homes)
         for name, saved in revision.snapshot.services.items()
     }
 

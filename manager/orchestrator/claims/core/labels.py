@@ -1,4 +1,4 @@
-"""Read the label `skep.stateful`, and derive the volumes and DNS names of a slot."""
+"""Read the `skep.stateful` label, and derive the volumes and DNS names of a slot."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def is_stateful(spec: ServiceSpec) -> bool:
     return spec.Mode.Replicated is not None and STATEFUL.read(spec.Labels)
 
 
-def is_unbound(labels: Mapping[str, str]) -> bool:
-    """Return whether `skep.stateful=false` lets a service run anywhere, whatever it mounts."""
+def is_claim_exempt(labels: Mapping[str, str]) -> bool:
+    """Return whether `skep.stateful=false` lets a service run anywhere, despite its mounts."""
     return STATEFUL.find(labels) is False
 
 
@@ -46,9 +46,9 @@ def list_slot_dns_names(task: Task, aliases: Iterable[str]) -> list[str]:
 def list_slot_volumes(
     template: TaskSpec, service_name: str, labels: dict[str, str], slot: int, other: str = ""
 ) -> list[str]:
-    """Return the names of a slot's volumes, with their placeholders filled in.
+    """Return the names of a slot's volumes, with their template placeholders expanded.
 
-    other:  the value of all placeholders that can change during the life of a slot.
+    other:  the stand-in value for every placeholder that can change during a slot's lifetime.
     Errors:  TemplateError.
     """
     context = TemplateContext(

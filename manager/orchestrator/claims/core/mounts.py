@@ -1,4 +1,4 @@
-"""The mounts in which a service keeps data on its node: volumes, and folders of the host."""
+"""The mounts in which a service keeps node-local data: volumes and bind mounts."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_UNNAMED_LABEL, VolumeUse
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL, VolumeUse
 from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
@@ -24,7 +24,7 @@ from skep.api.unnamed_volumes import build_anonymous_volume_name
 _SYSTEM_TREES: Final = (
     "/boot", "/dev", "/lib/modules", "/proc", "/run", "/sys", "/var/lock", "/var/run",
     "/var/lib/docker", "/var/lib/skep", "/var/log/journal", "/usr/share/zoneinfo", "/etc/ssl/certs",
-    "/tmp/.X11-unix",  # noqa: S108 - a socket's folder
+    "/tmp/.X11-unix",  # noqa: S108 - a socket directory
 )  # fmt: skip
 _SYSTEM_PATHS: Final = frozenset({
     "/", "/etc", "/usr", "/var", "/var/log", "/tmp", "/var/tmp",  # noqa: S108 - only compared
@@ -34,7 +34,7 @@ _SYSTEM_PATHS: Final = frozenset({
 
 
 class DataKind(Enum):
-    """The kinds of data that can have a home."""
+    """The kinds of data that can be pinned to a node. FOLDER is a bind-mounted host directory."""
 
     VOLUME = "volume"
     UNNAMED = "unnamed"
@@ -42,11 +42,11 @@ class DataKind(Enum):
 
 
 class DataMount(Struct, frozen=True, kw_only=True):
-    """A mount of data that only one node has.
+    """A mount of node-local data.
 
-    source:       a volume's name, or a folder's path, with its placeholders filled in.
-    is_per_slot:  each replica has its own volume or folder.
-    is_shared:    its label says that several tasks may write to it at once.
+    source:       the volume name or host path, with template placeholders expanded.
+    is_per_slot:  each replica has its own volume or host directory.
+    is_shared:    the mount is labeled as safe for concurrent writers.
     """
 
     kind: DataKind
@@ -57,7 +57,7 @@ class DataMount(Struct, frozen=True, kw_only=True):
     is_shared: bool = False
 
     def overlaps(self, source: str) -> bool:
-        """Return whether another source overlaps this data, as a parent folder does."""
+        """Return whether another source is this one or, for a bind mount, a parent or child."""
         if self.kind is not DataKind.FOLDER:
             return source == self.source
         shorter, longer = sorted((f"{source}/", f"{self.source}/"), key=len)
@@ -101,7 +101,7 @@ def describe_data(source: str) -> str:
     return f"the {'folder' if source.startswith('/') else 'volume'} {source}"
 
 
-def with_kept_mounts(task: Task) -> TaskSpec:
+def rewrite_claimed_mounts(task: Task) -> TaskSpec:
     """Return a task's spec with its mounts rewritten for the node, in a form that 0.3.0 supports.
 
     Anonymous volumes get per-slot names, and a claimed bind source is not recreated if missing.
@@ -114,7 +114,7 @@ def with_kept_mounts(task: Task) -> TaskSpec:
 
     def keep(mount: Mount) -> Mount:
         data = to_data_mount(spec, task.slot, mount)
-        if data is not None and data.kind is DataKind.UNNAMED and KEEPS_UNNAMED_LABEL in labels:
+        if data is not None and data.kind is DataKind.UNNAMED and KEEPS_ANONYMOUS_LABEL in labels:
             return replace(mount, Source=data.source)
         if data is not None and data.source in claimed and mount.BindOptions:
             return replace(mount, BindOptions=replace(mount.BindOptions, CreateMountpoint=UNSET))

@@ -31,7 +31,7 @@ from skep.api.types.tasks import TaskState
 
 WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "waits for its volume")
 """Prefixes of the status messages of tasks that wait for their data."""
-_MAX_NAMED_CLAIMS: Final = 20
+_MAX_CLAIMS_IN_MESSAGE: Final = 20
 
 
 class Home(Struct, frozen=True):
@@ -42,7 +42,7 @@ class Home(Struct, frozen=True):
 
 
 def find_home(state: State, user: VolumeUser) -> Home:
-    """Return a slot's home, from its own claims or else from services that share its data."""
+    """Return the node that a slot is pinned to, by its own claims or those of its sharers."""
     claims = list_followed_claims(state, user)
     if not claims and user.has_homes and len(group := list_sharers(state, user)) > 1:
         claims = list_group_claims(state, group)
@@ -53,7 +53,7 @@ def find_home(state: State, user: VolumeUser) -> Home:
 
 
 def list_group_claims(state: State, group: Sequence[VolumeUser]) -> list[Claim]:
-    """Return the claims for all data of a group of sharers."""
+    """Return all claims of a group of services that share data (*sharers*)."""
     claims = (claim for user in group for claim in list_service_claims(state, user))
     return [*{claim.id: claim for claim in claims}.values()]
 
@@ -82,21 +82,27 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
     if user is None or not home.node_id:
         return reason
     if home.node_id == NO_NODE:
-        return explain_split(state, home.claims) if home.claims else _explain_no_node(state, user)
+        return (
+            explain_split(state, home.claims)
+            if home.claims
+            else _explain_constraint_conflict(state, user)
+        )
     claim, node = home.claims[0], state.nodes.get(home.node_id)
-    absence = _describe_unavailability(node)
-    writer = None if absence else _find_former_writer(state, replace(task, node_id=home.node_id))
+    unavailability = _describe_unavailability(node)
+    writer = (
+        None if unavailability else _find_former_writer(state, replace(task, node_id=home.node_id))
+    )
     if writer is not None and reason == "no suitable node":
         return f"waits for the task {writer.slot_name} to stop, which writes to the same data"
     data = describe_data(claim.sources[0]) if claim.source or claim.volumes else "its volume"
-    cause = absence or f"cannot take the task: {reason}"
+    cause = unavailability or f"cannot take the task: {reason}"
     message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
-    if serving := _find_serving_user(state, node, home):
+    if serving := _find_serving_claim_task(state, node, home):
         return f"{message}, {describe_serving(serving)}"
     claims = home.claims
     if user.has_homes and not all(mount.is_per_slot for mount in user.mounts):
         group_claims = list_group_claims(state, list_sharers(state, user))
-        claims = [*{c.id: c for c in (*claims, *group_claims)}.values()][:_MAX_NAMED_CLAIMS]
+        claims = [*{c.id: c for c in (*claims, *group_claims)}.values()][:_MAX_CLAIMS_IN_MESSAGE]
     if node is None:
         names = " ".join(claim.name for claim in claims)
         return (
@@ -109,7 +115,7 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
 
 
 def advise(node: Node, claims: Sequence[Claim]) -> str:
-    """Return the commands that let the tasks of these claims start again."""
+    """Return advice on how to get the tasks of these claims running again."""
     names = " ".join(claim.name for claim in claims)
     if node.spec.Availability != NodeAvailability.ACTIVE:
         first = f"use `skep node activate {node.display_name}`"
@@ -124,7 +130,7 @@ def advise(node: Node, claims: Sequence[Claim]) -> str:
 
 
 def explain_split(state: State, claims: Sequence[Claim]) -> str:
-    """Return the reason and the remedy for data that must be on one node, but is not."""
+    """Return the reason and the remedy when data that a task needs is split across nodes."""
     first = claims[0]
     others = [claim for claim in claims if claim.node_id != first.node_id]
     names, hostname = " ".join(claim.name for claim in others), get_hostname(state, first)
@@ -137,11 +143,11 @@ def explain_split(state: State, claims: Sequence[Claim]) -> str:
 
 
 def explain_no_common_node(group: Sequence[VolumeUser], lack: str) -> str:
-    """Return the reason and the remedy for sharers that fit on no single node."""
+    """Return the reason and the remedy when no single node fits all services that share data."""
     names = ", ".join(sorted(user.name for user in group))
     sources = [mount.source for user in group for mount in user.mounts]
     source = max(sources, key=sources.count)
-    own_copy = (
+    label_advice = (
         "the service the label skep.stateful=false"
         if source.startswith("/")
         else "the volume the label skep.volume=cache"
@@ -149,12 +155,12 @@ def explain_no_common_node(group: Sequence[VolumeUser], lack: str) -> str:
     return (
         f"the tasks of {names} share {describe_data(source)}, so they must run on one node, but "
         f"no node {lack}: change their placement; or, if each node may have its own copy, give "
-        f"{own_copy}"
+        f"{label_advice}"
     )
 
 
 def get_hostname(state: State, claim: Claim) -> str:
-    """Return the name of a claim's node, also after the node was removed."""
+    """Return the hostname of a claim's node, even if the node has been removed."""
     node = state.nodes.get(claim.node_id)
     return claim.hostname if node is None else node.description.Hostname
 
@@ -170,14 +176,14 @@ def find_serving_task(state: State, tasks: Iterable[Task]) -> Task | None:
 
 
 def describe_serving(task: Task) -> str:
-    """Return the end of a message about a down node: the task that still serves, and the remedy."""
+    """Return the suffix of a node-down message, naming the still-serving task and the remedy."""
     return (
         f"but {task.slot_name} still serves there: "
         "start that node's daemon, or let it reach the managers"
     )
 
 
-def _explain_no_node(state: State, user: VolumeUser) -> str:
+def _explain_constraint_conflict(state: State, user: VolumeUser) -> str:
     return explain_no_common_node(list_sharers(state, user), "meets all their constraints")
 
 
@@ -190,23 +196,23 @@ def _get_pending_user(state: State, task: Task) -> VolumeUser | None:
     return get_task_user(state, task) if is_pending and may_have_claims(state, task) else None
 
 
-def _find_serving_user(state: State, node: Node | None, home: Home) -> Task | None:
-    """Return a task that still serves with a home's data, although its node is down."""
+def _find_serving_claim_task(state: State, node: Node | None, home: Home) -> Task | None:
+    """Return a task that uses `home`'s claims and still serves traffic while its node is down."""
     if node is None or not node.is_serving:
         return None
     claim_ids = {claim.id for claim in home.claims}
-    users = (
+    claim_tasks = (
         task
         for task in sorted(state.tasks.by(node=node.id), key=lambda task: task.slot_name)
         if is_member(task) and any(claim.id in claim_ids for claim in list_task_claims(state, task))
     )
-    return find_serving_task(state, users)
+    return find_serving_task(state, claim_tasks)
 
 
 def _find_former_writer(state: State, task: Task) -> Task | None:
     """Return a task of a removed or scaled-to-zero service that still uses this task's data.
 
-    A service that was renamed, or removed and created again, has such a task for a moment.
+    Such a task exists briefly after a service is renamed, or removed and recreated.
     """
     user = get_task_user(state, task)
     for other in state.tasks.by(node=task.node_id) if user and task.node_id != NO_NODE else ():
@@ -214,8 +220,10 @@ def _find_former_writer(state: State, task: Task) -> Task | None:
             continue
         service = state.services.get(other.service_id)
         replicated = service and service.spec.Mode.Replicated
-        is_ending = service and (service.is_removed or (replicated and replicated.Replicas == 0))
-        former = get_task_user(state, other) if is_ending else None
+        is_shutting_down = service and (
+            service.is_removed or (replicated and replicated.Replicas == 0)
+        )
+        former = get_task_user(state, other) if is_shutting_down else None
         if user and former and _writes_same_data(user, former):
             return other
     return None

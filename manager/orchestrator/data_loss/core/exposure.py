@@ -1,4 +1,4 @@
-"""Find a service's *exposed* volumes: local volumes that no claim ties to their node."""
+"""Find a service's *exposed* volumes: local volumes with no claim to pin its tasks to a node."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def list_exposed_volumes(state: View | Transaction, service: Service, slot: int 
     return [*dict.fromkeys(mount.name for mount in mounts if mount.is_writable)]
 
 
-def list_own_copies(
+def list_slot_volume_copies(
     state: View | Transaction, service: Service, slot: int, name: str
 ) -> list[VolumeCopy]:
     """Return the copies of a volume that hold a slot's data, most recently used first.
@@ -55,24 +55,24 @@ def list_own_copies(
     If several slots use the same volume name, only copies used by this slot's tasks count.
     """
     tasks = state.tasks.by(slot=slot_key(service.id, slot))
-    has_one_user = get_replicas(service.spec) <= 1 or all(
+    is_sole_user = get_replicas(service.spec) <= 1 or all(
         mount.name != name for mount in list_service_mounts(service, slot + 1)
     )
     return [
         copy
         for copy in locate_slot_copies(state, get_owner(service), name, tasks)
-        if copy.is_local and (copy.used_ns or (has_one_user and copy.is_reported))
+        if copy.is_local and (copy.used_ns or (is_sole_user and copy.is_reported))
     ]
 
 
-def find_only_node(state: View | Transaction, service: Service) -> str | None:
+def find_sole_eligible_node(state: View | Transaction, service: Service) -> str | None:
     """Return a service's only eligible node; "" if it has none, and None if it has several."""
     nodes = [*islice(_iter_eligible_nodes(state, service), 2)]
     return None if len(nodes) > 1 else "".join(node.id for node in nodes)
 
 
 def is_live(task: Task) -> bool:
-    """Return whether a task has a node, and runs there or is about to."""
+    """Return whether a task is assigned to a node, and is running or about to run."""
     return bool(task.node_id) and task.desired_state <= TaskState.COMPLETE and not task.ended_ns
 
 

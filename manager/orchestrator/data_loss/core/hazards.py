@@ -1,4 +1,4 @@
-"""Describe the data that services without a claim have left, or may leave, on another node."""
+"""Report volume data that unclaimed services have left behind on another node, or may leave."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from manager.inventory.core.locations import has_volume, locate_used_copies
 from manager.inventory.core.mounts import has_named_volumes, list_task_mounts
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.data_loss.core.exposure import (
-    find_only_node,
+    find_sole_eligible_node,
     get_node_name,
     is_live,
     list_exposed_mounts,
     list_exposed_volumes,
-    list_own_copies,
+    list_slot_volume_copies,
 )
 from manager.reporting.finding import FindingSubject, join_names
 from manager.state.core.query import View
@@ -25,7 +25,7 @@ from manager.state.objects.task import Task
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.overview import Finding, FindingLevel
 
-_HOMES_SCHEMA: Final = 4
+_VOLUME_CLAIMS_SCHEMA: Final = 4
 
 
 def list_data_hazards(
@@ -33,38 +33,38 @@ def list_data_hazards(
 ) -> list[Hazard]:
     """Return the volume hazards of some services, with actual losses before potential risks.
 
-    placed:  new tasks, each with the node that the scheduler would give it.
+    placed:  new tasks, each assigned to the node that the scheduler would choose.
     """
-    hazards = [*predict_moves(state, placed)]
+    hazards = [*predict_move_hazards(state, placed)]
     hazards += filter(None, (find_stranded_data(state, service) for service in services))
     reported = {hazard.Object for hazard in hazards}
     unreported = (service for service in services if f"service {service.spec.Name}" not in reported)
-    risks = filter(None, (_describe_risk(state, service) for service in unreported))
-    return [*hazards, *_iter_splits(state, services), *risks]
+    risks = filter(None, (_find_unpinned_volume_hazard(state, service) for service in unreported))
+    return [*hazards, *_iter_shared_volume_hazards(state, services), *risks]
 
 
 def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[Hazard]:
     """Return only the hazards that would cause a loss in a later drain, failure or deploy."""
-    risks = filter(None, (_describe_risk(state, service) for service in services))
-    return [*_iter_splits(state, services), *risks]
+    risks = filter(None, (_find_unpinned_volume_hazard(state, service) for service in services))
+    return [*_iter_shared_volume_hazards(state, services), *risks]
 
 
 def list_service_hazards(state: View | Transaction, service: Service) -> list[Hazard]:
     """Return one service's volume hazards, including hazards from sharing its volumes."""
     names = {mount.name for mount in list_exposed_mounts(state, service)}
     sharing = {other.id: other for name in sorted(names) for other in state.services.by(mount=name)}
-    splits = _iter_splits(state, sharing.values(), names)
-    own = find_stranded_data(state, service) or _describe_risk(state, service)
-    return [*filter(None, [own]), *splits]
+    sharing_hazards = _iter_shared_volume_hazards(state, sharing.values(), names)
+    own_hazard = find_stranded_data(state, service) or _find_unpinned_volume_hazard(state, service)
+    return [*filter(None, [own_hazard]), *sharing_hazards]
 
 
-def predict_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
+def predict_move_hazards(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
     """Yield a hazard for each service with a new task that is placed away from its data."""
     moves: dict[str, list[tuple[Task, str, str]]] = {}
     for task in placed:
         service = state.services.require(task.service_id)
         for name in list_exposed_volumes(state, service, task.api_slot):
-            copies = list_own_copies(state, service, task.slot, name)
+            copies = list_slot_volume_copies(state, service, task.slot, name)
             if copies and copies[0].node_id != task.node_id:
                 moves.setdefault(service.id, []).append((task, name, copies[0].node_id))
     for service_id, moved in moves.items():
@@ -81,10 +81,12 @@ def predict_moves(state: View | Transaction, placed: Iterable[Task]) -> Iterator
         yield build_hazard(state, state.services.require(service_id), message, old_node_id)
 
 
-def predict_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iterator[Hazard]:
+def predict_idle_service_hazards(
+    state: View | Transaction, ended: Iterable[Task]
+) -> Iterator[Hazard]:
     """Yield a hazard for each job or stopped service whose data is on one of the drained nodes.
 
-    ended:  the tasks of these nodes.
+    ended:  the tasks of the drained nodes; tasks that have not ended are ignored.
     """
     by_service = {task.service_id: task for task in ended if task.ended_ns}
     for service_id, task in by_service.items():
@@ -92,8 +94,12 @@ def predict_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iter
         names = list_exposed_volumes(state, service, task.api_slot) if service else []
         if service is None or not names or any(map(is_live, state.tasks.by(service=service_id))):
             continue
-        copies = list_own_copies(state, service, task.slot, names[0])
-        if copies and copies[0].node_id == task.node_id and find_only_node(state, service) != "":
+        copies = list_slot_volume_copies(state, service, task.slot, names[0])
+        if (
+            copies
+            and copies[0].node_id == task.node_id
+            and find_sole_eligible_node(state, service) != ""
+        ):
             message = (
                 f"its next task will start on another node, with an empty volume {names[0]}: its "
                 f"data stays on {get_node_name(state, task.node_id)}"
@@ -102,7 +108,7 @@ def predict_idle_moves(state: View | Transaction, ended: Iterable[Task]) -> Iter
 
 
 def find_stranded_data(state: View | Transaction, service: Service) -> Hazard | None:
-    """Return a hazard if a running task's slot has data on another node that nothing uses."""
+    """Return a hazard if a running task's slot has left an unused volume copy on another node."""
     names = list_exposed_volumes(state, service)
     if not names:
         return None
@@ -110,19 +116,19 @@ def find_stranded_data(state: View | Transaction, service: Service) -> Hazard | 
     running = (task for task in state.tasks.by(service=service.id) if is_live(task))
     for task in sorted((task for task in running if task.running_ns), key=lambda task: task.slot):
         for name in list_exposed_volumes(state, service, task.api_slot) if is_per_slot else names:
-            left = [
+            others = [
                 get_node_name(state, copy.node_id)
-                for copy in list_own_copies(state, service, task.slot, name)
+                for copy in list_slot_volume_copies(state, service, task.slot, name)
                 if copy.node_id != task.node_id and not _is_in_use(state, copy.node_id, name, task)
             ]
-            if left:
+            if others:
                 here = get_node_name(state, task.node_id)
                 return Hazard(
                     Kind=HazardKind.DATA,
                     Object=f"service {service.spec.Name}",
                     Message=f"data was left behind: {task.slot_name} runs on {here}, and another "
-                    f"copy of its volume {name} stays on {join_names(left)}",
-                    Remedy=f"`{format_adoption(service, left[0])}` returns to that copy; or "
+                    f"copy of its volume {name} stays on {join_names(others)}",
+                    Remedy=f"`{format_adopt_command(service, others[0])}` returns to that copy; or "
                     f"remove it there with `docker volume rm {name}`",
                 )
     return None
@@ -133,10 +139,10 @@ def build_hazard(
 ) -> Hazard:
     """Return a data hazard whose remedy explains how to keep the service on the data's node."""
     node_name = get_node_name(state, node_id) if node_id else ""
-    if state.schema < _HOMES_SCHEMA:
+    if state.schema < _VOLUME_CLAIMS_SCHEMA:
         remedy = f"add the constraint `node.hostname=={node_name or 'NODE'}`"
     else:
-        remedy = f"keep the service with its data: `{format_adoption(service, node_name)}`"
+        remedy = f"keep the service with its data: `{format_adopt_command(service, node_name)}`"
         if get_owner(service):
             remedy += ", or deploy its stack with `--defaults 0.4.0`"
     return Hazard(
@@ -144,7 +150,7 @@ def build_hazard(
     )
 
 
-def format_adoption(service: Service, node_name: str = "") -> str:
+def format_adopt_command(service: Service, node_name: str = "") -> str:
     """Return the command that creates claims for a service's volumes."""
     return f"skep claim adopt {service.spec.Name} {node_name}".rstrip()
 
@@ -157,7 +163,7 @@ def check_stranded_data(view: View) -> Iterator[Finding]:
                 FindingLevel.WARNING,
                 "data-left-behind",
                 f"{hazard.Message}: adopt the right copy, or remove the other",
-                format_adoption(service, "NODE"),
+                format_adopt_command(service, "NODE"),
             )
 
 
@@ -175,9 +181,9 @@ def _is_in_use(state: View | Transaction, node_id: str, name: str, task: Task) -
     )
 
 
-def _describe_risk(state: View | Transaction, service: Service) -> Hazard | None:
+def _find_unpinned_volume_hazard(state: View | Transaction, service: Service) -> Hazard | None:
     names = list_exposed_volumes(state, service)
-    if not names or find_only_node(state, service) is not None:
+    if not names or find_sole_eligible_node(state, service) is not None:
         return None
     message = f"nothing ties it to the node of its volume {join_names(names)}: "
     if get_replicas(service.spec) > 1 and names == list_exposed_volumes(state, service, 2):
@@ -187,12 +193,12 @@ def _describe_risk(state: View | Transaction, service: Service) -> Hazard | None
     return build_hazard(state, service, message)
 
 
-def _iter_splits(
+def _iter_shared_volume_hazards(
     state: View | Transaction, services: Iterable[Service], names: Collection[str] | None = None
 ) -> Iterator[Hazard]:
-    """Yield a hazard for each volume that several services mount, unless they stay on one node.
+    """Yield a hazard for each local volume shared by services that may run on different nodes.
 
-    names:  the volumes to look at; by default all.
+    names:  the volumes to check; by default all.
     """
     users: dict[str, dict[str, Service]] = {}
     writers: dict[str, Service] = {}
@@ -204,14 +210,18 @@ def _iter_splits(
     for name, writer in writers.items():
         sharing = users[name]
         only_nodes = (
-            {find_only_node(state, s) for s in sharing.values()} if len(sharing) > 1 else ()
+            {find_sole_eligible_node(state, s) for s in sharing.values()}
+            if len(sharing) > 1
+            else ()
         )
         if None in only_nodes or len(only_nodes) > 1:
-            message = _describe_split(state, name, [*sharing.values()])
+            message = _describe_shared_volume(state, name, [*sharing.values()])
             yield build_hazard(state, writer, message)
 
 
-def _describe_split(state: View | Transaction, name: str, services: Sequence[Service]) -> str:
+def _describe_shared_volume(
+    state: View | Transaction, name: str, services: Sequence[Service]
+) -> str:
     tasks = (task for s in services for task in state.tasks.by(service=s.id) if is_live(task))
     nodes = [get_node_name(state, copy.node_id) for copy in locate_used_copies(state, name, tasks)]
     where = f"run on {join_names(nodes)}" if len(nodes) > 1 else "may run on different nodes"

@@ -3,8 +3,8 @@
     start-first   create a replacement ──► it is healthy ──► stop the task
     stop-first    create a replacement ──► it can start ───► stop the task, within the budget
 
-A replacement that fails is created again. If it finds no node, the task stops, or waits for the
-deadline: see `_waits_for_node`.
+A failed replacement is retried. If it is unschedulable, the old task either stops or keeps running
+until the deadline: see `_waits_for_node`.
 Unhealthy tasks, and all tasks after the deadline, are displaced by `core/restart.py`.
 """
 
@@ -26,7 +26,7 @@ from manager.orchestrator.drain.core.budget import (
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.scheduler.core.filters import mentions_cut_off_node
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_awaited, is_temporarily_down
+from manager.state.queries.node_status import is_expected_to_reconnect, is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.tasks import TaskState
@@ -47,10 +47,10 @@ def move_drained_tasks(draft: ServiceDraft) -> None:
     for tasks in (tasks for side in draft.sides() for tasks in side):
         _stop_replaced_task(draft, tasks)
     for side in draft.sides():
-        _advance_side(draft, side)
+        _advance_moves(draft, side)
 
 
-def _advance_side(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
+def _advance_moves(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
     due: list[Task] = []
     preparing: list[Task] = []
     waiting: list[Task] = []
@@ -79,13 +79,13 @@ def _spend_budget(
     waiting: list[Task],
     preparing_count: int,
 ) -> None:
-    """Stop the tasks that are due, and create replacements for the waiting ones."""
-    stop_count = max(count_drain_stops(draft, side), 0)
-    for old in due[:stop_count]:
+    """Stop the `due` tasks, then create replacements for the `waiting` tasks, within the budget."""
+    max_stops = max(count_drain_stops(draft, side), 0)
+    for old in due[:max_stops]:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
     # Do not create replacements early: the default budget stops counting them after a timeout.
-    start_count = stop_count - len(due) - preparing_count
-    for old in waiting[: max(start_count, 0)]:
+    max_starts = max_stops - len(due) - preparing_count
+    for old in waiting[: max(max_starts, 0)]:
         if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
             reschedule(draft, old, TaskState.READY, old.id)
         else:
@@ -124,27 +124,27 @@ def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
         return True
     if new.replaced_task_id and new.drained_node_id and can_start(draft, old, new):
         return True
-    return _has_no_node(draft, new) and not _waits_for_node(draft, old, new)
+    return _is_unschedulable(draft, new) and not _waits_for_node(draft, old, new)
 
 
 def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     """Return whether a task keeps running until the deadline if its replacement is unschedulable.
 
     Release 0.3.0 never waited, and maintenance scripts rely on that. So without the newer defaults,
-    a task waits only if stopping it would cause an outage not due to a placement constraint.
+    a task waits only if no task is available elsewhere, and its constraints allow another node.
     """
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # started by `docker node update`
         return False
-    if mentions_cut_off_node(new.status.Err):  # the service's other tasks may be there too
+    if mentions_cut_off_node(new.status.Err):  # the other tasks may be unreachable too
         return True
     if not draft.view.has_new_defaults:
-        return _fits_elsewhere(draft, old) and not _serves_elsewhere(draft)
+        return _fits_elsewhere(draft, old) and not _has_available_task_elsewhere(draft)
     # A constraint that only this node meets is the usual way to keep a task with its volume.
     return not find_written_source("volume", old.spec) or _fits_elsewhere(draft, old)
 
 
-def _serves_elsewhere(draft: ServiceDraft) -> bool:
+def _has_available_task_elsewhere(draft: ServiceDraft) -> bool:
     return any(draft.omitted.filled.values()) or any(
         is_available(draft, task) and not is_moving_tasks(draft.nodes.get(task.node_id))
         for task in draft.tasks
@@ -157,7 +157,7 @@ def _fits_elsewhere(draft: ServiceDraft, old: Task) -> bool:
     return any(meets_constraints(service, node) for node in others)
 
 
-def _has_no_node(draft: ServiceDraft, task: Task) -> bool:
+def _is_unschedulable(draft: ServiceDraft, task: Task) -> bool:
     """Return whether no node can run a replacement, and none is expected to.
 
     After a leader change or a daemon's restart, the scheduler refuses nodes until they reconnect.
@@ -167,11 +167,11 @@ def _has_no_node(draft: ServiceDraft, task: Task) -> bool:
     if not is_refused_by_scheduler(task):
         return False
     node_times_ns = (
-        node.meta.updated_ns + (_RECONNECT_TIMEOUT_NS if is_awaited(node) else 0)
+        node.meta.updated_ns + (_RECONNECT_TIMEOUT_NS if is_expected_to_reconnect(node) else 0)
         for node in draft.nodes.values()
         if node.spec.Availability == NodeAvailability.ACTIVE
     )
-    final_ns = max([task.meta.updated_ns, *node_times_ns]) + _SCHEDULER_DELAY_NS
-    if draft.now_ns < final_ns:
-        draft.wake_at(min(final_ns, draft.now_ns + _SCHEDULER_DELAY_NS))
-    return draft.now_ns >= final_ns
+    give_up_ns = max([task.meta.updated_ns, *node_times_ns]) + _SCHEDULER_DELAY_NS
+    if draft.now_ns < give_up_ns:
+        draft.wake_at(min(give_up_ns, draft.now_ns + _SCHEDULER_DELAY_NS))
+    return draft.now_ns >= give_up_ns

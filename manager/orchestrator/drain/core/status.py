@@ -43,7 +43,7 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
     if not is_drained:
         return DrainStatus() if node.drain is None else to_drain_status(node.drain)
     tasks = view.tasks.by(node=node.id)
-    remaining = sorted(list_remaining_tasks(node, tasks), key=_leaving_order)
+    remaining = sorted(list_remaining_tasks(node, tasks), key=_eviction_order)
     status = (
         DrainStatus(State=DrainState.STOPPING if remaining else DrainState.COMPLETE)
         if node.drain is None
@@ -58,12 +58,12 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
         Tasks=waiting,
         WaitingServices=_list_waiting_services(view, node, tasks),
         PendingTasks=[
-            _to_drain_task(task, task.status.Err) for task in _list_unplaced(view, node, tasks)
+            _to_drain_task(task, task.status.Err) for task in _list_unschedulable(view, node, tasks)
         ],
     )
 
 
-def _leaving_order(task: Task) -> tuple[bool, str, int]:
+def _eviction_order(task: Task) -> tuple[bool, str, int]:
     return not task.slot, task.service_name, task.slot
 
 
@@ -116,7 +116,7 @@ def _explain_remaining_task(view: View, node: Node, task: Task) -> str:
 
 
 def _find_newest_replacement(view: View, task: Task) -> Task | None:
-    """Return the newest later task in the slot that has failed, or is on its way to running."""
+    """Return a task's newest replacement, which may have failed or still be starting."""
     later = (
         other
         for other in view.tasks.by(slot=slot_key(task.service_id, task.slot))
@@ -157,14 +157,14 @@ def _list_waiting_services(view: View, node: Node, tasks: list[Task]) -> list[st
     )
 
 
-def _list_unplaced(view: View, node: Node, tasks: list[Task]) -> list[Task]:
-    """Return the replacements that find no node, in slots whose task has been told to stop."""
+def _list_unschedulable(view: View, node: Node, tasks: list[Task]) -> list[Task]:
+    """Return the unschedulable replacements in slots whose old task has been told to stop."""
     stopped_slots: dict[str, bool] = {}
     for task in filter(lambda task: task.slot, tasks):
         key = slot_key(task.service_id, task.slot)
         is_stopped = task.desired_state > TaskState.COMPLETE
         stopped_slots[key] = stopped_slots.get(key, True) and is_stopped
-    unplaced = (
+    unschedulable = (
         task
         for key, is_stopped in stopped_slots.items()
         for task in view.tasks.by(slot=key)
@@ -173,4 +173,4 @@ def _list_unplaced(view: View, node: Node, tasks: list[Task]) -> list[Task]:
         and task.desired_state <= TaskState.COMPLETE
         and is_refused_by_scheduler(task)
     )
-    return sorted(unplaced, key=lambda task: task.name)
+    return sorted(unschedulable, key=lambda task: task.name)

@@ -1,10 +1,10 @@
 """Canary analysis: compare the error rate and latency of the canary and the stable tasks.
 
-The canary and the stable tasks are the two sides of a rollout. Requests arrive in batches. Under
-the null hypothesis that both sides are equally good, the probability that a failed or slow request
-belongs to the canary equals the canary's fraction of the batch. A minimum effect size is modelled
-by adding assumed failures (a margin) to the stable side. At a canary weight of 100 %, the canary is
-compared with the stable side's earlier requests (the baseline), with a wider margin.
+Requests arrive in batches. Under the null hypothesis that the canary and the stable tasks perform
+equally well, the probability that a failed or slow request belongs to the canary equals the
+canary's fraction of the batch. A minimum effect size is modelled by adding assumed failures (a
+margin) to the stable count. At a canary weight of 100 %, the canary is compared with earlier
+requests to the stable tasks (the baseline), with a wider margin.
 
 Each comparison is a sequential test (`Evidence`). A `*_MAX_GAIN` constant limits how much a single
 batch can contribute to its test.
@@ -29,7 +29,7 @@ from skep.api.types.gateway import RequestCount
 _ZERO_COUNT: Final = RequestCount()
 _MIN_ERRORS: Final = 5
 _ERROR_MARGIN: Final = 0.001
-# With sticky sessions, all errors that one user causes are counted against the same side.
+# With sticky sessions, all errors that one user causes are counted against the same version.
 _STICKY_ERROR_MARGIN: Final = 0.05
 _STICKY_MAX_GAIN: Final = 1.0
 _BASELINE_ERROR_MARGIN: Final = 0.1
@@ -45,7 +45,7 @@ _MIN_BASELINE_RESPONSES: Final = 20
 
 
 class ErrorComparison:
-    """Tests whether the canary's error rate is higher than the stable side's.
+    """Tests whether the canary's error rate is higher than that of the stable tasks.
 
     Requests abandoned by the client count as errors, since a version that hangs returns no error.
     """
@@ -63,7 +63,7 @@ class ErrorComparison:
         return is_conclusive and self._canary.errors >= _MIN_ERRORS
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
-        """Add a batch in which both sides have requests."""
+        """Add a batch that has both canary and stable requests."""
         canary, stable = _count_abandoned_as_errors(canary), _count_abandoned_as_errors(stable)
         errors = canary.errors + stable.errors + self._margin * stable.requests
         self._paired_test.add(
@@ -125,7 +125,7 @@ def _compute_max_error_ratio(baseline: RequestCount) -> float:
 class LatencyComparison:
     """Tests whether the canary is much slower, at the median and at the 95th percentile.
 
-    A stable response counts as slow if it exceeds that side's percentile. A canary response counts
+    A stable response counts as slow if it exceeds the stable percentile. A canary response counts
     as slow only if it takes both twice as long and 100 ms longer, which tolerates slower nodes.
     """
 
@@ -142,7 +142,7 @@ class LatencyComparison:
         )
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
-        """Add a batch in which both sides have responses."""
+        """Add a batch that has both canary and stable responses."""
         responses, stable_responses = count_responses(canary), count_responses(stable)
         # Thresholds come from earlier batches: the test is valid only if they are fixed in advance.
         for quantile, test in self._paired_tests.items() if self._stable.requests else ():
@@ -167,8 +167,8 @@ class LatencyComparison:
             message = "no responses to compare after the warm-up yet"
             return CheckResult(name=LATENCY, state=CheckState.PENDING, message=message)
         values = {
-            f"{side}_p{quantile * 100:g}_ms": quantile_ms(count, quantile) or 0.0
-            for side, count in (("canary", self._canary), ("stable", self._stable))
+            f"{group}_p{quantile * 100:g}_ms": quantile_ms(count, quantile) or 0.0
+            for group, count in (("canary", self._canary), ("stable", self._stable))
             for quantile in _QUANTILES
         }
         evidence = max(test.value for test in (*self._paired_tests.values(), self._baseline_test))

@@ -1,7 +1,7 @@
 """The `max-failed-connections` check: fail a rollout if too many canary connections fail.
 
 Each node counts the connections that it load-balances to the tasks, and reports the counts to the
-leader. The *sides* of a rollout are its canary and stable tasks; the *share* is the canary weight.
+leader. Below, `sides` holds the ids of the canary and stable tasks; `share` is the canary weight.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _MAX_REPORT_LAG_NS: Final = 10_000_000_000
 
 
 class CountKey(NamedTuple):
-    """A node, a task, and one of the task's ports."""
+    """The key of a connection count: the reporting node, the target task, and the task's port."""
 
     node_id: str
     task_id: str
@@ -77,7 +77,7 @@ class ConnectionReports:
 
 
 class RolloutTaskIds(Struct, frozen=True, kw_only=True):
-    """The tasks of a service in a rollout, by id.
+    """The ids of a service's canary and stable tasks during a rollout.
 
     `warming_up` are canary tasks that may not have opened their ports yet.
     """
@@ -97,7 +97,7 @@ class ConnectionTotals:
         self.canary = self.stable = ConnectionCount()
         self.step_canary = self.step_stable = 0
         self.share = 0
-        self._share_changed_ns = 0
+        self._weight_changed_ns = 0
         self._last_counts: dict[CountKey, ConnectionCount] = {}
 
     def add(
@@ -105,25 +105,29 @@ class ConnectionTotals:
     ) -> None:
         """Add the connections that nodes have reported since the last call."""
         if share != self.share:
-            self.share, self._share_changed_ns = share, now_ns
+            self.share, self._weight_changed_ns = share, now_ns
             self.step_canary = self.step_stable = 0
         counts = reports.get_counts(sides.canary | sides.warming_up | sides.stable)
         increase = _compute_increase(counts, self._last_counts)
         self._last_counts |= counts
-        canary = _sum(count for key, count in increase.items() if key.task_id not in sides.stable)
-        stable = _sum(count for key, count in increase.items() if key.task_id in sides.stable)
+        canary = _sum_counts(
+            count for key, count in increase.items() if key.task_id not in sides.stable
+        )
+        stable = _sum_counts(
+            count for key, count in increase.items() if key.task_id in sides.stable
+        )
         self.canary += canary
         self.stable += stable
         # Skip the first reports of a step, which may still reflect the previous canary weight.
-        if now_ns >= self._share_changed_ns + _MAX_REPORT_LAG_NS:
+        if now_ns >= self._weight_changed_ns + _MAX_REPORT_LAG_NS:
             self.step_canary += canary.begun
             self.step_stable += stable.begun
 
 
 class ConnectionWindow:
-    """A sliding window over the connections to the canary tasks, for one state of a rollout.
+    """A sliding window over canary connections, reset whenever the rollout changes state.
 
-    A window lasts at least one analysis interval, and until it has `min_connections`. Only the
+    A window closes once it spans one analysis interval and has `min_connections`. Only the
     current and the previous window are evaluated. Each node's first report is its baseline.
     """
 
@@ -160,10 +164,10 @@ class ConnectionWindow:
             key: count for key, count in current.items() if key.port not in closed_ports
         }
         recent = _compute_increase(open_port_counts, self._previous_baseline)
-        self._recent = total = _sum(recent.values())
+        self._recent = total = _sum_counts(recent.values())
         if total.begun >= limit.min_connections and _exceeds_limit(limit, total):
             return Verdict(failure=_describe_failure(limit, total, recent))
-        window = _sum(_compute_increase(open_port_counts, self._baseline).values())
+        window = _sum_counts(_compute_increase(open_port_counts, self._baseline).values())
         if (
             window.begun >= limit.min_connections
             and now_ns >= self._window_start_ns + analysis.interval_ns
@@ -203,12 +207,15 @@ def _compute_increase(current: _Counts, before: _Counts) -> dict[CountKey, Conne
     return {key: count.since(before.get(key, ConnectionCount())) for key, count in current.items()}
 
 
-def _sum(counts: Iterable[ConnectionCount]) -> ConnectionCount:
+def _sum_counts(counts: Iterable[ConnectionCount]) -> ConnectionCount:
     return sum(counts, ConnectionCount())
 
 
 def _find_closed_ports(stable: _Counts) -> set[int]:
-    ports = {port: _sum(stable[key] for key in stable if key.port == port) for _, _, port in stable}
+    ports = {
+        port: _sum_counts(stable[key] for key in stable if key.port == port)
+        for _, _, port in stable
+    }
     return {port for port, count in ports.items() if 0 < count.begun <= count.failed}
 
 

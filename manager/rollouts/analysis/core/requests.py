@@ -5,7 +5,7 @@ limits. Requests are counted by period: a new period starts whenever the canary 
 (`Rollout.share`) changes or the rollout is resumed. The `matched_*` counts are requests that were
 routed by a header, cookie or preview host instead of by weight.
 
-The gateways report cumulative counts, which are grouped by side (canary or stable) and by period.
+The gateways report cumulative counts, grouped by period and by `Side` (canary or stable).
 An instance identifies one run of a node's proxy, whose counters start at zero.
 """
 
@@ -161,8 +161,8 @@ class RequestAnalyzer:
 
     def end_step(self) -> Verdict:
         """Return the verdict for a step whose duration has elapsed."""
-        if not self.describe_failure() and self._count_requests() < self._min_requests():
-            return Verdict(inconclusive=f"{self._min_requests()} requests to the new tasks")
+        if not self.describe_failure() and self._count_requests() < self._get_min_requests():
+            return Verdict(inconclusive=f"{self._get_min_requests()} requests to the new tasks")
         # With sticky sessions or a high canary weight, a node may never see stable requests.
         while self._unpaired_batches:
             _, unpaired = self._unpaired_batches.popitem()
@@ -172,9 +172,9 @@ class RequestAnalyzer:
         return Verdict(failure=self.describe_failure())
 
     def results(self) -> list[CheckResult]:
-        """Return the state and the metrics of each check."""
+        """Return the state and the metrics of each check, including `min-requests`."""
         results = [check.result() for check in self._iter_checks()]
-        if minimum := self._min_requests():
+        if minimum := self._get_min_requests():
             count = self._count_requests()
             results.append(
                 CheckResult(
@@ -189,7 +189,7 @@ class RequestAnalyzer:
     def _reset_comparisons(self) -> None:
         self._errors = ErrorComparison(is_sticky=is_sticky(self._labels))
         self._statuses = StatusComparison(is_sticky=is_sticky(self._labels))
-        self._latency = LatencyComparison()
+        self._latency_comparison = LatencyComparison()
 
     def _start_period(self) -> None:
         self._limits = build_limits(self._criteria)
@@ -213,7 +213,7 @@ class RequestAnalyzer:
         ]
 
     def _compare_responses(self, node_id: str, batch: RolloutRequestCounts, now_ns: int) -> None:
-        """Compare responses per node, so that a faulty node affects both sides equally."""
+        """Compare responses per node, so that a faulty node affects both versions equally."""
         if self._is_canary_only(batch):
             self._errors.add_canary_only(batch.canary, self.counter.total.stable)
             self._statuses.add_canary_only(batch.canary, self.counter.total.stable, now_ns)
@@ -232,9 +232,9 @@ class RequestAnalyzer:
         if now_ns < self._latency_due_ns or not count_responses(pending.canary):
             return
         if self._is_canary_only(pending):
-            self._latency.add_canary_only(pending.canary, self.counter.total.stable)
+            self._latency_comparison.add_canary_only(pending.canary, self.counter.total.stable)
         elif count_responses(pending.stable):
-            self._latency.add(pending.canary, pending.stable)
+            self._latency_comparison.add(pending.canary, pending.stable)
         else:
             return
         self._latency_batch, self._latency_due_ns = (
@@ -251,7 +251,7 @@ class RequestAnalyzer:
         if ERRORS in self._criteria.compared:
             yield self._errors
         if LATENCY in self._criteria.compared:
-            yield self._latency
+            yield self._latency_comparison
         if STATUSES in self._criteria.compared and self._statuses.has_data:
             yield self._statuses
         yield from self._limits
@@ -259,7 +259,7 @@ class RequestAnalyzer:
     def _list_failing_checks(self) -> list[_Check]:
         return [check for check in self._iter_checks() if check.is_failing]
 
-    def _min_requests(self) -> int:
+    def _get_min_requests(self) -> int:
         return self._criteria.min_requests if self.rollout.share else 0
 
     def _count_requests(self) -> int:

@@ -2,7 +2,7 @@
 
 A version with missing files, broken logins or a redirect loop is faulty, although it returns no
 5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as a
-scanner's, reach both sides in proportion to their weights, and so cancel out.
+scanner's, reach stable and canary tasks in proportion to their weights, and so cancel out.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _MARGINS: Final = {
     StatusClass.CLIENT_ERROR: 0.02,
 }
 """The tolerated excess rate of each status class in the canary's responses."""
-_NAMES: Final = {
+_STATUS_CLASS_NAMES: Final = {
     StatusClass.SUCCESS: "2xx",
     StatusClass.REDIRECT: "3xx",
     StatusClass.DENIED: "401/403",
@@ -35,7 +35,7 @@ _NAMES: Final = {
 _THRESHOLD: Final = 10_000.0
 """Limits the combined false positive rate of the four tests to 0.04 %."""
 _MIN_HITS: Final = 10
-# Sticky sessions need a wider margin: all errors of one misbehaving client hit the same side.
+# Sticky sessions need a wider margin: all errors of a misbehaving client count for one version.
 _STICKY_MARGIN: Final = 0.2
 _STICKY_MAX_GAIN: Final = 1.0
 _MIN_BASELINE_RESPONSES: Final = 20
@@ -67,7 +67,7 @@ class StatusComparison:
         return self._is_outage or bool(self._list_failing_classes())
 
     def add(self, canary: RequestCount, stable: RequestCount) -> None:
-        """Add a batch in which both sides have requests."""
+        """Add a batch that contains both canary and stable requests."""
         responses, stable_responses = sum(canary.statuses), sum(stable.statuses)
         if not responses or not stable_responses:
             return
@@ -101,12 +101,14 @@ class StatusComparison:
         )
 
     def result(self) -> CheckResult:
-        """Return the state of the comparison, and each side's responses by class."""
-        message = f"the new tasks answer {_describe(self._canary)}"
+        """Return the state of the comparison, with the canary and stable counts per class."""
+        message = f"the new tasks answer {_format_distribution(self._canary)}"
         if any(self._stable.statuses):
-            message += f"; the old tasks {_describe(self._stable)}"
+            message += f"; the old tasks {_format_distribution(self._stable)}"
         if failing := self._list_failing_classes():
-            message = f"too many {' and '.join(_NAMES[kind] for kind in failing)}: {message}"
+            message = (
+                f"too many {' and '.join(_STATUS_CLASS_NAMES[kind] for kind in failing)}: {message}"
+            )
         evidence = max(test.value for test in self._tests.values()) / _THRESHOLD
         values: dict[str, float] = {
             f"{side}_{kind.name.lower()}": count.count_status(kind)
@@ -128,11 +130,11 @@ class StatusComparison:
         ]
 
 
-def _describe(count: RequestCount) -> str:
+def _format_distribution(count: RequestCount) -> str:
     """Format the distribution of status classes, such as `2xx (97 %), 404 (3 %)`."""
     total = sum(count.statuses)
     return ", ".join(
         f"{name} ({100 * count.count_status(kind) / total:.3g} %)"
-        for kind, name in _NAMES.items()
+        for kind, name in _STATUS_CLASS_NAMES.items()
         if count.count_status(kind)
     )

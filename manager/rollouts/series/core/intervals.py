@@ -14,7 +14,7 @@ from skep.api.types.rollouts import RolloutSeries, SideSeries
 
 
 class Traffic(Struct, frozen=True, gc=False):
-    """Requests or connections to one side. Fractional if a report spans two intervals.
+    """Stable or canary request or connection counts; fractional if a report spans two intervals.
 
     by_weight: the part of `total` routed by weight, not by a header, cookie or preview host.
     """
@@ -42,7 +42,7 @@ class Traffic(Struct, frozen=True, gc=False):
 
 
 class Interval(Struct, gc=False):
-    """The traffic between two times. `share` is the canary weight in percent."""
+    """The traffic in one time interval. `share` is the canary weight in percent."""
 
     start_s: float
     end_s: float
@@ -66,7 +66,7 @@ def build_series(
 ) -> RolloutSeries:
     """Return one point for each interval.
 
-    rate_window_s: rates are averaged over at least this time; None if no traffic is counted.
+    rate_window_s: the minimum window over which rates are averaged; None if no traffic is counted.
     """
     stable = [interval.stable for interval in intervals]
     canary = [interval.canary for interval in intervals]
@@ -75,15 +75,17 @@ def build_series(
         Times=[round(interval.end_s, 3) for interval in intervals],
         WantedShare=[interval.share for interval in intervals],
         MeasuredShare=[
-            _compute_percent(new.by_weight, old.by_weight + new.by_weight)
-            for old, new in zip(stable, canary, strict=True)
+            _compute_percent(
+                canary_traffic.by_weight, stable_traffic.by_weight + canary_traffic.by_weight
+            )
+            for stable_traffic, canary_traffic in zip(stable, canary, strict=True)
         ],
-        Stable=_build_side(stable, _compute_rates(intervals, stable, rate_window_s)),
-        Canary=_build_side(canary, _compute_rates(intervals, canary, rate_window_s)),
+        Stable=_build_side_series(stable, _compute_rates(intervals, stable, rate_window_s)),
+        Canary=_build_side_series(canary, _compute_rates(intervals, canary, rate_window_s)),
     )
 
 
-def _build_side(side: Sequence[Traffic], rates: list[float | None]) -> SideSeries:
+def _build_side_series(side: Sequence[Traffic], rates: list[float | None]) -> SideSeries:
     return SideSeries(
         PerSecond=rates,
         ErrorPercent=[_compute_percent(traffic.errors, traffic.total) for traffic in side],

@@ -26,7 +26,7 @@ _GATEWAY_PERIOD_S: Final = 0.5
 class ReportSource(NamedTuple):
     """How nodes report traffic.
 
-    max_gap_s: the longest usual time between two reports of a node that has traffic.
+    max_gap_s: the maximum expected time between two reports from a node that has traffic.
     rate_window_s: see `build_series`.
     """
 
@@ -40,7 +40,7 @@ UNCOUNTED: Final = ReportSource("connections", 0, None)
 
 
 def build_connection_source(heartbeat_period_s: float) -> ReportSource:
-    """Return the source for connection counts, which heartbeats carry.
+    """Return the report source for connection counts, which are sent with heartbeats.
 
     The counts have 2 s of jitter, so rates are averaged over a longer window.
     """
@@ -50,8 +50,8 @@ def build_connection_source(heartbeat_period_s: float) -> ReportSource:
 class SeriesRecorder:
     """Records the time series of one revision's rollout. `now_s` must never decrease.
 
-    is_inherited: the rollout began under another leader, so the first report of each node covers
-    an unknown time.
+    is_inherited: the rollout began under another leader, so each node's first report covers a
+    period of unknown length.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class SeriesRecorder:
         skipped_periods = 2 if is_inherited else 0 if source is REQUESTS else 1
         self._open = Interval(now_s + skipped_periods * source.max_gap_s, inf)
         self._intervals = [self._open]
-        self._settled_s = now_s
+        self._complete_until_s = now_s
         self._last_reports: dict[str, Interval] = {}
         self._steady_rates: dict[str, float] = {}
 
@@ -75,14 +75,14 @@ class SeriesRecorder:
             stable = canary = Traffic()
         duration_s = self._estimate_duration_s(node_id, stable.total + canary.total, now_s)
         report = self._last_reports[node_id] = Interval(now_s - duration_s, now_s, stable, canary)
-        self._spread(report, now_s)
+        self._apportion(report, now_s)
 
     def sample(self, share: int, now_s: float) -> float:
         """Close the interval if it is due or `share` changed; return the delay to the next call."""
         if share != self._open.share or now_s >= self._open.start_s + SAMPLE_INTERVAL_S:
             self._close_interval(now_s)
         self._open.share = share
-        self._settled_s = now_s - self.source.max_gap_s
+        self._complete_until_s = now_s - self.source.max_gap_s
         return min(self._open.start_s + SAMPLE_INTERVAL_S - now_s, SAMPLE_INTERVAL_S)
 
     def finish(self, now_s: float) -> None:
@@ -90,15 +90,17 @@ class SeriesRecorder:
         for report in self._last_reports.values():
             if now_s - report.end_s <= self.source.max_gap_s:
                 end_s = report.end_s + report.duration_s
-                self._spread(replace(report, start_s=report.end_s, end_s=end_s), now_s)
+                self._apportion(replace(report, start_s=report.end_s, end_s=end_s), now_s)
         self._close_interval(now_s)
-        self._settled_s = now_s
+        self._complete_until_s = now_s
         self._last_reports.clear()
         self._steady_rates.clear()
 
     def to_api(self) -> RolloutSeries:
-        """Return the points that all nodes have reported."""
-        settled = [interval for interval in self._intervals if interval.end_s <= self._settled_s]
+        """Return the series up to the last interval that every node has had time to report."""
+        settled = [
+            interval for interval in self._intervals if interval.end_s <= self._complete_until_s
+        ]
         return build_series(self.source.unit, settled, self.source.rate_window_s)
 
     def _estimate_duration_s(self, node_id: str, count: float, now_s: float) -> float:
@@ -112,12 +114,12 @@ class SeriesRecorder:
         if gap_s <= self.source.max_gap_s:
             self._steady_rates[node_id] = count / gap_s
             return gap_s
-        # A silent gateway was either idle, or cut off and has a backlog. Estimate the covered time
-        # from its last steady rate.
+        # After a long gap, the gateway was either idle, or disconnected and now reports a backlog.
+        # Estimate the covered time from its last steady rate.
         rate = self._steady_rates.pop(node_id, 0)
         return min(max(count / rate if rate else 0, _GATEWAY_PERIOD_S), gap_s)
 
-    def _spread(self, report: Interval, now_s: float) -> None:
+    def _apportion(self, report: Interval, now_s: float) -> None:
         for interval in reversed(self._intervals):
             if interval.end_s <= report.start_s:
                 break

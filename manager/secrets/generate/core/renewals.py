@@ -11,7 +11,7 @@ from manager.reporting.finding import FindingSubject
 from manager.secrets.core.usage import list_services_using
 from manager.secrets.generate.core.settings import is_generated, parse_settings
 from manager.state.core.query import View
-from manager.state.core.secret_references import uses_any
+from manager.state.core.secret_references import references_any
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
@@ -51,11 +51,11 @@ def describe_renewal_blocker(view: View | Transaction, secret: Secret) -> str:
     for service in list_services_using(view, {secret.id, *older_ids}):
         if service.job is not None:
             continue
-        if uses_any(service.spec.TaskTemplate, older_ids):
+        if references_any(service.spec.TaskTemplate, older_ids):
             return f"service {service.spec.Name} uses an older version"
         if _is_rotating(view, service, older_ids):
             return f"service {service.spec.Name} has not completed the last rotation"
-        if _is_paused(view, service) and uses_any(service.spec.TaskTemplate, {secret.id}):
+        if _is_paused(view, service) and references_any(service.spec.TaskTemplate, {secret.id}):
             return f"the update of service {service.spec.Name} is paused"
     return ""
 
@@ -83,7 +83,7 @@ def _is_rotating(view: View | Transaction, service: Service, older_ids: Set[str]
     # Check the previous spec too: an update can still fail after it has stopped all old tasks.
     if service.previous_spec is not None and has_unfinished_update(service):
         specs.append(service.previous_spec.TaskTemplate)
-    return any(uses_any(spec, older_ids) for spec in specs)
+    return any(references_any(spec, older_ids) for spec in specs)
 
 
 def _is_paused(view: View | Transaction, service: Service) -> bool:

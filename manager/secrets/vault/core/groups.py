@@ -1,4 +1,4 @@
-"""Group the synced secrets that one request reads, and schedule the requests."""
+"""Group the synced secrets that share one Vault request, and schedule the requests."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def find_members(state: View | Transaction, group: SyncGroup) -> dict[str, Vault
     """Return the settings of a group's secrets, by name."""
     candidates = filter(is_current_synced, state.secrets.by(label=VAULT_PATH.name))
     parsed = ((secret.spec.Name, *parse_member(secret)) for secret in candidates)
-    return {name: source for name, own_group, source in parsed if own_group == group}
+    return {name: source for name, member_group, source in parsed if member_group == group}
 
 
 def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> list[Secret]:
@@ -65,10 +65,10 @@ def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> 
         if record.number > target.records[-1].number
     )
     siblings = []
-    for other in sorted(find_members(tx, parse_member(current)[0]).keys() - {name}):
+    for sibling_name in sorted(find_members(tx, parse_member(current)[0]).keys() - {name}):
         earlier = {
             record.number: version
-            for version in list_versions(tx.secrets, other)
+            for version in list_versions(tx.secrets, sibling_name)
             for record in version.records
             if record.created_ns < replaced_ns
         }
@@ -79,14 +79,14 @@ def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> 
 
 def has_same_value(stored: SecretSpec, new: SecretSpec) -> bool:
     """Return whether two specs select the same Vault value on behalf of the same stack."""
-    return _select_value(stored) == _select_value(new)
+    return _get_value_key(stored) == _get_value_key(new)
 
 
 def compute_first_read_s(group: SyncGroup, now_s: float, interval_s: float) -> float:
     """Return the time of a group's first read, with jitter to spread the load."""
     fraction = zlib.crc32("\0".join(group).encode()) / 2**32
     delay_s = fraction * min(interval_s * _PERIOD_FRACTION, _MAX_FIRST_DELAY_S)
-    return _round_down(now_s + delay_s, interval_s)
+    return _round_down_to_tick(now_s + delay_s, interval_s)
 
 
 def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> float:
@@ -94,15 +94,15 @@ def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> f
     period_s = interval_s * _PERIOD_FRACTION
     if failures:
         return started_s + min(period_s, _BACKOFF.delay_s(failures))
-    return _round_down(started_s + period_s, interval_s)
+    return _round_down_to_tick(started_s + period_s, interval_s)
 
 
-def _round_down(time_s: float, interval_s: float) -> float:
+def _round_down_to_tick(time_s: float, interval_s: float) -> float:
     """Round a time down to a tick, so that reads share a wake-up. This halves their CPU time."""
     tick_s = min(interval_s / _TICKS_PER_INTERVAL, _MAX_TICK_S)
     return time_s // tick_s * tick_s
 
 
-def _select_value(spec: SecretSpec) -> tuple[str, ...]:
+def _get_value_key(spec: SecretSpec) -> tuple[str, ...]:
     group, source = parse_member(Secret(id="", spec=spec))
     return group.stack, source.path, source.field, source.template

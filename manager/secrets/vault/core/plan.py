@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES, check_secret_spec
 from manager.state.core.query import View
 from manager.state.objects.secret import Secret
-from manager.state.queries.secret_versions import find_rolled_back, get_number
+from manager.state.queries.secret_versions import find_rolled_back_version, get_number
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.secrets import SecretSpec
 from skep.vault.core.sources import VaultSource
@@ -79,7 +79,7 @@ def plan_sync(
         if hmac.compare_digest(data, secret.spec.Data):
             continue
         values[name] = data
-        rolled_back = find_rolled_back(view.secrets, secret) if keeps_rollbacks else None
+        rolled_back = find_rolled_back_version(view.secrets, secret) if keeps_rollbacks else None
         if rolled_back is not None and hmac.compare_digest(data, rolled_back.spec.Data):
             number = get_number(view.secrets, rolled_back)
             rollbacks[name] = f"version {number} was rolled back, but Vault still has its value"

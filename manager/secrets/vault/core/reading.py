@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
-from skep.vault.core.expiry import find_lifetime_s, find_rotation_s, is_stored
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_stored
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.values import read_fields
 
@@ -44,7 +44,7 @@ class FieldSource(Protocol):
 
 def to_reading(response: VaultResponse, epoch_s: float) -> VaultReading:
     """Return the reading for a response without a lease."""
-    reread_s = find_rotation_s(response, epoch_s)
+    reread_s = find_rotation_delay_s(response, epoch_s)
     if reread_s is None and (lifetime_s := find_lifetime_s(response, (), epoch_s) or 0) > 0:
         reread_s = max(lifetime_s * _REREAD_LIFETIME_FRACTION, _MIN_REREAD_S)
     return VaultReading(read_fields(response), is_stored(response), reread_s or math.inf)

@@ -22,12 +22,12 @@ _RESERVED_LABEL_PREFIXES: Final = (
 
 
 def get_listed_names(scope: AccessScope, kind: ListedKind) -> list[str]:
-    """Return the names of the objects outside a scope that it may use."""
+    """Return a scope's allow-list: the names of external objects that the scope may use."""
     names: list[str] = getattr(scope, f"{kind.capitalize()}s")
     return names
 
 
-def may_refer(scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str) -> bool:
+def may_reference(scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str) -> bool:
     """Return whether a stack's scope owns or lists an object; True if the stack has no scope."""
     scope = scopes.by_stack.get(stack)
     return (
@@ -40,16 +40,16 @@ def may_refer(scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner
 def check_reference(
     scopes: ScopeIndex, stack: str, kind: ListedKind, name: str, owner: str
 ) -> None:
-    """Refuse an object that the scope of a stack may not use. Errors: PermissionDenied."""
-    if not may_refer(scopes, stack, kind, name, owner):
+    """Reject a reference that a stack's scope does not allow. Errors: PermissionDenied."""
+    if not may_reference(scopes, stack, kind, name, owner):
         raise PermissionDenied(
             f"the stack {stack} lacks the right 'use {kind}' on {name}, which its scope neither "
             f"owns nor lists in '{kind}s'"
         )
 
 
-def check_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
-    """Refuse a new object with a name that a scope lists. Errors: PermissionDenied."""
+def check_name_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None:
+    """Reject a new object whose name is on any scope's allow-list. Errors: PermissionDenied."""
     names = (
         listed for scope in scopes.by_name.values() for listed in get_listed_names(scope, kind)
     )

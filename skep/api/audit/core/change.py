@@ -1,4 +1,4 @@
-"""Describe a change for its record, from an object's state before and after it.
+"""Describe a change for an audit record by comparing an object's old and new state.
 
 Only the paths of changed fields are logged, never their values, so a new field needs no rule.
 References are the only values logged, and each kind is selected explicitly.
@@ -18,16 +18,16 @@ CHANGE_KEYS: Final = ("changed", "references_added", "references_removed", "enti
 """The keys of the list-valued details that describe a change."""
 
 
-def name_references(kind: str, names: Iterable[object]) -> set[str]:
+def format_references(kind: str, names: Iterable[object]) -> set[str]:
     """Return `kind:name` references, skipping empty names."""
     return {f"{kind}:{name}" for name in names if name}
 
 
-def name_entitlements(requirements: Iterable[Requirement]) -> frozenset[str]:
+def list_entitlement_names(requirements: Iterable[Requirement]) -> frozenset[str]:
     """Return the names of the required entitlements, with `admin` for admin-only fields."""
     return frozenset(
-        "socket" if needed.socket is not None else str(needed.entitlement or "admin")
-        for needed in requirements
+        "socket" if requirement.socket is not None else str(requirement.entitlement or "admin")
+        for requirement in requirements
     )
 
 
@@ -63,7 +63,7 @@ def summarize_changes(
     lists: dict[str, list[str]] = {key: [] for key in CHANGE_KEYS}
     revision = 0
     for change in own:
-        _extend(lists, change, "")
+        _append_change(lists, change, "")
         revision = change.revision or revision
     for change in others:
         if stack and change.stack not in {"", stack}:
@@ -72,13 +72,13 @@ def summarize_changes(
         subject = f"{change.kind} {change.name}".strip()
         if change.sign:
             lists["changed"].append(change.sign + subject)
-        _extend(lists, change, f"{subject}: ")
+        _append_change(lists, change, f"{subject}: ")
     lists["entitlements"].sort()
     details: dict[str, Detail] = {key: [*dict.fromkeys(v)] for key, v in lists.items() if v}
     return details | ({"revision": revision} if revision else {})
 
 
-def _extend(lists: dict[str, list[str]], change: ObjectChange, prefix: str) -> None:
+def _append_change(lists: dict[str, list[str]], change: ObjectChange, prefix: str) -> None:
     lists["changed"] += _with_prefix(prefix, change.paths)
     lists["references_added"] += _with_prefix(prefix, change.added)
     lists["references_removed"] += _with_prefix(prefix, change.removed)

@@ -33,7 +33,7 @@ from skep.api.types.audit import AuditRecord
 from skep.process.times import SECOND_NS, to_api_time
 
 _PLAIN_READS: Final = frozenset({"list", "inspect", "watch", "use"})
-_GRPC: Final = Server.BUILDKIT | Server.BUILD_CLIENT
+_GRPC_SERVERS: Final = Server.BUILDKIT | Server.BUILD_CLIENT
 _RECORDED_GRPC_CALLS: Final = frozenset(
     {"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"}
 )
@@ -75,7 +75,7 @@ def is_recorded(request: AccessRequest) -> bool:
     """Return whether an allowed request is recorded. A refused one always is."""
     operation = request.operation
     name = operation.name
-    if get_verb(request) in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC:
+    if get_verb(request) in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC_SERVERS:
         return name in _RECORDED_GRPC_CALLS
     return True
 
@@ -86,7 +86,7 @@ def changes_settings(operation: Operation) -> bool:
     return operation.action in {"create", "update"} and not is_membership
 
 
-def get_opening_result(operation: Operation) -> AccessResult | None:
+def get_start_result(operation: Operation) -> AccessResult | None:
     """Return the result to record before a stream sends data; None if only its end is recorded."""
     if operation.transfer is Transfer.HIJACK:
         return AccessResult.STARTED
@@ -95,12 +95,12 @@ def get_opening_result(operation: Operation) -> AccessResult | None:
 
 def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
     """Return whether to record a request's end. A read gets a second record only if it failed."""
-    is_broken = result not in {AccessResult.SUCCEEDED, AccessResult.CANCELLED}
-    return opening is not AccessResult.SUCCEEDED or is_broken
+    has_failed = result not in {AccessResult.SUCCEEDED, AccessResult.CANCELLED}
+    return opening is not AccessResult.SUCCEEDED or has_failed
 
 
 def is_refusal(operation: Operation, result: AccessResult) -> bool:
-    """Return whether a client without rights could flood the log with records like this one."""
+    """Return whether a record goes to the refusal log, which unauthorized clients can flood."""
     needs_no_rights = operation.reach in {Reach.PUBLIC, Reach.SELF}
     return result is AccessResult.REFUSED or (
         needs_no_rights and result is not AccessResult.SUCCEEDED
@@ -116,21 +116,23 @@ def format_time(time_ns: int) -> str:
 def build_record(
     request: AccessRequest, known: AuditAnnotations, outcome: Outcome, node: str, time_ns: int
 ) -> AuditRecord:
-    """Return the record of a request with these annotations."""
+    """Build the audit record of a request from its annotations and outcome."""
     operation, principal = request.operation, request.principal
     owned = known.owned or OwnedObject("")
     name = known.name or owned.name or request.target
     name = name or find_requested_name(operation, known.exchange)
     stack = known.stack or _find_stack(request, known, name)
-    own: list[ObjectChange] = []
-    others: list[ObjectChange] = []
+    target_changes: list[ObjectChange] = []
+    other_changes: list[ObjectChange] = []
     for change in known.changes:
-        (own if _is_target_change(change, request, owned, name) else others).append(change)
-    if own and own[0].name and not (known.name or owned.name):
-        name, owned = own[0].name, OwnedObject(stack, own[0].id)
+        (
+            target_changes if _is_target_change(change, request, owned, name) else other_changes
+        ).append(change)
+    if target_changes and target_changes[0].name and not (known.name or owned.name):
+        name, owned = target_changes[0].name, OwnedObject(stack, target_changes[0].id)
     # The changes come last, because scripts match the start of the DETAILS column.
     details = list_details(operation, known.exchange) | known.details
-    details |= summarize_changes(own, others, stack)
+    details |= summarize_changes(target_changes, other_changes, stack)
     return AuditRecord(
         ID=known.request_id,
         Time=format_time(time_ns),
@@ -271,7 +273,7 @@ def classify_outcome(
 
 
 def find_created_reference(exchange: Exchange) -> str:
-    """Return the id, or else the name, in the response to a create; "" if it has neither."""
+    """Return the new object's id or name from a create response; "" if it has neither."""
     response = _decode(exchange.response) if exchange.status == HTTPStatus.CREATED else _Response()
     return response.Id or response.ID or response.Name
 

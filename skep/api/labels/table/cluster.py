@@ -6,7 +6,7 @@ from typing import Final
 
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.table.privileges import IDENTITY
-from skep.api.labels.value_types import CONTENT_NAME, duration, or_off, text
+from skep.api.labels.value_types import SECRET_OR_CONFIG, duration, or_off, text
 
 ACME_SETTINGS: Final = Topic("ACME settings", "gateway.md#https", "skep.acme.")
 JOIN_TOKENS: Final = Topic("join tokens that expire", "swarm.md#join-tokens-that-expire")
@@ -42,7 +42,7 @@ ACME_EMAIL: Final = Label(
 )
 ACME_CA: Final = Label(
     name="skep.acme.ca",
-    type=CONTENT_NAME,
+    type=SECRET_OR_CONFIG,
     topic=ACME_SETTINGS,
     since="0.3.0",
     scopes=(LabelScope.SWARM,),

@@ -12,8 +12,8 @@ from msgspec.structs import replace
 
 from skep.api.labels.row import Access, Label, Need, Topic, needs_label
 from skep.api.labels.value_types import (
-    CONTENT_NAME,
     MAX_PORT,
+    SECRET_OR_CONFIG,
     ValueType,
     choice,
     duration,
@@ -88,7 +88,7 @@ def _parse_certificate_secrets(text: str) -> tuple[str, ...]:
     """Return the names of the secrets with the certificate and its key; none for ACME."""
     if text.lower() == ACME:
         return ()
-    names = tuple(dict.fromkeys(CONTENT_NAME.parse(name.strip()) for name in text.split(",")))
+    names = tuple(dict.fromkeys(SECRET_OR_CONFIG.parse(name.strip()) for name in text.split(",")))
     if len(names) > 2:
         raise ValueError
     return names

@@ -28,7 +28,7 @@ _ADDRESS: Final = (
     r"(?:\[(?P<bracketed>[^\]]+)\]|(?P<plain>[0-9./]+))"
     r"(?::(?P<port>[1-9][0-9]{0,4})(?:/(?P<protocol>tcp|udp|sctp))?)?"
 )
-_ROTATION: Final = duration(minimum="5s", example="15m or 2d")
+_ROTATION_INTERVAL: Final = duration(minimum="5s", example="15m or 2d")
 
 
 class PortAddress(NamedTuple):
@@ -60,8 +60,8 @@ def _parse_address(text: str) -> PortAddress:
     return PortAddress(subnet, int(entry["port"] or 0), entry["protocol"] or "")
 
 
-def _convert_to_one_unit(text: str) -> str:
-    """Write a duration as whole hours, minutes or seconds; return "" if that is impossible."""
+def _respell_duration(text: str) -> str:
+    """Format a duration as whole hours, minutes or seconds; return "" if that is impossible."""
     duration_ns = parse_duration(text) or 0
     for unit, unit_s in (("h", 3600), ("m", 60), ("s", 1)):
         count, rest_ns = divmod(duration_ns, unit_s * 10**9)
@@ -70,7 +70,7 @@ def _convert_to_one_unit(text: str) -> str:
     return ""
 
 
-def _may_be_on_ingress(spec: ServiceSpec) -> bool:
+def _may_use_ingress(spec: ServiceSpec) -> bool:
     ports = spec.EndpointSpec.Ports if spec.EndpointSpec else []
     has_hosts = HTTP_HOST.is_set(spec.Labels) or HTTP_PREVIEW_HOST.is_set(spec.Labels)
     return has_hosts or any(port.PublishMode != PublishMode.HOST for port in ports)
@@ -78,7 +78,7 @@ def _may_be_on_ingress(spec: ServiceSpec) -> bool:
 
 _NEEDS_INGRESS: Final = Need(
     f"a port that is published through the routing mesh (--publish), or {HTTP_HOST}",
-    is_met_by_service=_may_be_on_ingress,
+    is_met_by_service=_may_use_ingress,
     is_required=False,
 )
 INGRESS_POLICY: Final = Label(
@@ -124,7 +124,7 @@ PUBLISH_ADDRESS: Final = Label(
     is_raw=True,
     help="Publishes the ports only on these addresses or subnets of each node.",
 )
-EARLY_NAMES: Final = Label(
+DNS_EARLY: Final = Label(
     name="skep.dns.early",
     type=AUTO,
     topic=NAMES,
@@ -137,9 +137,9 @@ EARLY_NAMES: Final = Label(
 OVERLAY_KEY_ROTATION: Final = Label(
     name="skep.overlay.key-rotation",
     type=replace(
-        _ROTATION,
-        parse=lambda text: _ROTATION.parse(match("[0-9]{1,6}[smh]", text)[0]),
-        respell=_convert_to_one_unit,
+        _ROTATION_INTERVAL,
+        parse=lambda text: _ROTATION_INTERVAL.parse(match("[0-9]{1,6}[smh]", text)[0]),
+        respell=_respell_duration,
     ),
     topic=OVERLAYS,
     since="0.1.0",

@@ -39,7 +39,7 @@ ROLLOUTS: Final = Topic("rollouts", "rollouts.md", "skep.rollout.")
 NOTIFICATIONS: Final = Topic("notifications", "rollouts.md#notifications")
 
 FULL_SHARE: Final = 100
-# Sentinel canary counts: proportional to the canary weight, and a full set of replicas.
+# Sentinel canary counts: `match` is proportional to the canary weight; `full` is all replicas.
 MATCH_SHARE, FULL_SET = 0, -1
 ERRORS, LATENCY, STATUSES = "errors", "latency", "statuses"
 STICKY_COOKIE: Final = RequestField(name="skep-rollout", is_cookie=True)
@@ -49,11 +49,11 @@ _MIN_CONNECTIONS: Final = 20
 _MAX_PERCENTILES: Final = 100
 _FIELD_NAME: Final = r"[A-Za-z0-9_.-]{1,100}"
 _SEPARATORS: Final = "-_/ "
-_OFF: Final = "off false no none"
+_STORED_OFF_WORDS: Final = "off false no none"
 
 
 class Strategy(StrEnum):
-    """The way to replace tasks."""
+    """The strategy by which an update replaces tasks."""
 
     ROLLING = "rolling"
     CANARY = "canary"
@@ -89,7 +89,7 @@ def _parse_step(value: str) -> tuple[int, int | None]:
     return int(step[1]), hold_ns
 
 
-def _parse_canaries(value: str) -> int:
+def _parse_canary_count(value: str) -> int:
     if value.lower() in ("match", "full"):
         return MATCH_SHARE if value.lower() == "match" else FULL_SET
     return integer(1, MAX_COUNT).parse(match("[0-9]+", value)[0][:9])
@@ -155,7 +155,7 @@ def _parse_latency_limit(value: str) -> LatencyLimit:
 
 _FIELD_HINT: Final = "NAME or NAME=VALUE, with a value of up to 200 ASCII characters on one line"
 _RESUME: Final = choice(("manual", "auto"), ignores=_SEPARATORS)
-_COMPARED: Final = ValueType(
+_METRIC_LIST: Final = ValueType(
     "list",
     "errors, latency, statuses, or several with commas",
     _parse_metrics,
@@ -188,7 +188,7 @@ def _unless_rolling(need: Need) -> Need:
 
 
 # Releases 0.3.0 and 0.4.0 accept these HTTP labels without a strategy, so its absence only warns.
-_NEEDS_ROUTED_ROLLOUT: Final = (
+_NEEDS_HTTP_ROLLOUT: Final = (
     needs_label(HTTP_TARGET_PORT, "so that the gateway sees the requests"),
     replace(NEEDS_STRATEGY, is_required=False),
 )
@@ -207,7 +207,7 @@ ROLLOUT_STEPS: Final = Label(
 ROLLOUT_REPLICAS: Final = Label(
     name="skep.rollout.replicas",
     type=ValueType(
-        "integer", "match, full or a positive number", _parse_canaries, 0, ("match", "full")
+        "integer", "match, full or a positive number", _parse_canary_count, 0, ("match", "full")
     ),
     topic=ROLLOUTS,
     since="0.2.0",
@@ -254,7 +254,7 @@ ROLLOUT_HEADER: Final = Label[RequestField | None](
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="Requests with this header go to the new tasks. `NAME` alone matches any value.",
 )
 ROLLOUT_COOKIE: Final = Label[RequestField | None](
@@ -263,7 +263,7 @@ ROLLOUT_COOKIE: Final = Label[RequestField | None](
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="Requests with this cookie go to the new tasks. `NAME` alone matches any value.",
 )
 ROLLOUT_STICKY: Final = Label(
@@ -280,28 +280,33 @@ ROLLOUT_STICKY: Final = Label(
     since="0.3.0",
     access=Access.USER,
     default="false",
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="Keeps each user on one version, by a cookie of Skep or by your own cookie or header.",
 )
 ROLLOUT_COMPARE: Final = Label(
     name="skep.rollout.compare",
-    type=replace(or_off(_COMPARED, frozenset[str](), _OFF), respell=respell_switch("on", "off")),
+    type=replace(
+        or_off(_METRIC_LIST, frozenset[str](), _STORED_OFF_WORDS),
+        respell=respell_switch("on", "off"),
+    ),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
     default="errors,latency,statuses",
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="The metrics on which the new tasks are compared with the old ones.",
 )
 ROLLOUT_MAX_ERRORS: Final = Label(
     name="skep.rollout.max-errors",
     type=or_off(
-        ValueType("percentage", "a percentage such as 1% or 0.5%", _parse_percent, 0.0), None, _OFF
+        ValueType("percentage", "a percentage such as 1% or 0.5%", _parse_percent, 0.0),
+        None,
+        _STORED_OFF_WORDS,
     ),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="The percentage of requests to the new tasks that may fail.",
 )
 ROLLOUT_MAX_LATENCY: Final = Label[tuple[LatencyLimit, ...]](
@@ -309,33 +314,33 @@ ROLLOUT_MAX_LATENCY: Final = Label[tuple[LatencyLimit, ...]](
     type=or_off(
         sequence("a percentile and up to 30s, such as p99:500ms", _parse_latency_limits),
         (),
-        _OFF,
+        _STORED_OFF_WORDS,
     ),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="Limits on percentiles of the new tasks' latency, such as `p50:100ms,p99:1s`.",
 )
 ROLLOUT_MIN_REQUESTS: Final = Label(
     name="skep.rollout.min-requests",
-    type=or_off(integer(0, MAX_COUNT, "a number such as 100"), 0, _OFF),
+    type=or_off(integer(0, MAX_COUNT, "a number such as 100"), 0, _STORED_OFF_WORDS),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
     default="20",
-    needs=_NEEDS_ROUTED_ROLLOUT,
+    needs=_NEEDS_HTTP_ROLLOUT,
     help="How many requests the new tasks need before a timed step or the bake time ends.",
 )
 ROLLOUT_WARM_UP: Final = Label(
     name="skep.rollout.warm-up",
-    type=or_off(duration(), 0, _OFF),
+    type=or_off(duration(), 0, _STORED_OFF_WORDS),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
     default="10s",
     needs=(
-        *_NEEDS_ROUTED_ROLLOUT,
+        *_NEEDS_HTTP_ROLLOUT,
         Need(
             f"{ROLLOUT_MAX_LATENCY}, or {LATENCY} in {ROLLOUT_COMPARE}",
             lambda labels: (
@@ -469,7 +474,7 @@ ROLLOUT_SMOKE: Final = Label(
 # An empty value counts as no label, because `skep cluster label` cannot remove labels.
 NOTIFY: Final = Label(
     name="skep.rollout.notify",
-    type=or_off(replace(URL, hint="an address such as https://host/path"), "", _OFF),
+    type=or_off(replace(URL, hint="an address such as https://host/path"), "", _STORED_OFF_WORDS),
     topic=NOTIFICATIONS,
     since="0.3.0",
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),

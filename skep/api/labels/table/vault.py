@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
-from skep.api.labels.value_types import CONTENT_NAME, choice, duration, text
+from skep.api.labels.value_types import SECRET_OR_CONFIG, choice, duration, text
 
 VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
 
@@ -49,7 +49,7 @@ VAULT_ADDRESS: Final = Label(
 _NEEDS_ADDRESS: Final = needs_label(VAULT_ADDRESS, is_required=False)
 VAULT_CA: Final = Label(
     name="skep.vault.ca",
-    type=CONTENT_NAME,
+    type=SECRET_OR_CONFIG,
     topic=VAULT,
     since="0.3.0",
     scopes=(LabelScope.SWARM,),

@@ -30,7 +30,7 @@ class OutboundResponse:
     """A response with its body, or the start of the body.
 
     headers:    a case-insensitive mapping.
-    is_relayed: the request went to a proxy without TLS, so the proxy could write the response.
+    is_relayed: the request used plain HTTP through a proxy, which may have written the response.
     """
 
     status: int
@@ -57,8 +57,8 @@ def is_from_proxy(response: OutboundResponse) -> bool:
 def is_foreign(response: OutboundResponse, *, has_own_format: bool | None = None) -> bool:
     """Return whether something other than the server wrote a response.
 
-    has_own_format: whether the body is a message of the server's protocol. None if there is no
-    protocol, as for a webhook: then a response is the server's unless it looks like a proxy's.
+    has_own_format: whether the body has the format that the server's protocol requires. Pass None
+    if no format is expected, as for a webhook; only a proxy's typical error pages are then foreign.
     """
     if is_from_proxy(response):
         return True

@@ -38,7 +38,7 @@ from skep.api.plugins.authorization.core.messages import (
     has_ports,
     may_show_response,
     prepare_request_body,
-    select_headers,
+    redact_headers,
 )
 from skep.api.plugins.client import PluginClient
 from skep.api.plugins.discovery import PluginDirectories, PluginError
@@ -68,7 +68,7 @@ class PluginFailed(SkepError):
 
 
 class PluginChain:
-    """An ASGI application that asks the plugins in order, before and after `app`."""
+    """An ASGI application that calls the plugins in order, before and after `app`."""
 
     def __init__(
         self,
@@ -92,30 +92,32 @@ class PluginChain:
         operation = None if match is None else match[0]
         body = b""
         if operation is None or operation.name not in UPLOADS:
-            # This refuses forms too: plugins would not see the parameters in them.
+            # This also rejects form bodies, whose parameters the plugins would not see.
             body = await read_json(Request(scope, receive), has_ports=has_ports(operation))
             receive = replay_body(body, receive)
-        request = await self._describe_request(scope, operation, body)
-        await self._ask(scope, _REQUEST_METHOD, request)
+        request = await self._build_request(scope, operation, body)
+        await self._authorize(scope, _REQUEST_METHOD, request)
 
-        async def ask_about_response() -> None:
-            await self._ask(scope, _RESPONSE_METHOD, _add_response(request, operation, response))
+        async def authorize_response() -> None:
+            await self._authorize(
+                scope, _RESPONSE_METHOD, _add_response(request, operation, response)
+            )
 
-        response = HeldResponse(send, ask_about_response)
+        response = HeldResponse(send, authorize_response)
         try:
             await response.serve(self._app, scope, receive)
         except SkepError as error:
             if not response.is_stream:
-                with suppress(SkepError):  # plugins learn of the error, but cannot change it
+                with suppress(SkepError):  # notify the plugins, but ignore their decision
                     await self._call(
                         _RESPONSE_METHOD, replace(request, ResponseStatusCode=error.http)
                     )
             raise
         if not response.is_stream:
-            await ask_about_response()
+            await authorize_response()
         await response.release()
 
-    async def _describe_request(
+    async def _build_request(
         self, scope: Scope, operation: Operation | None, body: bytes
     ) -> AuthorizationRequest:
         if len(body) > INLINE_LIMIT_BYTES:
@@ -135,7 +137,7 @@ class PluginChain:
                 scope.get("raw_path"), version, scope["path"], scope["query_string"]
             ),
             RequestBody=body,
-            RequestHeaders=select_headers(scope["headers"]),
+            RequestHeaders=redact_headers(scope["headers"]),
             RequestPeerCertificates=[pem] if certificate and user else [],
         )
 
@@ -145,7 +147,7 @@ class PluginChain:
         except Unauthenticated:
             return ""
 
-    async def _ask(self, scope: Scope, method: str, request: AuthorizationRequest) -> None:
+    async def _authorize(self, scope: Scope, method: str, request: AuthorizationRequest) -> None:
         """Check that all plugins allow the request; otherwise record the refusal and raise it."""
         try:
             await self._call(method, request)
@@ -169,12 +171,14 @@ class PluginChain:
 def _add_response(
     request: AuthorizationRequest, operation: Operation | None, response: HeldResponse
 ) -> AuthorizationRequest:
-    headers = select_headers(response.headers)
+    headers = redact_headers(response.headers)
     is_json = is_json_type(headers.get("Content-Type", ""))
-    is_shown = is_json and may_show_response(operation) and len(response.body) <= MAX_HELD_BYTES
+    includes_body = (
+        is_json and may_show_response(operation) and len(response.body) <= MAX_HELD_BYTES
+    )
     return replace(
         request,
         ResponseStatusCode=response.status,
         ResponseHeaders=headers,
-        ResponseBody=response.body if is_shown else b"",
+        ResponseBody=response.body if includes_body else b"",
     )

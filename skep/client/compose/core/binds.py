@@ -1,7 +1,7 @@
 """Convert a project's bind mounts so that they work on nodes that lack the client's files.
 
     an absolute path                    a path on the node; the short syntax creates it
-    a missing or empty folder           created on the node, in the stack's own directory
+    a missing or empty directory        created on the node, in the stack's own directory
     small files that tasks only read    configs and secrets; a tmpfs masks the image's directory
     anything else                       must exist on the node; reported as a hazard
 
@@ -47,11 +47,11 @@ def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Sec
 class BindPlacer:
     """Converts the bind mounts of one model to node paths, configs and secrets.
 
-    directory:  the project's folder on the client.
+    directory:  the project directory on the client.
     stored:     the project settings that earlier deploys have stored.
     trees:      the local contents of each bind source from `iterate_local_binds`.
-    vacant:     the sources in the home folder that are missing or empty.
-    contents:   receives the data of each new definition's `file`.
+    vacant:     the bind sources under the home directory that are missing or empty.
+    contents:   output; the data of each generated config or secret, keyed by its `file` value.
     """
 
     namespace: Namespace
@@ -78,24 +78,24 @@ class BindPlacer:
         """Rewrite the model's bind mounts in place, adding secrets and configs as needed."""
         model = self.namespace.model
         for key, volume in model.get("volumes", {}).items():
-            model["volumes"][key] = self._place_device(key, volume)
+            model["volumes"][key] = self._resolve_device_path(key, volume)
         self._written = {self._get_path(m) for m in iterate_local_binds(model) if self._writes(m)}
         for name, original in sorted(model["services"].items()):
             service = model["services"][name] = original.copy()
             service["volumes"] = [
-                placed
+                converted
                 for mount in original.get("volumes", ())
-                for placed in self._place(name, service, original, mount)
+                for converted in self._convert_mount(name, service, original, mount)
             ]
 
-    def _place_device(self, key: str, volume: Section) -> Section:
+    def _resolve_device_path(self, key: str, volume: Section) -> Section:
         """Make the `device` path of an `o: bind` volume absolute, as Compose does."""
         options = volume.get("driver_opts", {})
         device = options.get("device", "")
         if "bind" not in options.get("o", "").split(",") or not device.startswith("."):
             return volume
-        placed, source = volume.copy(), _join(self.node_directory, device)
-        placed["driver_opts"] = {**options, "device": source}
+        converted, source = volume.copy(), _join(self.node_directory, device)
+        converted["driver_opts"] = {**options, "device": source}
         self.namespace.report.add_hazard(
             HazardKind.NODE,
             f"volume {self.namespace.find('volumes', key, volume.location)[0]}",
@@ -103,7 +103,7 @@ class BindPlacer:
             f"{device} is not sent to the nodes: tasks start only on a node that has {source}",
             f"remove driver_opts; or {_COPY_TO_NODES_HINT}",
         )
-        return placed
+        return converted
 
     def _get_path(self, mount: Section) -> str:
         return posixpath.relpath(_to_posix(mount["source"]), _to_posix(self.directory))
@@ -118,7 +118,7 @@ class BindPlacer:
             return True
         return not looks_like_config(path, mount["target"], tree)
 
-    def _place(
+    def _convert_mount(
         self, name: str, service: Section, original: Section, mount: Section
     ) -> list[Section]:
         if mount.get("type") != "bind":
@@ -133,12 +133,12 @@ class BindPlacer:
         source = posixpath.normpath(posixpath.join(self.node_directory, path))
         if tree is None or tree.is_empty:
             creates = tree is not None or mount.get("is_short", False)
-            placed = _make_node_mount(mount, source, creates=creates)
-            self._check_missing(name, placed, path, is_missing=tree is None)
-            return [placed]
-        if obstacle := self._find_obstacle(path, tree):
-            self._report_obstacle(name, mount, path, source, obstacle)
-            # Create only known data directories: an empty one would hide that files are missing.
+            converted = _make_node_mount(mount, source, creates=creates)
+            self._handle_empty_source(name, converted, path, is_missing=tree is None)
+            return [converted]
+        if obstacle := self._check_embeddable(path, tree):
+            self._report_not_embedded(name, mount, path, source, obstacle)
+            # Create only known data directories: an empty directory would mask missing files.
             return [_make_node_mount(mount, source, creates=path in self.stored.Folders)]
         return self._embed_files(service, original, mount, path, tree)
 
@@ -147,7 +147,9 @@ class BindPlacer:
         is_file = _FILE_NAME.fullmatch(posixpath.basename(mount["source"]))
         return mount["source"] in self.vacant and mount["is_short"] and not is_file
 
-    def _check_missing(self, name: str, mount: Section, path: str, *, is_missing: bool) -> None:
+    def _handle_empty_source(
+        self, name: str, mount: Section, path: str, *, is_missing: bool
+    ) -> None:
         creates = mount.get("bind", {}).get("create_host_path")
         if is_missing and (not creates or _FILE_NAME.fullmatch(posixpath.basename(path))):
             effect = "nodes create a folder in its place" if creates else "nodes may lack it too"
@@ -158,7 +160,7 @@ class BindPlacer:
         elif creates and not mount.get("read_only"):
             self._folders.add(path)
 
-    def _find_obstacle(self, path: str, tree: LocalTree) -> str:
+    def _check_embeddable(self, path: str, tree: LocalTree) -> str:
         if tree.obstacle:
             return tree.obstacle
         # Do not send a copy if a writable mount overlaps the path: readers must see its writes.
@@ -173,7 +175,7 @@ class BindPlacer:
         self._sent = sizes
         return ""
 
-    def _report_obstacle(
+    def _report_not_embedded(
         self, name: str, mount: Section, path: str, source: str, obstacle: str
     ) -> None:
         text = f"{_format_path(path)} is not sent to the nodes, because {obstacle}: "
@@ -197,7 +199,7 @@ class BindPlacer:
     def _add_hazard(
         self, kind: HazardKind, name: str, mount: Section, text: str, remedy: str
     ) -> None:
-        subject = f"service {self.namespace.name_service(name)}"
+        subject = f"service {self.namespace.qualify_service(name)}"
         self.namespace.report.add_hazard(kind, subject, mount.location, text, remedy)
 
     def _embed_files(
@@ -205,15 +207,15 @@ class BindPlacer:
     ) -> list[Section]:
         """Add a bind source's files as configs or secrets; return tmpfs mounts for directories."""
         target = mount["target"]
-        inner = [other for other in _list_targets(original) if _contains(target, other)]
+        nested_targets = [other for other in _list_targets(original) if _contains(target, other)]
         if not tree.is_folder and target in _list_file_targets(original):
             return []
 
-        def is_covered(name: str) -> bool:
-            return any(_contains(other, f"{_join(target, name)}/") for other in inner)
+        def is_shadowed(name: str) -> bool:
+            return any(_contains(other, f"{_join(target, name)}/") for other in nested_targets)
 
         for name, file in tree.files.items():
-            if not is_covered(name):
+            if not is_shadowed(name):
                 self._add_file(service, mount, _join(path, name), _join(target, name), file)
         if not tree.is_folder:
             return []
@@ -231,7 +233,7 @@ class BindPlacer:
                 tmpfs={"mode": 0o755 if is_read_only else 0},
             )
             for name in ("", *empty)
-            if not is_covered(name)
+            if not is_shadowed(name)
         ]
 
     def _add_file(
@@ -258,13 +260,13 @@ class BindPlacer:
 
 
 def _make_node_mount(mount: Section, source: str, *, creates: bool) -> Section:
-    placed = mount.copy()
-    placed["source"] = source
+    converted = mount.copy()
+    converted["source"] = source
     if creates:
-        placed["bind"] = Section(
+        converted["bind"] = Section(
             mount.location, **{"create_host_path": True, **mount.get("bind", {})}
         )
-    return placed
+    return converted
 
 
 def _list_file_targets(service: Section) -> list[str]:

@@ -1,4 +1,4 @@
-"""Select the services of the active profiles, and turn `depends_on` into Skep's label."""
+"""Select the services of the active profiles, and convert `depends_on` to a Skep label."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _CONDITIONS: Final = {"service_healthy": "healthy", "service_completed_successfu
 
 
 def is_active(service: Section, profiles: Collection[str]) -> bool:
-    """Return whether a service has no profile, or an active one."""
+    """Return whether a service has no profiles, or belongs to an active profile."""
     service_profiles = service.get("profiles")
     return (
         not service_profiles
@@ -41,14 +41,16 @@ def resolve_dependencies(
             elif target in inactive:
                 report.reject(location, f"no profile of {target} is active: add one with --profile")
             else:
-                _report(
+                _report_invalid(
                     location,
                     f"there is no service {target}{report.suggest(target, services)}",
                     report,
                 )
     if cycle := _find_cycle(graph):
         text = f"these services depend on one another: {' -> '.join(cycle)}"
-        _report(services[cycle[0]].locate("depends_on"), text, report, "all depends_on are ignored")
+        _report_invalid(
+            services[cycle[0]].locate("depends_on"), text, report, "all depends_on are ignored"
+        )
         return {name: {} for name in services}
     return graph
 
@@ -65,7 +67,7 @@ def _find_cycle(graph: Mapping[str, Collection[str]]) -> list[str]:
     return []
 
 
-def _report(location: Location, text: str, report: Report, effect: str = "ignored") -> None:
+def _report_invalid(location: Location, text: str, report: Report, effect: str = "ignored") -> None:
     """Report an invalid dependency: an error in the Compose dialect, and otherwise a warning."""
     if report.is_compose:
         report.reject(location, text)
@@ -73,7 +75,7 @@ def _report(location: Location, text: str, report: Report, effect: str = "ignore
         report.warn(location, f"{effect}: {text}")
 
 
-def list_label_entries(conditions: Mapping[str, str], written_label: str) -> list[str]:
+def list_label_entries(conditions: Mapping[str, str], user_label: str) -> list[str]:
     """Return the entries to add to the dependency label. The user's own entries take precedence."""
-    written = set(re.findall(r"(?<![\w:-])[\w-]+", written_label))
-    return [f"{name}:{conditions[name]}" for name in sorted(conditions) if name not in written]
+    user_entries = set(re.findall(r"(?<![\w:-])[\w-]+", user_label))
+    return [f"{name}:{conditions[name]}" for name in sorted(conditions) if name not in user_entries]

@@ -31,29 +31,29 @@ _PATTERNS: Final = {
 
 
 def build_json_schema() -> Schema:
-    """Return the schema, in draft 7."""
+    """Return the schema, which follows JSON Schema draft 7."""
     return {
         "$schema": "http://json-schema.org/draft-07/schema#",
         "title": "Skep's labels in a compose file",
         "properties": {
-            kind: {"additionalProperties": _describe_object(kind)} for kind in LABEL_PATHS
+            kind: {"additionalProperties": _build_object_schema(kind)} for kind in LABEL_PATHS
         },
-        "definitions": {name: _describe_value(label) for name, label in LABELS.items()},
+        "definitions": {name: _build_value_schema(label) for name, label in LABELS.items()},
     }
 
 
-def _describe_object(kind: str) -> Schema:
-    block = {"description": "Skep's labels, without `skep.`", **_describe_group(kind, PREFIX)}
+def _build_object_schema(kind: str) -> Schema:
+    block = {"description": "Skep's labels, without `skep.`", **_build_group_schema(kind, PREFIX)}
     schema: Schema = {"properties": {LABEL_BLOCK: block}}
     for scope, path in LABEL_PATHS[kind].items():
         subschema = schema
         for key in path:
             subschema = subschema.setdefault("properties", {}).setdefault(key, {})
-        subschema.update(_describe_labels(scope))
+        subschema.update(_build_labels_schema(scope))
     return schema
 
 
-def _describe_labels(scope: LabelScope) -> Schema:
+def _build_labels_schema(scope: LabelScope) -> Schema:
     """Describe labels as a mapping or a `KEY=value` list. In a list, only keys are validated."""
     labels = [label for label in LABELS.values() if scope in label.scopes]
     names = [_to_pattern(label.name) for label in labels]
@@ -62,31 +62,31 @@ def _describe_labels(scope: LabelScope) -> Schema:
         "pattern": f"^({allowed})|^[^=]*{_VARIABLE}",
         "patternErrorMessage": f"Skep reads no such label on {scope}.",
     }
-    values = {row.name: {"type": _SCALARS, "allOf": [_refer_to(row)]} for row in labels}
-    return {**_describe_keys(values), "propertyNames": key, "items": key}
+    values = {row.name: {"type": _SCALARS, "allOf": [_build_ref(row)]} for row in labels}
+    return {**_build_properties(values), "propertyNames": key, "items": key}
 
 
-def _describe_group(kind: str, prefix: str) -> Schema:
+def _build_group_schema(kind: str, prefix: str) -> Schema:
     """Describe a mapping in an `x-skep` block, whose keys may be nested or dotted."""
     keys, schemas = list_block_keys(kind, prefix), {}
     for key, label in keys.items():
         is_group = bool(list_block_keys(kind, f"{prefix}{key}."))
-        schema = _describe_group(kind, f"{prefix}{key}.") if is_group else {"type": []}
+        schema = _build_group_schema(kind, f"{prefix}{key}.") if is_group else {"type": []}
         if label:
             lists = ["array"] if label.type.kind == "list" else []
             schema["type"] = sorted({*schema["type"], *_SCALARS, *lists})
-            schema["allOf"] = [_refer_to(label)]
+            schema["allOf"] = [_build_ref(label)]
         if "." in key and not keys[key.partition(".")[0]]:
             schema["doNotSuggest"] = True  # editors offer the nested form
         schemas[key] = schema
         if prefix == PREFIX:
             schemas[PREFIX + key] = {**schema, "doNotSuggest": True}
-    group = _describe_keys(schemas)
+    group = _build_properties(schemas)
     group["patternProperties"]["^x-"] = True
     return {"type": ["object", "null"], **group, "additionalProperties": False}
 
 
-def _describe_keys(schemas: dict[str, Schema]) -> Schema:
+def _build_properties(schemas: dict[str, Schema]) -> Schema:
     return {
         "properties": {key: schemas[key] for key in schemas if not key.endswith("NAME")},
         "patternProperties": {
@@ -95,7 +95,7 @@ def _describe_keys(schemas: dict[str, Schema]) -> Schema:
     }
 
 
-def _describe_value(label: Label[Any]) -> Schema:
+def _build_value_schema(label: Label[Any]) -> Schema:
     """Describe a label's scalar values. Callers add the list and group forms."""
     details = [f"{title}: {text}" for title, text in describe_label(label).items()]
     schema: Schema = {"description": "\n".join([label.help, "", *details])}
@@ -104,7 +104,7 @@ def _describe_value(label: Label[Any]) -> Schema:
     if label.type.kind not in _PATTERNS:
         return schema
     words = [*filter(label.accepts, dict.fromkeys([*label.type.words, *ON_WORDS, *OFF_WORDS, ""]))]
-    forms = "|".join([*map(_match_any_spelling, words), *_PATTERNS[label.type.kind]])
+    forms = "|".join([*map(_to_lenient_pattern, words), *_PATTERNS[label.type.kind]])
     schema["pattern"] = f"^{_QUOTES}({forms}){_QUOTES}$|{_VARIABLE}"
     schema["patternErrorMessage"] = message = f"Write {label.type.hint}."
     # `pattern` applies only to strings, so list the valid numbers and booleans separately.
@@ -118,7 +118,7 @@ def _describe_value(label: Label[Any]) -> Schema:
     return schema
 
 
-def _refer_to(label: Label[Any]) -> Schema:
+def _build_ref(label: Label[Any]) -> Schema:
     return {"$ref": f"#/definitions/{label.name}"}
 
 
@@ -127,8 +127,8 @@ def _to_pattern(name: str) -> str:
     return re.sub("NAME$", ".+", name.replace(".", r"\."))
 
 
-def _match_any_spelling(word: str) -> str:
-    """Return a pattern for a word in any case, with any separators."""
+def _to_lenient_pattern(word: str) -> str:
+    """Return a regex that matches a word regardless of case and separators."""
     return "".join(
         f"[{letter.upper()}{letter}]" if letter.isalpha() else letter.replace("-", "[-_ /]*")
         for letter in word

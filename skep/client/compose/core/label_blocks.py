@@ -1,6 +1,6 @@
 """Read the `x-skep` block of a service or another object, and turn it into `skep.*` labels.
 
-Blocks are merged between files like any other mapping. Only then do they become labels.
+Blocks are merged across files like any other mapping, and are converted to labels afterwards.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def label_block_of(kind: str) -> r.Reader:
 
     def read(value: Value) -> Dictionary:
         reader = _BlockReader(kind, value)
-        if _is_for_skep(value):
+        if _looks_like_labels(value):
             reader.read_group(PREFIX, value)
         elif value.is_mapping:  # releases up to 0.3.0 ignored the key, so it may have other uses
             for key, entry in _iterate_entries(value):
@@ -65,7 +65,7 @@ def label_block_of(kind: str) -> r.Reader:
 
 
 def apply_label_blocks(model: Section, report: Report) -> None:
-    """Replace the block of each object in a merged model with its labels."""
+    """Replace each object's `x-skep` block in a merged model with the equivalent labels."""
     for kind, paths in LABEL_PATHS.items():
         for name, definition in model.get(kind, {}).items():
             if LABEL_BLOCK not in definition:
@@ -92,7 +92,7 @@ def _add_labels(
         section.put(name, section.get(name, text), labels.locate(name))
 
 
-def _is_for_skep(block: Value) -> bool:
+def _looks_like_labels(block: Value) -> bool:
     """Return whether any key of the block starts with a label group's name, allowing for typos."""
     entries = islice(_iterate_entries(block), _MAX_COMPARED_KEYS if block.is_mapping else 0)
     keys = (key.removeprefix(PREFIX)[:_MAX_COMPARED_LENGTH] for key, _ in entries)
@@ -135,12 +135,12 @@ class _BlockReader:
         if prefix.removesuffix(".") in LABELS:
             parent = prefix.split(".")[-2]
             return f"unknown key; write `{parent}: VALUE`, and `{parent}.{min(keys)}` beside it"
-        if prefix == PREFIX and (guess := self._guess(key, entry)):
+        if prefix == PREFIX and (guess := self._suggest_labels(key, entry)):
             return f"unknown key; did you mean {guess}?"
         command = f"skep help labels {prefix.removeprefix(PREFIX)}".rstrip(". ")
         return f"unknown key; see `{command}`"
 
-    def _guess(self, key: str, entry: Value) -> str:
+    def _suggest_labels(self, key: str, entry: Value) -> str:
         """Suggest labels for an unknown key, trying `key.first_child` before the key alone."""
         children = islice(_iterate_entries(entry), 1 if entry.is_mapping else 0)
         for name in (*(f"{key}.{child}" for child, _ in children), key):

@@ -1,4 +1,4 @@
-"""Merge the model of a later file into the earlier files' model, by the rules of either dialect."""
+"""Merge compose files, following the rules of either Compose or `docker stack deploy`."""
 
 from __future__ import annotations
 
@@ -72,16 +72,16 @@ def merge_as_docker(base: Section, override: Section, report: Report) -> Section
     merged = merge_as_compose(base, override)
     for kind in OBJECT_KINDS:
         for name in base.get(kind, {}).keys() & override.get(kind, {}).keys():
-            old, new, by_compose = base[kind][name], override[kind][name], merged[kind][name]
+            old, new, compose_result = base[kind][name], override[kind][name], merged[kind][name]
             merged[kind][name] = _merge_docker_service(old, new) if kind == "services" else new
-            _warn_of_differences(merged[kind][name], by_compose, report)
+            _warn_about_differences(merged[kind][name], compose_result, report)
     return merged
 
 
 def _merge_docker_service(base: Section, override: Section) -> Section:
     merged = _merge_docker_sections(base, override)
     for key, field in _DOCKER_IDENTITIES.items():
-        if base.get(key):  # even if the later file lacks the key
+        if base.get(key):  # Docker deduplicates even if the later file lacks the key
             items = {item[field]: item for item in merged[key]}
             merged[key] = [items[identity] for identity in sorted(items)]
     for name, new in override.get("networks", {}).items():
@@ -116,20 +116,22 @@ def _merge_docker_sections(base: Section, override: Section) -> Section:
     return merged
 
 
-def _warn_of_differences(by_docker: Section, by_compose: Section, report: Report) -> None:
-    for key, expected in by_compose.items():
-        actual = by_docker.get(key)
+def _warn_about_differences(
+    docker_result: Section, compose_result: Section, report: Report
+) -> None:
+    for key, expected in compose_result.items():
+        actual = docker_result.get(key)
         if isinstance(actual, Section):
-            _warn_of_differences(actual, expected, report)
-        elif _ignoring_order(actual) != _ignoring_order(expected):
+            _warn_about_differences(actual, expected, report)
+        elif _to_unordered(actual) != _to_unordered(expected):
             if key == "test" and isinstance(actual, list):
                 text = "the test is appended to that of the earlier file"
             elif key == "ports" and isinstance(actual, list):
                 text = "the merge of the files keeps one entry for each published port"
             else:
                 text = "this value is lost in the merge of the files"
-            report.warn_of_dialect(by_compose.locate(key), text)
+            report.warn_of_dialect(compose_result.locate(key), text)
 
 
-def _ignoring_order(value: Any) -> Any:
+def _to_unordered(value: Any) -> Any:
     return set(map(repr, value)) or None if isinstance(value, list) else value

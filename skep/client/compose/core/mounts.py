@@ -21,7 +21,12 @@ from skep.api.types.containers import (
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.report import InvalidValue, Report
-from skep.client.compose.core.support import by_defaults, compose_only, ignored, ignored_by_docker
+from skep.client.compose.core.support import (
+    by_stack_defaults,
+    compose_only,
+    ignored,
+    ignored_by_docker,
+)
 from skep.client.compose.core.values import Section, Value
 
 _PROPAGATIONS: Final = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
@@ -64,7 +69,7 @@ def _read_short_form(value: Value) -> Section:
 
 _BIND: Final = {
     "propagation": r.read_text,
-    "create_host_path": by_defaults(ignored_by_docker(r.read_bool), r.read_bool),
+    "create_host_path": by_stack_defaults(ignored_by_docker(r.read_bool), r.read_bool),
     "recursive": ignored_by_docker(r.one_of("enabled", "disabled", "writable", "readonly")),
     "selinux": ignored(_NO_SELINUX),
 }

@@ -30,15 +30,15 @@ class Namespace:
     report: Report
 
     def qualify(self, key: str) -> str:
-        """Return the full name for a key of the file: `shop_web` for `web`."""
+        """Prefix a compose file key with the stack's name: `web` becomes `shop_web`."""
         return f"{self.name}_{key}"
 
-    def name_service(self, key: str) -> str:
+    def qualify_service(self, key: str) -> str:
         """Return the full name of a service."""
         return self._make_valid("services", key, self.qualify(key))
 
     def add_label(self, labels: Mapping[str, str]) -> dict[str, str]:
-        """Return the labels with the stack's label added."""
+        """Return a copy of `labels` that includes the stack's namespace label."""
         return {**labels, NAMESPACE_LABEL: self.name}
 
     def find(self, kind: str, key: str, location: Location) -> tuple[str, Section]:
@@ -61,7 +61,7 @@ class Namespace:
     def _make_valid(self, kind: str, key: str, name: str) -> str:
         if not self.report.acts_as_compose:
             return name
-        # Swarm names are case-insensitive: if two keys collide, rename the one with capitals.
+        # Swarm names are case-insensitive: if two keys collide, rename the non-lowercase key.
         has_case_conflict = key != key.lower() and key.lower() in self.model.get(kind, ())
         if has_case_conflict and kind != "volumes" and name == self.qualify(key):
             return derive_name(name, name)
@@ -75,7 +75,7 @@ def _to_valid_name(kind: str, name: str) -> str:
 
 
 def derive_name(text: str, identity: str) -> str:
-    """Return a valid name that resembles `text`, and differs for each identity."""
+    """Return a valid name made of the sanitized `text` and a hash of `identity`."""
     digest = hashlib.sha256(identity.encode(errors="surrogateescape")).hexdigest()[:_DIGEST_LENGTH]
     stem = re.sub(r"[^-_a-zA-Z0-9]", "-", text)[: _MAX_LENGTH - _DIGEST_LENGTH - 1].strip("-_")
     return f"{stem}-{digest}" if stem else digest

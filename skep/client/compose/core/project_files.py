@@ -18,14 +18,14 @@ MAX_STACK_FILES: Final = 200
 MAX_STACK_BYTES: Final = 768 * 1024
 
 _STATE_NAME: Final = re.compile(r".*\.(db|sqlite3?|log|pid|lock|rdb|aof)|acme\.json|sentinel\.conf")
-_STATE_TARGET: Final = re.compile(r".*/data/.*\.(json|csv|txt)|/var/(log|spool)/.*")
-_SETTINGS_FOLDER: Final = re.compile(
+_STATE_FILE_TARGET: Final = re.compile(r".*/data/.*\.(json|csv|txt)|/var/(log|spool)/.*")
+_CONFIG_DIR_NAME: Final = re.compile(
     r".*\.d|(.*[-_])?init([-_].*|db)?|conf|configs?|certs?|ssl|tls|secrets|keys|scripts|sql|migrations|templates"
     r"|provisioning|dashboards|html|htdocs|healthchecks?|pipelines?"
 )
-_SETTINGS_TARGET: Final = re.compile(r"/docker-entrypoint.*|(/usr/local)?/etc/.+")
+_CONFIG_TARGET: Final = re.compile(r"/docker-entrypoint.*|(/usr/local)?/etc/.+")
 # Directories in which images store mutable state next to their configuration.
-_STATE_FOLDER: Final = re.compile(
+_STATE_DIR_TARGET: Final = re.compile(
     r"/config|/data|/var/www/html|/etc/(letsencrypt|pihole|gitlab|wireguard|openvpn)(/.*)?"
 )
 _SECRET_PATH: Final = re.compile(
@@ -45,12 +45,12 @@ class LocalFile:
 
     @property
     def is_private(self) -> bool:
-        """Whether only its owner or group may read it."""
+        """Whether the file is not world-readable."""
         return not self.mode & 0o004
 
     @property
     def is_text(self) -> bool:
-        """Whether it looks like text."""
+        """Whether the file looks like text, that is, has no NUL bytes."""
         return b"\0" not in self.data
 
 
@@ -80,20 +80,20 @@ def is_secret(path: str, file: LocalFile) -> bool:
 
 
 def looks_like_config(path: str, target: str, tree: LocalTree) -> bool:
-    """Return whether a source that is mounted without `ro` or `rw` clearly holds settings."""
+    """Return whether a bind source mounted without `ro` or `rw` clearly holds configuration."""
     if not tree.is_folder:
         file = tree.files[""]
-        is_settings = bool(file.data) and (file.is_text or is_secret(path, file))
-        is_state = _is_state(path) or _STATE_TARGET.fullmatch(target)
-        return target.startswith("/docker-entrypoint") or (is_settings and not is_state)
+        is_config = bool(file.data) and (file.is_text or is_secret(path, file))
+        is_state = _is_state_file(path) or _STATE_FILE_TARGET.fullmatch(target)
+        return target.startswith("/docker-entrypoint") or (is_config and not is_state)
     if target.startswith("/docker-entrypoint"):
         return True
-    if _STATE_FOLDER.fullmatch(target) or path == "." or any(map(_is_state, tree.files)):
+    if _STATE_DIR_TARGET.fullmatch(target) or path == "." or any(map(_is_state_file, tree.files)):
         return False
-    return bool(_SETTINGS_TARGET.fullmatch(target)) or any(
-        _SETTINGS_FOLDER.fullmatch(posixpath.basename(name).lower()) for name in (path, target)
+    return bool(_CONFIG_TARGET.fullmatch(target)) or any(
+        _CONFIG_DIR_NAME.fullmatch(posixpath.basename(name).lower()) for name in (path, target)
     )
 
 
-def _is_state(path: str) -> bool:
+def _is_state_file(path: str) -> bool:
     return bool(_STATE_NAME.fullmatch(posixpath.basename(path).lower()))

@@ -56,7 +56,7 @@ def read_int(value: Value) -> int:
 
 
 def read_count(value: Value) -> int:
-    """Read an integer that is not negative."""
+    """Read a non-negative integer."""
     number = read_int(value)
     if number < 0:
         raise InvalidValue("must not be negative")
@@ -69,7 +69,7 @@ def read_ratio(value: Value) -> float:
 
 
 def read_nano_cpus(value: Value) -> int:
-    """Read a number of CPUs, and return it in billionths."""
+    """Read a number of CPUs, and return it in nano-CPUs."""
     if value.node.content and not value.as_text():
         return 0  # an unset variable
     nano_cpus = _read_decimal(value) * 10**9
@@ -138,7 +138,7 @@ def one_of(*choices: str) -> Reader:
 
 
 def list_of(read_item: Reader) -> Reader:
-    """Return a reader of a list."""
+    """Return a reader for a list whose items are read by `read_item`."""
 
     def read(value: Value) -> list[Any]:
         items = []
@@ -164,7 +164,7 @@ def one_or_list_of(read_item: Reader) -> Reader:
 
 
 def dictionary_of(read_entry: Reader) -> Reader:
-    """Return a reader of a mapping whose keys the user chooses."""
+    """Return a reader for a mapping with user-defined keys."""
 
     def read(value: Value) -> Dictionary:
         dictionary = Dictionary(value.location)
@@ -178,21 +178,21 @@ def dictionary_of(read_entry: Reader) -> Reader:
 def section_of(
     keys: Mapping[str, Reader], *, required: Iterable[str] = (), docker_allows_others: bool = False
 ) -> Reader:
-    """Return a reader of a mapping with fixed keys. Extension keys (`x-`) are also allowed."""
+    """Return a reader for a mapping with fixed keys. Extension keys (`x-`) are also allowed."""
 
     def read(value: Value) -> Section:
         section = Section(value.location)
-        written = set()
+        seen_keys = set()
         for key, entry in value.iterate_entries():
             if key not in keys:
                 _report_unknown_key(key, entry, keys, docker_allows_others)
             elif not entry.is_null or entry.node.tag == RESET:
-                written.add(key)
+                seen_keys.add(key)
                 _read_entry(section, key, entry, keys[key])
             elif key in ("command", "entrypoint"):  # null restores the image's value
                 section.replaced.add(key)
         for key in required:
-            if key not in written or key in section.replaced - section.keys():
+            if key not in seen_keys or key in section.replaced - section.keys():
                 raise InvalidValue(f"lacks the key {key}")
         return section
 
@@ -224,7 +224,7 @@ def _report_unknown_key(key: str, entry: Value, keys: Collection[str], docker_al
 
 
 def assignments(default: str | None) -> Reader:
-    """Return a reader of a mapping, or a list of `KEY=value`. A bare key gets `default`."""
+    """Return a reader for a mapping or a list of `KEY=value`. A bare key gets `default`."""
 
     def read_entry(value: Value) -> str | None:
         if value.is_null:
@@ -254,7 +254,7 @@ def assignments(default: str | None) -> Reader:
 
 
 def short_or_long(read_short: Reader, read_long: Reader) -> Reader:
-    """Return a reader that gives a mapping to `read_long`, and anything else to `read_short`."""
+    """Return a reader that passes mappings to `read_long`, and other values to `read_short`."""
     return lambda value: read_long(value) if value.is_mapping else read_short(value)
 
 
@@ -263,7 +263,7 @@ def shorthand_for(key: str, read_key: Reader = read_text) -> Reader:
     return lambda value: Section(value.location, **{key: read_key(value)})
 
 
-def names_with(**defaults: Any) -> Reader:
+def names_with_defaults(**defaults: Any) -> Reader:
     """Return a reader that expands a list of names to a mapping from name to default section."""
     read_list = list_of(lambda item: (item.as_text(), item.location))
 

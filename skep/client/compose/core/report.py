@@ -16,7 +16,7 @@ from skep.client.compose.core.private_values import PrivateValues
 from skep.client.compose.errors import ComposeError
 
 MAX_VALUES: Final = 200_000
-CHARACTERS_PER_VALUE: Final = 100  # a long text counts as several values
+CHARACTERS_PER_VALUE: Final = 100  # a long string counts as several values
 _VALUES_PER_WARNING: Final = 20
 _MAX_ERRORS: Final = 20
 _MAX_KEY_LENGTH: Final = 200
@@ -36,14 +36,14 @@ class ComposeRequired(Exception):
 
 
 class Location(NamedTuple):
-    """A place in a file. The line is 0 and the key is empty if they do not apply."""
+    """A position in a file. The line is 0 and the key is empty if they do not apply."""
 
     file: str
     line: int = 0
     key: str = ""
 
     def describe(self, text: str) -> str:
-        """Return a message about this place."""
+        """Return `text` prefixed with this location."""
         place = f"{self.file}:{self.line}" if self.line else self.file
         key = self.key.partition("=")[0]  # `NAME=value`, written as a key by mistake
         return ": ".join(filter(None, (place, key[:_MAX_KEY_LENGTH], text)))
@@ -54,10 +54,10 @@ class InvalidValue(Exception):
 
 
 class Report:
-    """The dialect, messages and remaining budget while a project is loaded.
+    """The state of loading one project: its dialect, diagnostics and remaining size budget.
 
     acts_as_compose:  the stack uses the 0.4.0 defaults, which enable Compose's behaviour.
-    is_pinned:        the stack has stored its dialect, so a Compose-only key does not change it.
+    is_pinned:        the stack has a stored dialect, which a Compose-only key cannot change.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class Report:
         self._is_pinned = is_pinned
         self._warnings: dict[tuple[str, int, str, str], str] = {}
         self._errors: dict[tuple[str, int, str, str], str] = {}
-        self._single_warnings: set[str] = set()
+        self._warned_once: set[str] = set()
         self._remaining_values = MAX_VALUES
         self._remaining_comparisons = _MAX_COMPARISONS
 
@@ -85,8 +85,8 @@ class Report:
             raise ComposeRequired
 
     @contextmanager
-    def read_compose_key(self) -> Iterator[None]:
-        """Apply Compose's rules to a key that only Compose knows. Errors: ComposeRequired."""
+    def use_compose_rules(self) -> Iterator[None]:
+        """Apply Compose's rules while reading a Compose-only key. Errors: ComposeRequired."""
         if not self._is_pinned:
             self.require_compose()
         was_compose, self.is_compose = self.is_compose, True
@@ -110,8 +110,8 @@ class Report:
 
     def warn_once(self, location: Location, text: str) -> None:
         """Add a project-wide warning, at its first occurrence only."""
-        if text not in self._single_warnings:
-            self._single_warnings.add(text)
+        if text not in self._warned_once:
+            self._warned_once.add(text)
             self.warn(location, text)
 
     def warn_of_dialect(self, location: Location, text: str) -> None:
@@ -119,7 +119,7 @@ class Report:
         self.warn(location, with_dialect_hint(text))
 
     def reject(self, location: Location, text: str) -> None:
-        """Add an error; loading continues, to find more. Errors: ComposeError for too many."""
+        """Add an error and keep loading. Errors: ComposeError once there are too many errors."""
         self._errors.setdefault(_get_dedup_key(location, text), location.describe(text))
         if len(self._errors) == _MAX_ERRORS:
             self.check()
@@ -135,7 +135,7 @@ class Report:
         return f"; did you mean {nearest[0]}?" if nearest else ""
 
     def check(self) -> None:
-        """Raise the errors so far, if any. Errors: ComposeError."""
+        """Raise the errors collected so far, if any. Errors: ComposeError."""
         if self._errors:
             # A warning, such as one about an unset variable, often explains an error.
             warnings = [f"warning: {message}" for message in self.warnings[:_MAX_ERRORS]]
@@ -145,7 +145,7 @@ class Report:
         """Charge `values` against the `MAX_VALUES` budget. Errors: ComposeError."""
         self._remaining_values -= values
         if self._remaining_values < 0:
-            raise too_many_values(location)
+            raise make_size_limit_error(location)
 
 
 def _get_dedup_key(location: Location, text: str) -> tuple[str, int, str, str]:
@@ -158,6 +158,6 @@ def with_dialect_hint(text: str) -> str:
     return f"{text}, as with docker stack deploy; a top-level `name:` selects Compose's rules"
 
 
-def too_many_values(location: Location) -> ComposeError:
+def make_size_limit_error(location: Location) -> ComposeError:
     """Return the error for files that expand past the limit."""
     return ComposeError(location.describe(f"the files expand to more than {MAX_VALUES:,} values"))

@@ -8,7 +8,7 @@ from skep.client.compose.core import readers as r
 from skep.client.compose.core.env_secrets import read_secret_command
 from skep.client.compose.core.label_blocks import label_block_of
 from skep.client.compose.core.service_schema import LABELS, read_service
-from skep.client.compose.core.support import compose_only, ignored, refused, selects_compose
+from skep.client.compose.core.support import compose_only, forces_compose, ignored, refused
 from skep.client.compose.core.values import Value
 
 OBJECT_KINDS: Final = ("services", "networks", "volumes", "secrets", "configs")
@@ -91,8 +91,8 @@ _INCLUDE: Final = r.short_or_long(
 read_document: Final = r.section_of(
     {
         "version": _read_version,
-        "name": selects_compose(r.read_text),
-        "include": selects_compose(r.list_of(_INCLUDE)),
+        "name": forces_compose(r.read_text),
+        "include": forces_compose(r.list_of(_INCLUDE)),
         "services": r.dictionary_of(read_service),
         "networks": _objects_of("networks", _NETWORK),
         "volumes": _objects_of("volumes", _DRIVER),

@@ -20,13 +20,13 @@ from skep.client.compose.core.ports import read_ports
 from skep.client.compose.core.report import InvalidValue
 from skep.client.compose.core.security import read_security_option
 from skep.client.compose.core.support import (
-    by_defaults,
+    by_stack_defaults,
     compose_only,
+    forces_compose,
     ignored,
     ignored_by_docker,
     read_ignored_silently,
     refused,
-    selects_compose,
 )
 from skep.client.compose.core.values import Value
 
@@ -219,7 +219,8 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "command": read_command,
     "configs": _FILE_REFERENCES,
     "depends_on": r.short_or_long(
-        r.names_with(condition="service_started"), compose_only(r.dictionary_of(_DEPENDENCY))
+        r.names_with_defaults(condition="service_started"),
+        compose_only(r.dictionary_of(_DEPENDENCY)),
     ),
     "deploy": _DEPLOY,
     "dns": r.one_or_list_of(r.read_text),
@@ -237,7 +238,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "isolation": r.read_text,
     "labels": LABELS,
     "logging": r.section_of({"driver": r.read_text, "options": LABELS}),
-    "networks": r.short_or_long(r.names_with(), r.dictionary_of(_read_attachment)),
+    "networks": r.short_or_long(r.names_with_defaults(), r.dictionary_of(_read_attachment)),
     "ports": read_ports,
     "read_only": r.read_bool,
     "restart": _read_restart,
@@ -262,11 +263,13 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "shm_size": ignored_by_docker(r.read_size),
     "tmpfs": ignored_by_docker(r.one_or_list_of(read_tmpfs)),
     "build": ignored("a deploy builds nothing; build and push the image first"),
-    "container_name": by_defaults(ignored("it resolves only with --defaults 0.4.0"), r.read_text),
+    "container_name": by_stack_defaults(
+        ignored("it resolves only with --defaults 0.4.0"), r.read_text
+    ),
     "domainname": ignored("a service has only a hostname"),
     "expose": read_ignored_silently,
     "external_links": _read_links,
-    "links": by_defaults(_read_links, TEXTS),
+    "links": by_stack_defaults(_read_links, TEXTS),
     "cgroup_parent": refused("the node chooses the cgroups of tasks"),
     "credential_spec": refused("it is for Windows containers", even_if_docker_ignores=True),
     "mac_address": refused(_NO_FIXED_ADDRESS),
@@ -317,7 +320,7 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
 _read_service_keys: Final = r.section_of(
     _STACK_KEYS
     | {key: compose_only(read) for key, read in _COMPOSE_KEYS.items()}
-    | {"extends": selects_compose(r.short_or_long(r.shorthand_for("service"), _EXTENDS))}
+    | {"extends": forces_compose(r.short_or_long(r.shorthand_for("service"), _EXTENDS))}
 )
 
 

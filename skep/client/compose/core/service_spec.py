@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.http import HTTP
-from skep.api.labels.table.networks import EARLY_NAMES, PUBLISH_ADDRESS
+from skep.api.labels.table.networks import DNS_EARLY, PUBLISH_ADDRESS
 from skep.api.labels.table.rollouts import ROLLOUTS
 from skep.api.labels.table.services import DEPENDS_ON, MAY_EXIT
 from skep.api.types.cluster_networks import EndpointSpec, NetworkAttachmentConfig
@@ -52,15 +52,15 @@ START_PERIOD_NS: Final = 5 * MINUTE_NS
 _START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
 _SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)
 
-_FIELD: Final = re.compile(
+_TEMPLATE_FIELD: Final = re.compile(
     r"(?<![\w.)])\$?\.(?:Service\.(?:ID|Name|Labels)|Node\.(?:ID|Hostname|Platform)"
     r"|Task\.(?:ID|Name|Slot))\b"
 )
 # Matches escaped braces, `{{"{{"}}`, or a template action that contains no braces.
-_ACTION: Final = re.compile(
+_TEMPLATE_ACTION: Final = re.compile(
     r"""(?P<escape>\{\{ ?(?=["`][^"`]*?[{}]{2})(?:"[^"\\\n]*"|`[^`]*`) ?\}\})|\{\{[^{}]*\}\}"""
 )
-_OPENING: Final = re.compile(r"\{\{+|\{\Z")
+_OPENING_BRACES: Final = re.compile(r"\{\{+|\{\Z")
 
 
 def convert_service(
@@ -81,7 +81,7 @@ def convert_service(
     report = namespace.report
     deploy, logging = service.get("deploy", {}), service.get("logging")
     spec = ServiceSpec(
-        Name=namespace.name_service(name),
+        Name=namespace.qualify_service(name),
         Labels=_convert_labels(service, namespace, conditions),
         TaskTemplate=TaskSpec(
             ContainerSpec=convert_container(service, namespace, contents),
@@ -108,10 +108,10 @@ def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
     assert spec.TaskTemplate.ContainerSpec is not None
     container = _escape_container_templates(spec.TaskTemplate.ContainerSpec)
     if "start_period" not in service.get("healthcheck", ()):
-        container = replace(container, Healthcheck=_allow_slow_start(container.Healthcheck))
+        container = replace(container, Healthcheck=_add_start_period(container.Healthcheck))
     template = replace(spec.TaskTemplate, ContainerSpec=container)
-    labels = {EARLY_NAMES.name: "auto", **spec.Labels}
-    return _allow_exit(replace(spec, Labels=labels, TaskTemplate=template))
+    labels = {DNS_EARLY.name: "auto", **spec.Labels}
+    return _allow_clean_exit(replace(spec, Labels=labels, TaskTemplate=template))
 
 
 def _convert_labels(
@@ -120,7 +120,9 @@ def _convert_labels(
     labels = namespace.add_label(service.get("deploy", {}).get("labels", {}))
     labels[IMAGE_LABEL] = service.get("image", "")
     prefix = namespace.qualify("")
-    conditions = {namespace.name_service(k).removeprefix(prefix): v for k, v in conditions.items()}
+    conditions = {
+        namespace.qualify_service(k).removeprefix(prefix): v for k, v in conditions.items()
+    }
     additions = {
         DEPENDS_ON.name: dependencies.list_label_entries(
             conditions, labels.get(DEPENDS_ON.name, "")
@@ -273,20 +275,20 @@ def _convert_networks(
     attachments = []
     for key, attachment in get_attachments(service).items():
         target, _ = namespace.find("networks", key, attachment.location)
-        written = attachment.get("aliases", [])
-        extra_aliases = [alias for alias in aliases.get(key, ()) if alias not in written]
-        own_names = [] if target in PREDEFINED_NETWORKS else [*extra_aliases, name]
+        user_aliases = attachment.get("aliases", [])
+        extra_aliases = [alias for alias in aliases.get(key, ()) if alias not in user_aliases]
+        implicit_aliases = [] if target in PREDEFINED_NETWORKS else [*extra_aliases, name]
         attachments.append(
             NetworkAttachmentConfig(
                 Target=target,
-                Aliases=written + own_names,
+                Aliases=user_aliases + implicit_aliases,
                 DriverOpts=dict(attachment.get("driver_opts", {})),
             )
         )
     return sorted(attachments, key=lambda attachment: attachment.Target)
 
 
-def _allow_exit(spec: ServiceSpec) -> ServiceSpec:
+def _allow_clean_exit(spec: ServiceSpec) -> ServiceSpec:
     """Let tasks exit with 0, unless the service is a server, whose exit would be an outage."""
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)
@@ -298,8 +300,8 @@ def _allow_exit(spec: ServiceSpec) -> ServiceSpec:
     return replace(spec, Labels={MAY_EXIT.name: "auto", **spec.Labels}, TaskTemplate=template)
 
 
-def _allow_slow_start(check: HealthConfig | None) -> HealthConfig:
-    """Give a health check a start period. Without a test, it applies to the image's check."""
+def _add_start_period(check: HealthConfig | None) -> HealthConfig:
+    """Add a default start period. If the check has no test, it applies to the image's check."""
     check = check or HealthConfig()
     if check.Test == ["NONE"] or check.StartPeriod:
         return check
@@ -315,16 +317,18 @@ def _escape_container_templates(spec: ContainerSpec) -> ContainerSpec:
         return spec
     from skep.api.container_templates import map_templates  # noqa: PLC0415 - slow to import
 
-    return map_templates(spec, protect_braces)
+    return map_templates(spec, escape_literal_braces)
 
 
-def protect_braces(text: str) -> str:
-    """Return a template that yields the text, with placeholders such as `{{.Task.Slot}}` filled."""
-    if "{{" not in text or (_FIELD.search(text) and _is_valid(text)):
+def escape_literal_braces(text: str) -> str:
+    """Escape literal braces in a string, but keep placeholders such as `{{.Task.Slot}}`."""
+    if "{{" not in text or (_TEMPLATE_FIELD.search(text) and _is_valid_template(text)):
         return text
     parts, position = [], 0
-    for action in _ACTION.finditer(text):
-        if (action["escape"] or _FIELD.search(action[0])) and _is_valid(action[0]):
+    for action in _TEMPLATE_ACTION.finditer(text):
+        if (action["escape"] or _TEMPLATE_FIELD.search(action[0])) and _is_valid_template(
+            action[0]
+        ):
             parts += [_escape(text[position : action.start()]), action[0]]
             position = action.end()
     return "".join([*parts, _escape(text[position:])])
@@ -332,10 +336,10 @@ def protect_braces(text: str) -> str:
 
 def _escape(text: str) -> str:
     """Escape `{{`, and also a trailing `{`, which would merge with the next placeholder."""
-    return _OPENING.sub(lambda braces: '{{"' + braces[0] + '"}}', text)
+    return _OPENING_BRACES.sub(lambda braces: '{{"' + braces[0] + '"}}', text)
 
 
-def _is_valid(template: str) -> bool:
+def _is_valid_template(template: str) -> bool:
     from skep.api.container_templates import is_valid_template  # noqa: PLC0415 - slow to import
 
     return is_valid_template(template)

@@ -72,8 +72,8 @@ def convert_stack(
             _check_external(definition, kind, report)
     graph = resolve_dependencies(services, inactive, report)
     jobs = {name for targets in graph.values() for name in targets if targets[name] == COMPLETE}
-    joined = {name: get_attachments(service) for name, service in services.items()}
-    aliases = collect_aliases(services, joined, namespace)
+    attachments = {name: get_attachments(service) for name, service in services.items()}
+    aliases = collect_aliases(services, attachments, namespace)
     service_specs = [
         convert_service(
             name,
@@ -87,10 +87,10 @@ def convert_stack(
         for name, service in services.items()
     ]
     report.check()
-    used_networks = {key for keys in joined.values() for key in keys}
-    networks, external_networks = _partition(namespace, "networks", used_networks)
-    secrets, _ = _partition(namespace, "secrets", model["secrets"])
-    configs, _ = _partition(namespace, "configs", model["configs"])
+    used_networks = {key for keys in attachments.values() for key in keys}
+    networks, external_networks = _partition_external(namespace, "networks", used_networks)
+    secrets, _ = _partition_external(namespace, "secrets", model["secrets"])
+    configs, _ = _partition_external(namespace, "configs", model["configs"])
     return StackSpec(
         Name=namespace.name,
         Services=service_specs,
@@ -103,7 +103,7 @@ def convert_stack(
     )
 
 
-def _partition(
+def _partition_external(
     namespace: Namespace, kind: str, keys: Iterable[str]
 ) -> tuple[dict[str, Section], list[str]]:
     """Return the stack's own objects by full name, and the names of the external ones."""
@@ -113,7 +113,9 @@ def _partition(
 
 
 def _list_external(namespace: Namespace, kind: str) -> list[str]:
-    return _partition(namespace, kind, _find_used(namespace.model["services"].values(), kind))[1]
+    return _partition_external(
+        namespace, kind, _find_used(namespace.model["services"].values(), kind)
+    )[1]
 
 
 def _check_external(definition: Section, kind: str, report: Report) -> None:
@@ -184,7 +186,7 @@ def _convert_templating(definition: Section) -> Driver | None:
 
 
 def _get_data(definition: Section, contents: Mapping[str, bytes], report: Report) -> bytes:
-    """Return the data of a secret or config, from its only source."""
+    """Return the data of a secret or config, which must have exactly one source."""
     match [source for source in _SOURCES if definition.get(source)]:
         case ["file"]:
             return contents[definition["file"]]
@@ -209,7 +211,7 @@ def collect_aliases(
 
     A link alias is visible to the whole network, so it must be unique on that network.
     """
-    names, report = _Names(networks), namespace.report
+    names, report = _AliasTable(networks), namespace.report
     for name, service in services.items():
         for key in networks[name] if service.get("container_name") else ():
             if (owner := names.add(service["container_name"], name, key)) != name:
@@ -233,9 +235,9 @@ def collect_aliases(
 
 
 def _add_generated_names(
-    names: _Names, networks: Mapping[str, Collection[str]], namespace: Namespace
+    names: _AliasTable, networks: Mapping[str, Collection[str]], namespace: Namespace
 ) -> None:
-    """Give services the name that Compose generates for their first container."""
+    """Add the name that Compose generates for each service's first container as an alias."""
     definitions = namespace.model.get("networks", {})
     for name, keys in networks.items():
         for key in keys:
@@ -245,7 +247,7 @@ def _add_generated_names(
                 names.add(f"{namespace.name}-{name}-1", name, key)
 
 
-class _Names:
+class _AliasTable:
     """Tracks which service owns each DNS name on each network."""
 
     def __init__(self, networks: Mapping[str, Collection[str]]) -> None:

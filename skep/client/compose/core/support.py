@@ -18,14 +18,14 @@ def compose_only(read: Reader) -> Reader:
     """Mark a key or form that `docker stack deploy` rejects. It selects Compose's dialect."""
 
     def read_in_compose_dialect(value: Value) -> Any:
-        with value.report.read_compose_key():
+        with value.report.use_compose_rules():
             return read(value)
 
     return read_in_compose_dialect
 
 
-def selects_compose(read: Reader) -> Reader:
-    """Mark a key that needs Compose's dialect for all files, whatever the stack has stored."""
+def forces_compose(read: Reader) -> Reader:
+    """Mark a key that forces Compose's dialect for all files, overriding the stored dialect."""
 
     def read_in_compose_dialect(value: Value) -> Any:
         value.report.require_compose()
@@ -34,7 +34,7 @@ def selects_compose(read: Reader) -> Reader:
     return read_in_compose_dialect
 
 
-def by_defaults(old: Reader, new: Reader) -> Reader:
+def by_stack_defaults(old: Reader, new: Reader) -> Reader:
     """Return a reader that uses `new` for stacks with 0.4.0 defaults, and `old` otherwise."""
     return lambda value: (new if value.report.acts_as_compose else old)(value)
 

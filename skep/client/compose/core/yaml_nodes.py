@@ -16,7 +16,7 @@ from skep.client.compose.core.report import (
     CHARACTERS_PER_VALUE,
     MAX_VALUES,
     Location,
-    too_many_values,
+    make_size_limit_error,
 )
 from skep.client.compose.errors import ComposeError
 
@@ -167,7 +167,7 @@ class _Composer:
     def _grow(self, values: int, line: int) -> None:
         self._size += values
         if self._size > MAX_VALUES:
-            raise too_many_values(Location(self._file, line))
+            raise make_size_limit_error(Location(self._file, line))
 
     def _error(self, line: int, text: str, key: str = "") -> ComposeError:
         return ComposeError(Location(self._file, line, key).describe(text))

@@ -1,7 +1,7 @@
 """Validate the certificate chain of a Notation signature, and check it against a signer's CRLs.
 
-Nothing is downloaded, so a certificate that names a revocation service is rejected unless the
-signer has a current revocation list (CRL) of its issuer.
+Nothing is downloaded, so a certificate with an OCSP responder or a CRL distribution point is
+rejected unless the signer has a current certificate revocation list (CRL) from its issuer.
 
 Source:  Notary Project specifications 1.1, signature-specification.md, "Certificate Requirements";
          RFC 5280, sections 5 and 6.3.
@@ -53,7 +53,7 @@ def load_authorities(text: str) -> tuple[x509.Certificate, ...]:
     for authority in authorities:
         if not _is_ca(authority) and authority.subject != authority.issuer:
             raise InvalidArgument(
-                f"{name_certificate(authority)} is neither a CA's nor self-signed: use the "
+                f"{describe_certificate(authority)} is neither a CA's nor self-signed: use the "
                 "certificate of the CA that issued it"
             )
     return authorities
@@ -62,7 +62,7 @@ def load_authorities(text: str) -> tuple[x509.Certificate, ...]:
 def build_trusted_chain(
     presented: Sequence[x509.Certificate], authorities: Sequence[x509.Certificate], now: datetime
 ) -> list[x509.Certificate]:
-    """Return a valid chain from the first certificate to an authority.
+    """Return a valid chain from the leaf, `presented[0]`, to a trusted CA.
 
     Errors:  SignatureRejected.
     """
@@ -88,13 +88,13 @@ def build_trusted_chain(
         raise SignatureRejected(_explain_failure(presented, authorities, now, error)) from error
 
 
-def name_certificate(certificate: x509.Certificate) -> str:
-    """Return the name that messages use for a certificate."""
+def describe_certificate(certificate: x509.Certificate) -> str:
+    """Describe a certificate by its subject, for error messages."""
     return f'the certificate "{certificate.subject.rfc4514_string()}"'
 
 
 def _check_leaf(leaf: x509.Certificate) -> None:
-    name = name_certificate(leaf)
+    name = describe_certificate(leaf)
     if _is_ca(leaf):
         raise SignatureRejected(f"{name} is a CA's, which may not sign images")
     usage = find_extension(leaf, x509.KeyUsage)
@@ -127,7 +127,7 @@ def _explain_failure(
     error: Exception,
 ) -> str:
     """Explain an untrusted issuer or invalid dates; otherwise quote the library's error."""
-    leaf_name = name_certificate(presented[0])
+    leaf_name = describe_certificate(presented[0])
     issuers = {certificate.issuer for certificate in presented}
     candidates = [authority for authority in authorities if authority.subject in issuers]
     if not any(_has_issued(ca, certificate) for ca in candidates for certificate in presented):
@@ -135,7 +135,7 @@ def _explain_failure(
     for certificate in (*presented, *candidates):
         start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
         if not start <= now <= end:
-            name = name_certificate(certificate)
+            name = describe_certificate(certificate)
             return f"{name} is valid only from {start:%FT%TZ} to {end:%FT%TZ}"
     return f"the chain of {leaf_name} is invalid: {error}"
 
@@ -153,14 +153,14 @@ def load_revocation_lists(text: str) -> tuple[x509.CertificateRevocationList, ..
     """Parse CRLs; the text may be empty. Errors: InvalidArgument."""
     blocks = read_der_blocks(text, "X509 CRL") if text else []
     try:
-        lists = tuple(map(x509.load_der_x509_crl, blocks))
-        is_partial = any(extension.critical for crl in lists for extension in crl.extensions)
-        _ = [(crl.issuer, crl.next_update_utc) for crl in lists]  # parsed on first use
+        crls = tuple(map(x509.load_der_x509_crl, blocks))
+        is_partial = any(extension.critical for crl in crls for extension in crl.extensions)
+        _ = [(crl.issuer, crl.next_update_utc) for crl in crls]  # parsed on first use
     except X509_ERRORS:
         raise InvalidArgument("it is not a certificate revocation list") from None
     if is_partial:
         raise InvalidArgument("delta and partitioned lists are not supported: use a complete list")
-    return lists
+    return crls
 
 
 def check_revocation(
@@ -170,26 +170,26 @@ def check_revocation(
 
     Errors:  SignatureRejected.
     """
-    deadlines = []
+    expiries = []
     for certificate, issuer in pairwise(chain):
-        lists = [
+        crls = [
             crl
             for crl in load_revocation_lists(signer.RevocationLists)
             if _is_issued_by(crl, issuer)
         ]
         serial = certificate.serial_number
-        if any(crl.get_revoked_certificate_by_serial_number(serial) is not None for crl in lists):
-            raise SignatureRejected(f"{name_certificate(certificate)} is revoked")
-        if signer.SkipRevocation or not _names_revocation_service(certificate):
+        if any(crl.get_revoked_certificate_by_serial_number(serial) is not None for crl in crls):
+            raise SignatureRejected(f"{describe_certificate(certificate)} is revoked")
+        if signer.SkipRevocation or not _has_revocation_endpoint(certificate):
             continue
-        deadline = max((crl.next_update_utc for crl in lists if crl.next_update_utc), default=now)
-        if deadline <= now:
+        next_update = max((crl.next_update_utc for crl in crls if crl.next_update_utc), default=now)
+        if next_update <= now:
             raise SignatureRejected(
-                f"{name_certificate(certificate)} may be revoked: give the signer a current "
+                f"{describe_certificate(certificate)} may be revoked: give the signer a current "
                 "revocation list of its issuer, or let it skip revocation"
             )
-        deadlines.append(deadline)
-    return deadlines
+        expiries.append(next_update)
+    return expiries
 
 
 def _is_issued_by(crl: x509.CertificateRevocationList, issuer: x509.Certificate) -> bool:
@@ -200,7 +200,7 @@ def _is_issued_by(crl: x509.CertificateRevocationList, issuer: x509.Certificate)
         return False
 
 
-def _names_revocation_service(certificate: x509.Certificate) -> bool:
+def _has_revocation_endpoint(certificate: x509.Certificate) -> bool:
     services = find_extension(certificate, x509.AuthorityInformationAccess) or ()
     return find_extension(certificate, x509.CRLDistributionPoints) is not None or any(
         service.access_method == AuthorityInformationAccessOID.OCSP for service in services

@@ -20,8 +20,8 @@ from skep.signatures.core.keys import CURVE_HASHES
 from skep.signatures.core.notation.chain import (
     build_trusted_chain,
     check_revocation,
+    describe_certificate,
     load_authorities,
-    name_certificate,
 )
 from skep.signatures.core.notation.envelopes import (
     EXPIRY_HEADER,
@@ -76,7 +76,7 @@ def verify_notation_signature(
     _check_integrity(envelope, leaf)
     chain = build_trusted_chain(presented, load_authorities(signer.Certificates), now)
     if not is_trusted_subject(leaf.subject, signer.Identities):
-        raise SignatureRejected(f"{name_certificate(leaf)} is not that of a trusted identity")
+        raise SignatureRejected(f"{describe_certificate(leaf)} is not that of a trusted identity")
     _check_times(envelope.headers, leaf, now)
     deadlines = [certificate.not_valid_after_utc for certificate in chain]
     deadlines += check_revocation(chain, signer, now)
@@ -119,7 +119,7 @@ def _check_integrity(envelope: NotationEnvelope, leaf: x509.Certificate) -> None
             r, s = int.from_bytes(signature[:size]), int.from_bytes(signature[size:])
             key.verify(utils.encode_dss_signature(r, s), envelope.message, ec.ECDSA(algorithm))
         else:
-            raise SignatureRejected(f"{name_certificate(leaf)} has an unsupported type of key")
+            raise SignatureRejected(f"{describe_certificate(leaf)} has an unsupported type of key")
     except (InvalidSignature, ValueError) as error:
         raise SignatureRejected("it was changed after it was signed") from error
 

@@ -10,7 +10,7 @@ import pytest
 from aiohttp import ClientError
 from msgspec.structs import replace
 
-from skep.api.types.gateway import HostRule, Split, streams_marker
+from skep.api.types.gateway import HostRule, Split, streams_only_id
 from tests.integration.node.gateway.harness import GatewayHarness, raw_request, steady_load
 from tests.support.waiting import until
 
@@ -169,7 +169,7 @@ async def test_draining_task_is_marked_once_it_has_only_streams(harness: Gateway
         harness.release.set()
 
         async def has_only_streams() -> bool:
-            return await harness.proxy.list_draining_tasks() == {"a", streams_marker("a")}
+            return await harness.proxy.list_draining_tasks() == {"a", streams_only_id("a")}
 
         await until(has_only_streams)
         assert await held == "a"

@@ -61,13 +61,13 @@ def test_notification_is_due_only_after_a_change(
     directory: SwitchedDirectory, tmp_path: Path
 ) -> None:
     directory.switch(make_files(b"one"))
-    assert directory.find_unnotified() is None
+    assert directory.find_pending_generation() is None
 
     directory.switch(make_files(b"two"))
-    assert SwitchedDirectory(tmp_path, None).find_unnotified() == 2
+    assert SwitchedDirectory(tmp_path, None).find_pending_generation() == 2
 
     directory.mark_notified(2)
-    assert directory.find_unnotified() is None
+    assert directory.find_pending_generation() is None
 
 
 def test_switch_recovers_from_a_half_written_generation(
@@ -76,7 +76,7 @@ def test_switch_recovers_from_a_half_written_generation(
     (tmp_path / "secrets/..2").mkdir()
     (tmp_path / "secrets/..2/key").write_bytes(b"tw")
     (tmp_path / "next").symlink_to("..2")
-    assert directory.find_unnotified() is None
+    assert directory.find_pending_generation() is None
 
     directory.switch(make_files(b"two"))
 

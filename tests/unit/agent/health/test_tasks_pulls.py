@@ -9,7 +9,7 @@ import pytest
 
 from agent.health.tasks import PullWatch
 from skep.process.tasks import cancel
-from skep.registry.session import RegistryActivity, record_chunks
+from skep.registry.session import RegistryActivity, track_chunks
 from tests.fakes.clock import FakeClock
 
 NOTICE = "waits for its image: the registry r.example:5000 does not answer"
@@ -39,7 +39,7 @@ class Pull:
             yield await self.arriving.get()
 
     async def _download(self) -> None:
-        async for chunk in record_chunks("r.example:5000", self._read()):
+        async for chunk in track_chunks("r.example:5000", self._read()):
             if not chunk:
                 await asyncio.Event().wait()
 

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from agent.overlay.bridge_subnets import BridgeSubnets, diagnose_bridges
+from agent.overlay.bridge_subnets import BridgeSubnets, find_bridge_conflicts
 from engine.networks.record import NetworkRecord, SubnetRecord
 from engine.networks.subnets import allocate_subnet
 from engine.settings import AddressPool, Settings
@@ -33,8 +33,8 @@ async def test_bridge_still_gets_a_subnet_if_its_pool_is_the_swarms():
 
 
 def test_only_a_bridge_that_surely_contains_another_node_is_reported():
-    (problem,) = diagnose_bridges([BRIDGE], ["172.18.4.0/24"], "10.0.0.9")
+    (problem,) = find_bridge_conflicts([BRIDGE], ["172.18.4.0/24"], "10.0.0.9")
 
     assert "network lab contains other nodes (172.18.4.0/24)" in problem.message
-    assert [*diagnose_bridges([BRIDGE], ["172.16.0.0/12"], "10.0.0.9")] == []
-    assert [*diagnose_bridges([BRIDGE], ["172.18.0.0/24"], "172.18.0.1")] == []
+    assert [*find_bridge_conflicts([BRIDGE], ["172.16.0.0/12"], "10.0.0.9")] == []
+    assert [*find_bridge_conflicts([BRIDGE], ["172.18.0.0/24"], "172.18.0.1")] == []

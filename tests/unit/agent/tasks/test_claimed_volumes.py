@@ -12,7 +12,7 @@ from agent.tasks.claimed_volumes import (
     with_image_volumes,
 )
 from skep.api.types.assignments import AssignedTask
-from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, CLAIMS_LABEL, KEEPS_UNNAMED_LABEL
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, CLAIMS_LABEL, KEEPS_ANONYMOUS_LABEL
 from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from tests.fakes.executor import FakeExecutor
 
@@ -74,7 +74,9 @@ async def test_cache_beside_a_claimed_volume_is_not_labelled() -> None:
     assert executor.volume_labels == {"assets": {"skep.claim": "assets"}}
 
 
-@pytest.mark.parametrize(("labels", "added"), [({}, []), ({KEEPS_UNNAMED_LABEL: ""}, ["/var/pg"])])
+@pytest.mark.parametrize(
+    ("labels", "added"), [({}, []), ({KEEPS_ANONYMOUS_LABEL: ""}, ["/var/pg"])]
+)
 def test_volumes_of_an_image_get_names_where_nothing_else_is_mounted(labels, added) -> None:
     executor = FakeExecutor(image_volumes=["/data/", "var/pg", "/var/pg/", "/tmp", "/proc/sys"])
     task = AssignedTask(ID="a", ServiceName="db", Slot=2, ServiceLabels=labels)

@@ -23,7 +23,7 @@ class Daemon:
     def __init__(self, directory, stack):
         self.path, self.namespace = directory / "standby.sock", str(directory)
         self.connection = stack.enter_context(link.start_holder(self.path, ""))
-        stack.callback(link.dismiss_holder, self.path)
+        stack.callback(link.unlink_holder_socket, self.path)
         self.client = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
         self.client.settimeout(30)
         self.snapshot = StandbySnapshot(

@@ -79,7 +79,7 @@ async def test_removed_node_wakes_all_sessions_only_if_its_block_is_gone() -> No
         with store.watch(WatchFilter(NODES)) as changes:
             for node_id in ("w1", "w2"):
                 await store.update(lambda tx, node_id=node_id: tx.nodes.remove(node_id))
-                results.append(records.note_changes(await anext(changes)))
+                results.append(records.update_node_blocks(await anext(changes)))
 
         assert (results, records.node_blocks) == ([False, True], ("10.0.0.0/24",))
 

@@ -27,7 +27,7 @@ from skep.api.cluster_errors import NoSuchNode
 from skep.api.errors import Overloaded
 from skep.api.types.node_health import BrokenPath, HealthReport, PathFault
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeRole
-from skep.api.wire_version import version_plugins
+from skep.api.wire_version import build_version_plugins
 from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster, small_cluster
@@ -565,7 +565,7 @@ async def test_node_is_not_down_while_handshakes_wait() -> None:
 
 
 async def test_agent_of_this_release_waits_in_the_queue_when_an_older_one_is_refused() -> None:
-    description = NodeDescription(Engine=EngineDescription(Plugins=version_plugins()))
+    description = NodeDescription(Engine=EngineDescription(Plugins=build_version_plugins()))
     async with session_harness(workers=2) as harness:
         limits = QueueLimits(max_active=1, max_waiting=2, max_wait_s=0.001)
         queue = harness.sessions.load.registrations = AdmissionQueue("", limits, harness.clock)

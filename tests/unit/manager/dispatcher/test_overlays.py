@@ -20,7 +20,7 @@ from manager.dispatcher.attachments import (
     prune_attachments,
 )
 from manager.dispatcher.core.outdated_nodes import LINGER_S, may_linger
-from manager.dispatcher.core.reachability import is_within_reach
+from manager.dispatcher.core.reachability import is_node_reachable
 from manager.dispatcher.overlays import OverlayLoop
 from manager.networks.operations import add_network, new_ingress_network
 from manager.networks.queries import inspect_network
@@ -404,7 +404,7 @@ async def test_peer_decides_whether_an_absent_node_is_within_reach(
         await harness.cluster.settle(lambda: len(harness.cluster.running(service_id)) == 2)
         paths = {"w1": BrokenPath(node_id="w2", address="", fault=fault, port=1)} if fault else {}
 
-        actual = is_within_reach(
+        actual = is_node_reachable(
             harness.cluster.store.view(),
             "w2",
             paths,

@@ -13,7 +13,7 @@ from manager.orchestrator.core.new_task import with_wire_version
 from manager.state.objects.task import Task
 from manager.upgrades.core.features import FeatureUnavailable
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.labels.tasks import required_task_version
+from skep.api.labels.tasks import get_min_wire_version
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.networks import IPAM, ConfigReference, IPAMConfig, NetworkCreateRequest
@@ -104,7 +104,7 @@ async def test_task_on_macvlan_needs_a_new_agent(network, version):
     async with small_cluster() as cluster:
         new = Task(id="task", spec=await create_template(cluster, network))
         task = await cluster.store.update(lambda tx: with_wire_version(tx, new))
-        assert required_task_version(task.spec, task.service_labels) == version
+        assert get_min_wire_version(task.spec, task.service_labels) == version
 
 
 async def test_http_gateway_needs_an_overlay_beside_macvlan():

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from manager.secrets.core.versions import split_surplus
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
-from manager.secrets.retention_loop import RELEASE_DELAY_S
+from manager.secrets.retention_loop import REMOVAL_GRACE_S
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.remove import remove_service
 from manager.state.core.tables import SECRETS
@@ -116,13 +116,13 @@ async def test_delay_counts_from_the_last_use_and_not_from_an_earlier_change() -
         service_id = await start(cluster)
         await rotate(cluster, b"two")
         await wait_for_tasks(cluster, service_id, {("a", b"two"): 1})
-        removal_s = cluster.clock.now_s() + RELEASE_DELAY_S / 2
+        removal_s = cluster.clock.now_s() + REMOVAL_GRACE_S / 2
         await cluster.settle(lambda: cluster.clock.now_s() >= removal_s)
 
         await remove_service(cluster.cluster.env, service_id)
 
         await cluster.settle(lambda: numbers(cluster) == [2])
-        assert cluster.clock.now_s() >= removal_s + RELEASE_DELAY_S
+        assert cluster.clock.now_s() >= removal_s + REMOVAL_GRACE_S
 
 
 async def test_new_leader_finishes_the_removal() -> None:

@@ -12,7 +12,7 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.core.versions import MAX_REMOVED_VALUES
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, remove_object
-from manager.secrets.retention_loop import RELEASE_DELAY_S
+from manager.secrets.retention_loop import REMOVAL_GRACE_S
 from manager.secrets.rollback import roll_back_secret_or_config
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.revisions import roll_back_to_revision
@@ -153,7 +153,7 @@ def test_old_value_is_recognized_after_its_version_is_removed(shop: Shop) -> Non
         rotate(shop, key, wait_s=0)
     for number in range(1, 12):  # the revision that had the first value goes
         shop.deploy(unused(f"v{number}", last))
-    shop.wait(RELEASE_DELAY_S * 2)
+    shop.wait(REMOVAL_GRACE_S * 2)
     assert b"1" not in shop.secrets
 
     for key in (1, last - 20):

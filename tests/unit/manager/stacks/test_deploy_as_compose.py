@@ -9,7 +9,7 @@ from manager.monitoring.overview.core.overview import Observations, build_overvi
 from manager.orchestrator.core.dependencies import meets_condition
 from manager.stacks.core.history import get_settings
 from manager.stacks.rollback import plan_rollback
-from skep.api.labels.table.networks import EARLY_NAMES
+from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.labels.table.services import MAY_EXIT, Condition
 from skep.api.types.cluster_networks import PortConfig
 from skep.api.types.containers import Mount
@@ -189,7 +189,7 @@ def test_starting_tasks_stand_in_until_one_is_healthy(
     shop: Shop, switch: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("tests.stateful.agent._START_S", 100)
-    port, labels = PortConfig(Protocol="tcp", TargetPort=80), {EARLY_NAMES.name: switch}
+    port, labels = PortConfig(Protocol="tcp", TargetPort=80), {DNS_EARLY.name: switch}
     shop.start(stack(service("db", labels=labels, networks=("net",), port=port)))
     shop.wait(5)
     first, second = (task.id for task in shop.view.tasks.by(service=shop.get("db").id))

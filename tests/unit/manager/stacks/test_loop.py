@@ -9,7 +9,7 @@ from manager.nodes.operations import update_node
 from manager.rollouts.core.machine import RolloutCommand
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object, remove_object
-from manager.secrets.retention_loop import RELEASE_DELAY_S
+from manager.secrets.retention_loop import REMOVAL_GRACE_S
 from manager.secrets.rotate import rotate_secret_or_config
 from manager.services.create import create_service
 from manager.services.remove import remove_service
@@ -350,7 +350,7 @@ def test_registry_credentials_stay_until_replaced_and_return_with_a_rollback(sho
 def test_history_is_bounded_and_keeps_the_secrets_of_its_revisions(shop: Shop) -> None:
     for number in range(1, 13):
         shop.deploy(stack(service("web", mode=replicas(0), secrets=KEY), key=b"%d" % number))
-    shop.wait(RELEASE_DELAY_S)
+    shop.wait(REMOVAL_GRACE_S)
 
     assert [entry.Number for entry in list_history(shop.env, "shop")] == [*range(12, 2, -1)]
     assert sorted(map(int, shop.secrets)) == [*range(3, 13)]

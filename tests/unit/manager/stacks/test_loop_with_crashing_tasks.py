@@ -29,8 +29,8 @@ def plan_exit(shop: Shop, after_s: float, state: TaskState = TaskState.FAILED) -
 def find_loops(shop: Shop) -> list[Finding]:
     """Return the findings about crash loops, which are the same with and without the index."""
     index, view = TaskIndex(), shop.view
-    index.move_to(view)
-    while index.update_some(100):
+    index.switch_view(view)
+    while index.refresh_stale(100):
         pass
     plain = Observations(has_leader=True, voters=[], gateway_reports={})
     indexed = replace(plain, slot_counts=index.count_slots(view.services))

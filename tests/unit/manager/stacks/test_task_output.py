@@ -10,7 +10,7 @@ from manager.rollouts.core.machine import RolloutCommand
 from manager.stacks.core.failed_tasks import MAX_TASKS, TaskOutput, describe_failed_task
 from manager.stacks.status import inspect_stack, list_stacks
 from manager.stacks.task_output import TIMEOUT_S
-from manager.state.core.secret_references import with_versions
+from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.secret import Secret
 from skep.api.access.redactor import hide_values
 from skep.api.types.secrets import SecretSpec
@@ -97,7 +97,8 @@ def test_output_is_not_kept_if_a_secret_cannot_be_masked(shop: Shop, fields: dic
     secret = Secret(id="other", spec=spec)
     shop.call(shop.leader.store.update(lambda tx: tx.secrets.create(secret)))
     task = replace(
-        task, spec=with_versions(task.spec, {shop.view.secrets.find(name="shop_key").id: "other"})
+        task,
+        spec=replace_version_ids(task.spec, {shop.view.secrets.find(name="shop_key").id: "other"}),
     )
 
     record = describe_failed_task(shop.view, task, TaskOutput(b"password", b"password"))

@@ -78,6 +78,6 @@ def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
 
 
 def test_only_kept_changes_are_withheld_and_only_below_their_level() -> None:
-    assert table.ROLLOUT_STATES.is_withheld_at(CompatibilityLevel.V0_2)
-    assert not table.SERVER_VERSION.is_withheld_at(CompatibilityLevel.V0_2)
-    assert [change for change in CHANGES if change.is_withheld_at(table.NEWEST_LEVEL)] == []
+    assert table.ROLLOUT_STATES.is_disabled_at(CompatibilityLevel.V0_2)
+    assert not table.SERVER_VERSION.is_disabled_at(CompatibilityLevel.V0_2)
+    assert [change for change in CHANGES if change.is_disabled_at(table.NEWEST_LEVEL)] == []

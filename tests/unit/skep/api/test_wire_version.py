@@ -14,7 +14,7 @@ from manager.state.core.state import empty_state
 from manager.state.core.transaction import Transaction
 from skep.api import wire_version
 from skep.api.types.tasks import TaskSpec, TaskState
-from skep.api.wire_version import required_version, supported_version, version_plugins
+from skep.api.wire_version import build_version_plugins, required_version, supported_version
 from tests.unit.manager.scheduler.core.samples import (
     assigned_nodes,
     decide,
@@ -26,7 +26,7 @@ from tests.unit.manager.scheduler.core.samples import (
 )
 
 OLD = node("old")
-NEW = node("new", plugins=version_plugins(2))
+NEW = node("new", plugins=build_version_plugins(2))
 PLAIN, NEWER = TaskSpec(), TaskSpec(ForceUpdate=1)
 
 

@@ -51,7 +51,7 @@ _WITHHELD_HEADERS: Final = frozenset(
     }
 )
 # These headers are withheld too: they may carry a backup key or a forged principal.
-_OWN_HEADER_PREFIX: Final = b"skep-"
+_SKEP_HEADER_PREFIX: Final = b"skep-"
 _VERSION_PREFIX: Final = re.compile(rb"/+v[0-9]")
 _SAFE_PATH_CHARACTERS: Final = "/:@!$&'*+(),;=~"
 
@@ -123,7 +123,7 @@ class AuthorizationResponse(Struct, frozen=True):
 
 
 def describe_user(principal: Principal, login_name: str) -> tuple[str, str]:
-    """Return `User` and `UserAuthNMethod`. As in Docker, clients of the socket have neither."""
+    """Return `User` and `UserAuthNMethod`. As in Docker, unix socket clients have neither."""
     match principal.kind:
         case PrincipalKind.CERTIFICATE:
             return principal.name, "TLS"
@@ -140,7 +140,7 @@ def describe_user(principal: Principal, login_name: str) -> tuple[str, str]:
 def build_uri(raw_path: bytes | None, version: Version, path: str, query: bytes) -> str:
     """Return the normalized URI used for routing, so that URL encoding cannot bypass a rule.
 
-    raw_path: as the client wrote it; None if another process has passed the request on.
+    raw_path: the path as the client sent it; None if another process forwarded the request.
     """
     has_version = raw_path is None or _VERSION_PREFIX.match(raw_path)
     prefix = f"/v{format_version(version)}" if has_version else ""
@@ -148,17 +148,17 @@ def build_uri(raw_path: bytes | None, version: Version, path: str, query: bytes)
     return hide_tokens(prefix + quote(path, safe=_SAFE_PATH_CHARACTERS) + suffix)
 
 
-def select_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
+def redact_headers(headers: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
     """Return the headers without credentials. If one is repeated, keep the first, as routes do."""
     selected: dict[str, str] = {}
     for name, value in headers:
-        if name not in _WITHHELD_HEADERS and not name.startswith(_OWN_HEADER_PREFIX):
+        if name not in _WITHHELD_HEADERS and not name.startswith(_SKEP_HEADER_PREFIX):
             selected.setdefault(name.decode("latin-1").title(), value.decode("latin-1"))
     return selected
 
 
 def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
-    """Return a request's JSON for plugins; b"" if they may not see it.
+    """Return the normalized, redacted request body for plugins; b"" if it is withheld.
 
     Errors:  InvalidArgument if it is malformed, so that no plugin has to guess its meaning.
     """
@@ -179,7 +179,7 @@ def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
 
 
 def has_ports(operation: Operation | None) -> bool:
-    """Return whether an operation's body is a container's configuration, with its ports."""
+    """Return whether an operation's body is a container config, which may list ports."""
     return operation is not None and operation.name in {"ContainerCreate", "ImageCommit"}
 
 

@@ -1,6 +1,6 @@
 """The classes of the fields in BuildKit's responses."""
 
-from engine.builder.access.responses import FIELD_CLASSES, has_text, render_message
+from engine.builder.access.responses import FIELD_CLASSES, has_text, redact_message
 from protos.buildkit import content_pb2
 from protos.buildkit import control_pb2 as wire
 from skep.api.access.redaction import HIDDEN
@@ -45,6 +45,6 @@ def test_every_field_of_a_response_has_a_class():
 def test_history_shows_arguments_and_errors_only_with_the_right_to_read_logs():
     event = build_event("s3cret", other="s3cret")
 
-    assert render_message(event, PUBLIC_ONLY) == build_event(HIDDEN)
-    assert render_message(event, PUBLIC_ONLY | {Visibility.LOGS}) == event
+    assert redact_message(event, PUBLIC_ONLY) == build_event(HIDDEN)
+    assert redact_message(event, PUBLIC_ONLY | {Visibility.LOGS}) == event
     assert event == build_event("s3cret", other="s3cret")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.runtime.block_limits import cgroup_writes, with_removed_limits
+from engine.core.runtime.block_limits import iter_cgroup_writes, reset_removed_limits
 
 DISK = {"major": 8, "minor": 0}
 OTHER = {"major": 8, "minor": 16}
@@ -15,10 +15,10 @@ def test_removed_device_limit_is_reset_to_zero() -> None:
     before = {"blockIO": {"throttleReadBpsDevice": [{**DISK, "rate": 5}, {**OTHER, "rate": 6}]}}
     after = {"cpu": {}, "blockIO": {"throttleReadBpsDevice": [{**DISK, "rate": 7}]}}
 
-    limits = with_removed_limits(before, after)
+    limits = reset_removed_limits(before, after)
 
     assert limits["blockIO"]["throttleReadBpsDevice"] == [{**DISK, "rate": 7}, {**OTHER, "rate": 0}]
-    assert with_removed_limits({}, {"cpu": {}}) == {"cpu": {}}
+    assert reset_removed_limits({}, {"cpu": {}}) == {"cpu": {}}
 
 
 @pytest.mark.parametrize(
@@ -42,4 +42,4 @@ def test_limits_become_cgroup_v1_and_v2_writes(
         "throttleWriteIOPSDevice": [{**DISK, "rate": 0}],
     }
 
-    assert lines == list(cgroup_writes(block, unified=unified))
+    assert lines == list(iter_cgroup_writes(block, unified=unified))

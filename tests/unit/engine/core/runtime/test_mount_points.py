@@ -12,8 +12,8 @@ from engine.core.runtime.mount_parser import parse_bind, parse_mount, parse_tmpf
 from engine.core.runtime.mount_points import (
     DuplicateMount,
     HiddenFile,
+    add_hidden_file_mounts,
     plan_mounts,
-    with_hidden_files,
 )
 from engine.core.runtime.mount_record import MountRecord
 from skep.api.errors import InvalidArgument
@@ -235,6 +235,6 @@ def test_last_access_option_of_a_tmpfs_wins() -> None:
 
 
 def test_hidden_file_is_read_only_without_the_recursion_that_old_crun_refuses() -> None:
-    (mount,) = with_hidden_files([], {"/run/secrets/key": HiddenFile("/tmpfs/0")})
+    (mount,) = add_hidden_file_mounts([], {"/run/secrets/key": HiddenFile("/tmpfs/0")})
 
     assert (mount.read_only, mount.shallow_read_only) == (True, True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from engine.plugins.logs.driver import has_read_logs
+from engine.plugins.logs.driver import supports_read_logs
 from tests.fakes.plugins import FakePlugin, FakePlugins
 
 
@@ -13,4 +13,4 @@ async def test_read_logs_is_optional(response, expected):
     handlers = {} if response is None else {"LogDriver.Capabilities": lambda _: response}
     plugins = FakePlugins(FakePlugin("loki", "LogDriver", handlers=handlers))
 
-    assert await has_read_logs(plugins, "loki") == expected
+    assert await supports_read_logs(plugins, "loki") == expected

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from manager.allocator.core.host_networks import (
     choose_default_pools,
-    find_hidden_networks,
+    iter_shadowed_networks,
     list_avoided_subnets,
     normalize_host_networks,
 )
@@ -100,7 +100,7 @@ def test_only_real_overlaps_of_overlays_are_found(
     network = new_network("a", "10.0.1.0/24", DriverConfiguration=Driver(Name=driver))
     allocated = allocate_network(network, [], CLUSTER)
 
-    hidden = find_hidden_networks([allocated], [node], CLUSTER.address_pools)
+    hidden = iter_shadowed_networks([allocated], [node], CLUSTER.address_pools)
 
     assert [overlap.host_network for overlap in hidden] == expected
 

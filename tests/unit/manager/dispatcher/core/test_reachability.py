@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.dispatcher.core.reachability import is_within_reach
+from manager.dispatcher.core.reachability import is_node_reachable
 from manager.state.core.query import Rows
 from manager.state.objects.task import Task, TaskNetwork
 from skep.api.types.tasks import TaskState, TaskStatus
@@ -33,6 +33,6 @@ async def test_node_on_a_tasks_network_is_found_without_a_scan_of_all_nodes(
 
         with monkeypatch.context() as patch:
             patch.delattr(Rows, "scan")
-            is_reached = is_within_reach(view, "w1", {}, is_host_up=False, has_older_nodes=False)
+            is_reached = is_node_reachable(view, "w1", {}, is_host_up=False, has_older_nodes=False)
 
         assert is_reached == is_peer

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from manager.dispatcher.core.sessions import SessionTable, compute_lost_grace_s
+from manager.dispatcher.core.sessions import SessionTable, compute_grace_period_s
 
 
 def _table() -> SessionTable:
@@ -31,7 +31,7 @@ def test_grace_follows_the_period_and_not_the_last_heartbeat(
     period_s: float, is_host_up: bool, expected_s: float
 ) -> None:
     """The connection breaks at 5 s. Only with a short period, three of them end the session."""
-    sessions = SessionTable(period_s, compute_lost_grace_s(period_s))
+    sessions = SessionTable(period_s, compute_grace_period_s(period_s))
     sessions.register("n", "s", 0)
     sessions.mark_disconnected("n", "s", 5)
     if is_host_up:

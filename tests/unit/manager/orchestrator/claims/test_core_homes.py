@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.dispatcher.core.statuses import apply_report
 from manager.nodes.operations import remove_node
-from manager.orchestrator.claims.core.mounts import with_kept_mounts
+from manager.orchestrator.claims.core.mounts import rewrite_claimed_mounts
 from manager.orchestrator.claims.operations import ClaimInUse, list_claims, move_claim
 from manager.services.create import create_service
 from manager.services.remove import remove_service
@@ -232,7 +232,7 @@ def test_folder_that_had_data_is_not_created_again(shop) -> None:
         shop.deploy(stack(app("db", FOLDER, image=image)))
         (task,) = live_tasks(shop.view, shop.get("db"))
         created.append(
-            bool(with_kept_mounts(task).ContainerSpec.Mounts[0].BindOptions.CreateMountpoint)
+            bool(rewrite_claimed_mounts(task).ContainerSpec.Mounts[0].BindOptions.CreateMountpoint)
         )
 
     assert created == [True, False]

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.api.types.services import ServiceMode, UpdateConfig, UpdateOrder
-from skep.api.types.tasks import LEASE_ENDING, RestartCondition, RestartPolicy, TaskState
+from skep.api.types.tasks import LEASE_EXPIRING, RestartCondition, RestartPolicy, TaskState
 from skep.process.times import SECOND_NS
 from tests.unit.manager.orchestrator.core.world import GLOBAL, World, replicas, spec
 
@@ -16,7 +16,7 @@ START_FIRST = UpdateConfig(Parallelism=1, Order=UpdateOrder.START_FIRST)
 def end_leases(world: World) -> set[str]:
     """Report an ending lease for each running task; return the tasks' ids."""
     for task in world.running():
-        world.tasks[task.id] = replace(task, status=replace(task.status, Message=LEASE_ENDING))
+        world.tasks[task.id] = replace(task, status=replace(task.status, Message=LEASE_EXPIRING))
     return running_ids(world)
 
 

@@ -19,7 +19,7 @@ from skep.api.types.containers import Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.nodes import Platform, PluginDescription
 from skep.api.types.objects import Driver
 from skep.api.types.tasks import Placement, TaskSpec, TaskState, TaskStatus
-from skep.api.wire_version import version_plugins
+from skep.api.wire_version import build_version_plugins
 from tests.unit.manager.scheduler.core.samples import (
     GIB,
     assigned_nodes,
@@ -49,8 +49,8 @@ def test_task_goes_only_to_a_node_that_allows_all_its_privileges() -> None:
     labels = {"skep.host.gpus": "all", "skep.host.privileged": "true"}
     waiting = [replace(task, service_labels=labels) for task in tasks("web", 2)]
     both = [PluginDescription("Privilege", name) for name in ("devices", "privileged")]
-    partly = node("a", plugins=[*version_plugins(), both[0]])
-    fully = node("b", plugins=[*version_plugins(), *both])
+    partly = node("a", plugins=[*build_version_plugins(), both[0]])
+    fully = node("b", plugins=[*build_version_plugins(), *both])
 
     assert counts(decide(new_scheduler([partly, fully], waiting))) == {"b": 2}
     assert reasons(decide(new_scheduler([partly, node("old")], waiting)))["web.1"] == (

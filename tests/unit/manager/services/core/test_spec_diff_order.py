@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.services.core.spec_diff import keep_equivalent_tasks
+from manager.services.core.spec_diff import keep_equivalent_template
 from skep.api.types.cluster_networks import EndpointSpec, PortConfig
 from skep.api.types.configs import ConfigReference
 from skep.api.types.container_spec import ContainerSpec
@@ -20,8 +20,8 @@ def _make_spec(*numbers: int) -> ServiceSpec:
 
 
 def test_other_order_of_ports_and_configs_keeps_the_stored_spec() -> None:
-    assert keep_equivalent_tasks(_make_spec(2, 1), _make_spec(1, 2)) == _make_spec(2, 1)
+    assert keep_equivalent_template(_make_spec(2, 1), _make_spec(1, 2)) == _make_spec(2, 1)
 
 
 def test_other_ports_and_configs_replace_the_stored_spec() -> None:
-    assert keep_equivalent_tasks(_make_spec(2, 1), _make_spec(1, 3)) == _make_spec(1, 3)
+    assert keep_equivalent_template(_make_spec(2, 1), _make_spec(1, 3)) == _make_spec(1, 3)

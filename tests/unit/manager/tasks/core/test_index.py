@@ -41,8 +41,8 @@ def create_view() -> View:
 
 
 def update(index: TaskIndex, view: View) -> TaskIndex:
-    index.move_to(view)
-    assert not index.update_some(1000)
+    index.switch_view(view)
+    assert not index.refresh_stale(1000)
     return index
 
 
@@ -80,8 +80,8 @@ def test_index_is_exact_after_skipped_and_interrupted_updates(steps: list[Any]) 
     for write, count in steps:
         earlier, view = view, commit(view, *write)
         if count is not None:
-            index.move_to(earlier)
-            index.update_some(count)
+            index.switch_view(earlier)
+            index.refresh_stale(count)
     update(index, view)
 
     fresh = update(TaskIndex(), view)
@@ -102,9 +102,9 @@ def test_update_reads_only_the_changed_task() -> None:
     index = update(TaskIndex(), view)
     view = commit(view, "service", {"web": replace(WEB, spec_version=2)})
 
-    index.move_to(commit(view, "task", {"t1": None}))
+    index.switch_view(commit(view, "task", {"t1": None}))
 
-    assert (index.update_some(1), len(index.get("web").all)) == (False, 98)
+    assert (index.refresh_stale(1), len(index.get("web").all)) == (False, 98)
 
 
 def test_task_is_indexed_once_its_service_exists() -> None:

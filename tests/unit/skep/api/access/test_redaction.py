@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from skep.api.access.redaction import hide_variables, is_credential
+from skep.api.access.redaction import hide_env_values, is_credential
 
 
 @pytest.mark.parametrize(
@@ -28,4 +28,8 @@ def test_credentials_are_recognized(key: str, value: str, expected: bool) -> Non
 
 
 def test_variables_keep_only_their_names() -> None:
-    assert hide_variables(["A=b=c", "EMPTY=", "UNSET"]) == ["A=(hidden)", "EMPTY=(hidden)", "UNSET"]
+    assert hide_env_values(["A=b=c", "EMPTY=", "UNSET"]) == [
+        "A=(hidden)",
+        "EMPTY=(hidden)",
+        "UNSET",
+    ]

@@ -8,11 +8,11 @@ import pytest
 from skep.api.access.grants import GrantIndex
 from skep.api.access.review import (
     AccessQuestion,
-    choose_rights,
     decide,
     list_rights,
     list_verbs,
     parse_question,
+    resolve_rights,
 )
 from skep.api.access.roles import KINDS
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -89,7 +89,7 @@ def test_administrator_asks_for_a_user_with_the_stored_groups():
     source = FakeAccessSource(POLICY)
     source.log_in("bob", "ops")
 
-    rights = choose_rights(source, GrantIndex(POLICY), UNRESTRICTED, "bob", [])
+    rights = resolve_rights(source, GrantIndex(POLICY), UNRESTRICTED, "bob", [])
 
     assert rights.allows("create", "access", "blog")
 
@@ -98,4 +98,4 @@ def test_other_users_cannot_ask_for_somebody_else():
     own = build_rights(POLICY, "ann")
 
     with pytest.raises(PermissionDenied):
-        choose_rights(FakeAccessSource(POLICY), GrantIndex(POLICY), own, "", ["ops"])
+        resolve_rights(FakeAccessSource(POLICY), GrantIndex(POLICY), own, "", ["ops"])

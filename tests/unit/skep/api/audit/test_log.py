@@ -26,7 +26,7 @@ from skep.api.http.app import Api
 from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, body
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.hijack import Duplex, UpgradeResponse
-from skep.api.http.principals import PRINCIPAL_KEY, annotate, delegate_record
+from skep.api.http.principals import PRINCIPAL_KEY, annotate, delegate_audit
 from skep.api.http.query import Arguments, Form
 from skep.api.http.routing import Router
 from skep.api.progress import error_line, status_line
@@ -77,7 +77,7 @@ async def control(request: Request, ref: str, verb: str) -> Response:
     if ref in ERRORS:
         raise ERRORS[ref]
     if ref == "delegated":
-        delegate_record(request.scope)
+        delegate_audit(request.scope)
     return JsonResponse({"message": "in use"}, 409) if ref == "busy" else EmptyResponse()
 
 

@@ -68,9 +68,7 @@ def test_first_value_of_a_repeated_argument_counts() -> None:
 
 
 def test_arguments_of_newer_versions_are_ignored() -> None:
-    arguments = _arguments("old=1&new=1").without_newer_than(
-        (1, 41), {"old": (1, 41), "new": (1, 42)}
-    )
+    arguments = _arguments("old=1&new=1").drop_newer_than((1, 41), {"old": (1, 41), "new": (1, 42)})
 
     assert ("old" in arguments, "new" in arguments) == (True, False)
 

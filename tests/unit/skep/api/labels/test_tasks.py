@@ -11,10 +11,10 @@ from manager.services.revisions import roll_back_to_revision
 from manager.services.update import roll_back_service
 from manager.state.objects.rollout import RolloutState
 from skep.api.access.principal import SYSTEM
-from skep.api.labels.tasks import WIRE_VERSION_LABEL, required_task_version, with_task_labels
+from skep.api.labels.tasks import WIRE_VERSION_LABEL, get_min_wire_version, with_task_labels
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
-from skep.api.wire_version import version_plugins
+from skep.api.wire_version import build_version_plugins
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
 from tests.unit.manager.conftest import leaders  # noqa: F401 - a fixture
 from tests.unit.manager.orchestrator.core.world import replicas, spec
@@ -60,12 +60,12 @@ def test_task_labels_are_replaced_and_other_labels_are_kept() -> None:
     ],
 )
 def test_labels_decide_the_wire_version(labels: dict[str, str], expected: int) -> None:
-    assert required_task_version(TaskSpec(), labels) == expected
+    assert get_min_wire_version(TaskSpec(), labels) == expected
 
 
 def test_task_with_a_task_label_avoids_older_nodes() -> None:
     web = [replace(task, service_labels={LABEL: "HUP"}) for task in tasks("web", 1)]
-    old, new = node("old"), node("new", plugins=version_plugins())
+    old, new = node("old"), node("new", plugins=build_version_plugins())
 
     assert assigned_nodes(decide(new_scheduler([old, new], web))) == {"web.1": "new"}
     assert reasons(decide(new_scheduler([old], web))) == {

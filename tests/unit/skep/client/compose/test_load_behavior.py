@@ -11,7 +11,7 @@ from manager.state.core.names import check_dns_name, check_file_name
 from skep.api.container_templates import SAMPLE_CONTEXT, build_expander, expand_container
 from skep.api.templates.limits import Budget
 from skep.api.types.stacks import StackDefaults, StackSettings
-from skep.client.compose.core.service_spec import START_PERIOD_NS, protect_braces
+from skep.client.compose.core.service_spec import START_PERIOD_NS, escape_literal_braces
 from skep.client.compose.errors import ComposeError
 from skep.client.compose.load import LoadedStack, load_stack
 from tests.unit.skep.client.compose.conftest import Folder, get_container, get_service, stack_file
@@ -167,12 +167,14 @@ def test_last_mount_of_a_target_wins(folder: Folder) -> None:
     ],
 )
 def test_braces_stay_text_unless_they_name_a_placeholder(text: str, expected: str | None) -> None:
-    assert build_expander(SAMPLE_CONTEXT, Budget())(protect_braces(text)) == (expected or text)
+    assert build_expander(SAMPLE_CONTEXT, Budget())(escape_literal_braces(text)) == (
+        expected or text
+    )
 
 
 @given(st.lists(st.sampled_from(["{", "}", "{{", "}}", ".A", " ", "-", "\\", "\n"])).map("".join))
 def test_any_text_without_placeholders_survives(text: str) -> None:
-    assert build_expander(SAMPLE_CONTEXT, Budget())(protect_braces(text)) == text
+    assert build_expander(SAMPLE_CONTEXT, Budget())(escape_literal_braces(text)) == text
 
 
 def test_braces_are_protected_in_every_template_of_a_container(folder: Folder) -> None:

@@ -35,6 +35,6 @@ def dashboard(scripted_daemon: ScriptedDaemon) -> Iterator[LoopbackDashboard]:
 @pytest.fixture
 def page(dashboard: LoopbackDashboard) -> PageClient:
     """Return a client that is logged in."""
-    client = PageClient(dashboard.create_address(""))
+    client = PageClient(dashboard.create_login_url(""))
     assert client.log_in().status == 200
     return client

@@ -20,7 +20,7 @@ def test_code_works_once(page) -> None:
 
 
 def test_cookie_is_hidden_from_scripts_and_other_sites(dashboard) -> None:
-    page = PageClient(dashboard.create_address(""))
+    page = PageClient(dashboard.create_login_url(""))
 
     cookie, *attributes = page.log_in().headers["Set-Cookie"].split("; ")
 
@@ -38,7 +38,7 @@ def test_session_is_described_without_the_daemon(page, scripted_daemon) -> None:
 @pytest.mark.parametrize("half", ["cookie", "key"])
 @pytest.mark.parametrize("is_missing", [True, False])
 def test_session_needs_both_halves(half, is_missing, page, dashboard, scripted_daemon) -> None:
-    other = PageClient(dashboard.create_address(""))
+    other = PageClient(dashboard.create_login_url(""))
     other.log_in()
 
     setattr(page, half, "" if is_missing else getattr(other, half))
@@ -57,7 +57,7 @@ def test_cookies_of_other_ports_do_not_hide_the_session(page) -> None:
 
 
 def test_logout_ends_only_its_session(page, dashboard) -> None:
-    other = PageClient(dashboard.create_address(""))
+    other = PageClient(dashboard.create_login_url(""))
     other.log_in()
 
     response = page.request("DELETE /dashboard/session")
