@@ -157,7 +157,7 @@ def has_unfinished_update(service: Service) -> bool:
 
 
 def _include_next_slots(draft: ServiceDraft) -> None:
-    """Include as many of the omitted, outdated slots as the next batch can take."""
+    """Load the next batch of outdated slots into the draft, which holds only part of a service."""
     outdated = draft.omitted.outdated
     if outdated and not is_update_paused(draft.service):
         running = get_running_update(draft.service)
@@ -216,7 +216,7 @@ def _cancel_starting_replacements(draft: ServiceDraft) -> None:
 
 
 def _fall_back_if_unschedulable(draft: ServiceDraft) -> None:
-    """Fall back to stop-first if start-first is only the default and both tasks do not fit."""
+    """Fall back to stop-first if start-first was not set explicitly and both tasks do not fit."""
     running = get_running_update(draft.service)
     if running is None or not any(map(is_refused_by_scheduler, draft.tasks)):
         return

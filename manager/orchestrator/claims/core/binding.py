@@ -108,7 +108,7 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
     """
     has_claims = may_have_claims(tx, task)
     user = get_task_user(tx, task) if has_claims or NAMESPACE_LABEL in task.service_labels else None
-    # An older leader may have stored the label before all managers could read claims.
+    # An older leader may have stored `skep.stateful` before all managers could read claims.
     if user is None or tx.schema < KINDS[CLAIMS.kind]:
         return task
     labels = {}
@@ -230,7 +230,7 @@ def _update_source_claim(tx: Transaction, claim: Claim, task: Task) -> None:
 
 
 def _uses_claims(tx: Transaction, task: Task) -> bool:
-    # An older leader may have stored the label before all managers could read claims.
+    # An older leader may have stored `skep.stateful` before all managers could read claims.
     return is_stateful_task(task) and tx.schema >= KINDS[CLAIMS.kind]
 
 
