@@ -84,7 +84,7 @@ class SlotIndex:
             and self._stable is None
             and key in self._omitted.starting
             and key not in self.changed
-            and task.desired_state is TaskState.RUNNING
+            and old.desired_state is task.desired_state is TaskState.RUNNING
             and _is_starting_or_healthy(task)
         )
         if not is_normal_start:
