@@ -61,7 +61,7 @@ async def test_unknown_time_zone_stops_only_its_job_and_is_shown() -> None:
         {"skep.schedule": "nightly"},
         {"skep.rollouts.strategy": "canary"},
         {"skep.rollout.colour": "blue"},
-        {"skep.rebalance": "true"},
+        {"skep.rebalance": "sometimes"},
     ],
     ids=str,
 )
