@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from itertools import chain
 
 from msgspec.structs import replace
 
@@ -43,7 +44,11 @@ class IndexCheck:
         omitted = self._index.refresh(service, view.nodes, load, now_ns)
         assert omitted is not None
         tasks = [task for task in view.tasks if get_slot_key(task) in omitted.included]
-        new_ids = (f"new{number}" for number in range(len(expected.actions) + 100))
+        # Both plans get the same ids, because the id breaks a tie between duplicates of one age.
+        new_ids = chain(
+            (action.task.id for action in expected.actions if isinstance(action, CreateTask)),
+            (f"new{number}" for number in range(100)),
+        )
         plan = reconcile(replace(view, tasks=tasks, omitted=omitted), now_ns, new_ids.__next__)
         assert _count(plan.actions) == _count(expected.actions)
         assert plan.wake_ns == expected.wake_ns
