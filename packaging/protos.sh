@@ -14,8 +14,10 @@ if [ "${1:-}" = --check ]; then
     trap 'rm -rf "$target"' EXIT
 fi
 
-.venv/bin/python -m grpc_tools.protoc -I. --python_out="$target" --pyi_out="$target" \
-    protos/skep/v1/*.proto protos/buildkit/*.proto protos/csi/*.proto
+sources=(protos/skep/v1/*.proto protos/buildkit/*.proto protos/csi/*.proto)
+if [ ${#sources[@]} -gt 0 ]; then
+    .venv/bin/python -m grpc_tools.protoc -I. --python_out="$target" --pyi_out="$target" "${sources[@]}"
+fi
 [ "$target" = . ] && exit 0
 
 stale=0

@@ -18,7 +18,14 @@ from tests.suite.tiers import list_entries, read_main_tests
 ROOT = Path(__file__).parents[2]
 FILES = sorted(ROOT.glob("tests/**/test_*.py"))
 _ELAPSED = re.compile(r"(monotonic|perf_counter|process_time|loop\.time)(_ns)?\(\) - ")
-_PAGES_WITHOUT_A_FEATURE = {"architecture", "benchmarks", "glossary", "labels", "limitations"}
+_PAGES_WITHOUT_A_FEATURE = {
+    "architecture",
+    "benchmarks",
+    "glossary",
+    "label-reference",
+    "labels",
+    "limitations",
+}
 
 
 @pytest.fixture(scope="module")

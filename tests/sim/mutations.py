@@ -42,7 +42,7 @@ def older_terms_commit_by_counting(patch: pytest.MonkeyPatch, plan: Plan) -> Pla
 
 def snapshots_raise_the_commit_index_unchecked(patch: pytest.MonkeyPatch, plan: Plan) -> Plan:
     """Commit a snapshot's index whenever the log is long enough, without comparing terms."""
-    original = follower.restore
+    original = follower._restore
 
     def restore(state: RaftState, received: Snapshot) -> bool:
         if received.meta.index <= state.log.last_index():
@@ -50,7 +50,7 @@ def snapshots_raise_the_commit_index_unchecked(patch: pytest.MonkeyPatch, plan: 
             return False
         return original(state, received)
 
-    patch.setattr(follower, "restore", restore)
+    patch.setattr(follower, "_restore", restore)
     return replace(plan, driver=replace(plan.driver, snapshot_every=4, keep_entries=0))
 
 
