@@ -29,6 +29,11 @@ class SecurityOptions:
     unmasked: bool = False
     writable_cgroups: bool = False
 
+    @property
+    def overrides_seccomp(self) -> bool:
+        """Whether `seccomp` replaces the built-in profile, with "unconfined" or a JSON profile."""
+        return self.seccomp not in ("", "builtin")
+
 
 def parse_security_options(
     options: list[str] | None, *, no_new_privileges: bool

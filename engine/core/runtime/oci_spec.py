@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from msgspec import Struct
@@ -293,19 +293,19 @@ def _build_seccomp(
     features = inputs.features
     if inputs.host_config.Privileged and not options.seccomp:
         return None
-    profile_text = options.seccomp or inputs.seccomp_profile
-    if profile_text == "unconfined":
+    resolved = replace(options, seccomp=options.seccomp or inputs.seccomp_profile)
+    if resolved.seccomp == "unconfined":
         return None
     if not features.has_seccomp:
-        if options.seccomp not in ("", "builtin"):
+        if options.overrides_seccomp:
             raise InvalidArgument(
                 "seccomp is not enabled in your kernel, cannot run a custom seccomp profile"
             )
         return None
     effective = frozenset(bounding)
-    if profile_text not in ("", "builtin"):
+    if resolved.overrides_seccomp:
         return seccomp.parse_profile(
-            profile_text, effective, features.architecture, features.kernel
+            resolved.seccomp, effective, features.architecture, features.kernel
         )
     return seccomp.default_filter(
         effective, features.architecture, features.kernel, x32=features.has_x32

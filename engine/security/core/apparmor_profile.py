@@ -92,7 +92,7 @@ def has_conflicting_grant(host_config: HostConfig, mounts: Iterable[MountRecord]
     return (
         bool(capabilities & {"ALL", "SYS_ADMIN"})
         or host_config.PidMode == "host"
-        or options.seccomp not in ("", "builtin")  # it may allow mounts in a user namespace
+        or options.overrides_seccomp  # it may allow mounts in a user namespace
         or any(paths is not None and set(defaults) - set(paths) for paths, defaults in protected)
         or any(
             _KERNEL_PATH.match(mount.source) and _KERNEL_PATH.match(mount.destination)
