@@ -25,7 +25,7 @@ from manager.state.core.tables import CONFIGS, SECRETS, SYNC_PROBLEMS, T, Table
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
 from skep.api.access.identity import UserIdentity, identify
-from skep.api.access.operation import Operation, Reach, Resource
+from skep.api.access.operation import AccessLevel, Operation, Resource
 from skep.api.access.principal import PrincipalKind
 from skep.api.access.request import AccessRequest, AuditAnnotations, ObjectChange
 from skep.api.access.rights import Rights
@@ -162,7 +162,11 @@ def _intersect(
 def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessRequest) -> ClusterEnv:
     """Return an environment in which an administrator's writes cannot lock that user out."""
     operation, principal = checked.operation, checked.principal
-    if operation.method == "GET" or operation.reach is Reach.PUBLIC or operation.name == "Logout":
+    if (
+        operation.method == "GET"
+        or operation.reach is AccessLevel.PUBLIC
+        or operation.name == "Logout"
+    ):
         return env
     enforcer: PolicyEnforcer = request.app.state.enforcer
     if (
@@ -190,7 +194,7 @@ def restrict(env: E, request: Request) -> E:
 
 def _is_stack_scoped(operation: Operation) -> bool:
     """Return False for logins, grants and the like, whose routes apply rules of their own."""
-    is_open = operation.reach in (Reach.PUBLIC, Reach.SELF)
+    is_open = operation.reach in (AccessLevel.PUBLIC, AccessLevel.SELF)
     return not is_open and operation.resource not in ("access", "audit")
 
 

@@ -107,7 +107,7 @@ class Subnet:
             self._next_candidate = number
 
     def usage(self) -> tuple[int, int]:
-        """Return the numbers of unavailable addresses and of addresses left for `allocate`."""
+        """Return how many addresses are unavailable, and how many are left for `allocate`."""
         first, last = self._usable_bounds
         unusable = self.network.num_addresses - (last - first + 1)
         used = sum(self._dynamic_first <= number <= self._dynamic_last for number in self._used)

@@ -304,7 +304,7 @@ async def test_token_that_gets_no_turn_is_not_judged_unless_it_has_worked_before
     open_port, monkeypatch
 ) -> None:
     monkeypatch.setattr("skep.api.access.failures.INTERVAL_S", 3600)
-    monkeypatch.setattr("skep.api.access.failures.TURN_S", 3600)
+    monkeypatch.setattr("skep.api.access.failures.SLOT_S", 3600)
     port = await open_port()
     client, unused = port.create_client(), f"{TOKEN}0"
     for token in (TOKEN, unused):

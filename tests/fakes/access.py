@@ -55,7 +55,7 @@ class FakeAuditLog:
             raise PermissionDenied(f"{request.principal.name} may not {request.operation.name}")
         request.granted = UNRESTRICTED
 
-    def is_on(self, principal: Principal, path: str) -> bool:
+    def is_enabled(self, principal: Principal, path: str) -> bool:
         return True
 
     def begin(self, request: AccessRequest) -> None:

@@ -22,7 +22,7 @@ from manager.routing.dependencies import Manager, Query, get_cluster_env
 from manager.routing.env import ClusterEnv
 from manager.state.objects.secret import Secret
 from manager.tasks.dependencies import Indexes
-from skep.api.access.operation import Reach
+from skep.api.access.operation import AccessLevel
 from skep.api.access.request import AccessRequest
 from skep.api.access.rights import MissingRight
 from skep.api.access.table import OPERATIONS
@@ -185,7 +185,7 @@ def _authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, 
     verb, kind = operation.action, operation.resource
     if not rights.allows_anywhere(verb, kind):
         raise MissingRight(rights.user, verb, kind, "in any scope")
-    if operation.reach is Reach.TARGET:
+    if operation.reach is AccessLevel.TARGET:
         unfiltered = env.store.view().unfiltered
         owned = find_owner(unfiltered, replace(request, operation=operation, target=ref))
         rights.require(verb, kind, owned.stack, ref)

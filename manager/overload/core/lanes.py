@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from skep.api.access.operation import Operation, Reach, Server, Transfer
+from skep.api.access.operation import AccessLevel, Operation, Server, Transfer
 
 
 class Lane(StrEnum):
@@ -43,7 +43,7 @@ def choose_lane(operation: Operation | None) -> Lane:
         return lane
     if operation.transfer is not Transfer.BUFFERED:
         return Lane.STREAM
-    if operation.reach is Reach.PUBLIC:
+    if operation.reach is AccessLevel.PUBLIC:
         return Lane.PUBLIC
     is_local_list = operation.action == "list" and Server.MANAGER in operation.server
     return Lane.LIST if is_local_list else Lane.ORDINARY

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from skep.api.access.grants import NO_POLICY, GrantIndex
 from skep.api.access.identity import AccessSource, UserIdentity, identify
-from skep.api.access.operation import Reach, Transfer
+from skep.api.access.operation import AccessLevel, Transfer
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import AccessRequest, OwnedObject
 from skep.api.access.rights import AdminRequired, MissingRight, Rights
@@ -40,7 +40,7 @@ class RoleCheck:
         try:
             rights = self._authenticate(request, now_s)
         except Unauthenticated:
-            if request.operation.reach is not Reach.PUBLIC:
+            if request.operation.reach is not AccessLevel.PUBLIC:
                 raise
             rights = self.index.merge_grants("", ())
         request.granted = UNRESTRICTED if rights.is_admin else rights
@@ -97,19 +97,19 @@ class RoleCheck:
         operation = request.operation
         verb, kind = operation.action, operation.resource
         match operation.reach:
-            case Reach.PUBLIC | Reach.SELF:
+            case AccessLevel.PUBLIC | AccessLevel.SELF:
                 pass
-            case Reach.ADMIN if operation.name == "PluginInspect":
+            case AccessLevel.ADMIN if operation.name == "PluginInspect":
                 # `docker inspect NAME` goes on to try secrets and configs only if the error
                 # says "not supported".
                 purpose = f"'{verb} {kind}' (not supported for other users)"
                 raise AdminRequired(rights.user, purpose)
-            case Reach.ADMIN:
+            case AccessLevel.ADMIN:
                 raise AdminRequired(rights.user, f"'{verb} {kind}' ({operation.name})")
-            case Reach.CLUSTER:
+            case AccessLevel.CLUSTER:
                 rights.require(verb, kind, "")
             case _ if not rights.allows_anywhere(verb, kind):
                 raise MissingRight(rights.user, verb, kind, "in any scope")
-            case Reach.TARGET:
+            case AccessLevel.TARGET:
                 request.owned = self._find_owner(request)
                 rights.require(verb, kind, request.owned.stack, request.target)

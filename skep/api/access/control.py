@@ -56,7 +56,7 @@ class Authorizer(Protocol):
 class AccessRecorder(Protocol):
     """Records requests. `AuditRecorder` documents the methods."""
 
-    def is_on(self, principal: Principal, path: str) -> bool:
+    def is_enabled(self, principal: Principal, path: str) -> bool:
         """Return whether a request may need an audit record."""
         ...
 
@@ -93,7 +93,7 @@ class AccessControl:
         """Return whether a request needs authorization or auditing by `check`."""
         if self.authorizer is not None and not self.authorizer.is_exempt(principal):
             return True
-        return self.recorder is not None and self.recorder.is_on(principal, path)
+        return self.recorder is not None and self.recorder.is_enabled(principal, path)
 
     def check(
         self, principal: Principal, method: str, path: str, query: bytes = b""
@@ -125,8 +125,8 @@ class AccessControl:
 
     def _get_recorder(self, request: AccessRequest) -> AccessRecorder | None:
         recorder = self.recorder
-        is_on = recorder is not None and recorder.is_on(request.principal, request.path)
-        return recorder if is_on else None
+        is_enabled = recorder is not None and recorder.is_enabled(request.principal, request.path)
+        return recorder if is_enabled else None
 
 
 class _RequestCheck:

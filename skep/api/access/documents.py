@@ -1,4 +1,4 @@
-"""The access control documents that the leader sends to the nodes, which store them."""
+"""Keys and format of the access control data that the leader replicates to each node."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from skep.api.errors import TooManyFailures
 
 BURST: Final = 10
 INTERVAL_S: Final = 6.0
-TURN_S: Final = 0.1
+SLOT_S: Final = 0.1
 MAX_WAIT_S: Final = 5.0
 MAX_ADDRESSES: Final = 10_000
 
@@ -26,13 +26,13 @@ MAX_ADDRESSES: Final = 10_000
 @dataclass(slots=True)
 class _FailureBucket:
     empty_at_s: float
-    next_turn_s: float
+    next_slot_s: float
 
 
 class FailureLimiter:
     """A leaky bucket for each address: `BURST` failures at once, then one every `INTERVAL_S`.
 
-    Until its bucket is empty, an address gets one time slot every `TURN_S`. Times are monotonic.
+    Until its bucket is empty, an address gets one time slot every `SLOT_S`. Times are monotonic.
     """
 
     def __init__(self) -> None:
@@ -46,16 +46,16 @@ class FailureLimiter:
         bucket = self._buckets.get(to_client_network(address))
         if bucket is None or bucket.empty_at_s <= now_s:
             return 0
-        wait_s = max(bucket.next_turn_s - now_s, 0)
+        wait_s = max(bucket.next_slot_s - now_s, 0)
         if wait_s > MAX_WAIT_S:
             raise TooManyFailures("other attempts from this address are waiting", math.ceil(wait_s))
-        bucket.next_turn_s = now_s + wait_s + TURN_S
+        bucket.next_slot_s = now_s + wait_s + SLOT_S
         return wait_s
 
     def release_attempt(self, address: str) -> None:
         """Release the time slot reserved by an attempt that did not fail authentication."""
         if (bucket := self._buckets.get(to_client_network(address))) is not None:
-            bucket.next_turn_s -= TURN_S
+            bucket.next_slot_s -= SLOT_S
 
     def count_failure(self, address: str, reason: str, now_s: float) -> None:
         """Count a failure. Errors: TooManyFailures if it exceeds the limit."""

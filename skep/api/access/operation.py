@@ -86,7 +86,7 @@ class Transfer(Enum):
     HIJACK = auto()  # the connection carries raw bytes after the response headers
 
 
-class Reach(Enum):
+class AccessLevel(Enum):
     """The scope in which a user needs permission for an operation. Cluster admins are exempt."""
 
     ADMIN = auto()
@@ -110,8 +110,8 @@ _FORWARDED_SERVERS = (
 )
 
 
-class Since(Struct, frozen=True):
-    """The minimum release of all managers for a write, and the feature name used in the error."""
+class MinRelease(Struct, frozen=True):
+    """The release that all managers must run for a write, and the feature's name for the error."""
 
     release: str
     feature: str
@@ -122,6 +122,7 @@ class Operation(Struct, frozen=True):
 
     name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
     route:  the method and the path. The path's first parameter names the request's target.
+    reach:  the scope in which the user needs the permission `action` on `resource`.
     since:  required for each cluster write that was added after the first release.
     accepts_removed:  the target may be a secret's or config's name without a current version.
     """
@@ -132,8 +133,8 @@ class Operation(Struct, frozen=True):
     resource: Resource
     server: Server
     transfer: Transfer = Transfer.BUFFERED
-    reach: Reach = Reach.ADMIN
-    since: Since | None = None
+    reach: AccessLevel = AccessLevel.ADMIN
+    since: MinRelease | None = None
     accepts_removed: bool = False
 
     @property

@@ -1,4 +1,7 @@
-"""The requirements of a service's privileges and of its limited socket."""
+"""Compute the entitlements that a service's host access and limited socket require.
+
+A limited socket is a Docker API socket, mounted in a task, that has only the rights of one role.
+"""
 
 from __future__ import annotations
 

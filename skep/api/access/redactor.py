@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -71,14 +71,13 @@ class Redactor:
 
     def render(self, value: T) -> T:
         """Redact a response or part of it. Untyped text is unclassified, so it is hidden."""
-        rendered: Any = value
         if isinstance(value, Struct):
-            rendered = self._renderer.render(value, self.clearance)
-        elif self._request.operation.name not in PUBLIC_DOCUMENTS:
-            is_list = isinstance(rendered, list | tuple)
-            rendered = [self.render(item) for item in rendered] if is_list else hide_all(value)
-        result: T = rendered
-        return result
+            return self._renderer.render(value, self.clearance)
+        if self._request.operation.name in PUBLIC_DOCUMENTS:
+            return value
+        if isinstance(value, list | tuple):
+            return cast("T", [self.render(item) for item in value])
+        return cast("T", hide_all(value))
 
     def _get_object_clearance(self, kind: ObjectKind, struct: Struct) -> Clearance:
         ref = getattr(struct, kind.ref_field) if kind.ref_field else self._request.target
@@ -137,8 +136,7 @@ class _Renderer:
             rendered = [self.render(item, clearance) for item in value]
         elif isinstance(value, dict):
             rendered = {name: self.render(item, clearance) for name, item in value.items()}
-        result: T = rendered
-        return result
+        return cast("T", rendered)
 
     def _render_struct(self, struct: Struct, clearance: Clearance) -> Struct:
         struct_type: type = type(struct)

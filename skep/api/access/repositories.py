@@ -1,4 +1,4 @@
-"""Match image repositories against the `Images` of a scope."""
+"""Match image repositories against a scope's `Images` allow-list."""
 
 from __future__ import annotations
 

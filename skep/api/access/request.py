@@ -1,4 +1,4 @@
-"""The state of a request during the access check, and its result."""
+"""The state that the authorizer and the audit log keep for a request."""
 
 from __future__ import annotations
 

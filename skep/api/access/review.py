@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from skep.api.access.grants import GrantIndex
 from skep.api.access.identity import AccessSource, identify
-from skep.api.access.operation import Action, Reach, Resource
+from skep.api.access.operation import AccessLevel, Action, Resource
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement, Rights
 from skep.api.access.roles import ALL, KINDS, VERBS
@@ -20,7 +20,7 @@ from skep.api.errors import InvalidArgument, PermissionDenied
 from skep.api.types.access import AccessDecision, Entitlement, Grant, WhoAmI
 
 _SHARED_KINDS = ("node", "cluster", "system")
-"""No stack owns these, so a right in any scope suffices."""
+"""No stack owns objects of these kinds, so a right in any scope suffices."""
 _KINDS_CHECKED_IN_ROUTES = {
     "reveal": "service container config volume network image",
     "update": "service",
@@ -30,7 +30,7 @@ _KINDS_CHECKED_IN_ROUTES = {
 """The rights that routes check but the operations table does not list, as kinds by verb."""
 
 
-class AccessQuestion(Struct, frozen=True):
+class AccessQuery(Struct, frozen=True):
     """A `can-i` query: a right and entitlements to check in `stack`, or in any scope if ""."""
 
     verb: Action
@@ -39,7 +39,9 @@ class AccessQuestion(Struct, frozen=True):
     entitlements: tuple[Entitlement, ...] = ()
 
 
-def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]) -> AccessQuestion:
+def parse_access_query(
+    verb: str, kind: str, stack: str, entitlements: Iterable[str]
+) -> AccessQuery:
     """Parse a `can-i` query; the kind may be plural. Errors: InvalidArgument."""
     kind = kind if kind in KINDS else kind.removesuffix("s")
     check_choice("verb", verb, VERBS)
@@ -52,14 +54,14 @@ def parse_question(verb: str, kind: str, stack: str, entitlements: Iterable[str]
     names = list(entitlements)
     for name in names:
         check_choice("entitlement", name, Entitlement)
-    return AccessQuestion(
+    return AccessQuery(
         cast("Action", verb), cast("Resource", kind), stack, tuple(map(Entitlement, names))
     )
 
 
 def list_verbs(kind: str) -> list[str]:
     """Return the verbs that apply to a resource kind."""
-    return [verb for verb in VERBS if _get_reaches(verb, kind)]
+    return [verb for verb in VERBS if _get_access_levels(verb, kind)]
 
 
 def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
@@ -68,11 +70,11 @@ def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
         raise InvalidArgument(f"unknown {noun} {text[:64]!r}: expected one of {', '.join(words)}")
 
 
-def decide(rights: Rights | Unrestricted, question: AccessQuestion) -> AccessDecision:
+def decide(rights: Rights | Unrestricted, query: AccessQuery) -> AccessDecision:
     """Evaluate a `can-i` query against a user's rights."""
     try:
         if rights is not UNRESTRICTED and not rights.is_admin:
-            _require(rights, question)
+            _require(rights, query)
     except PermissionDenied as error:
         return AccessDecision(IsAllowed=False, Reason=error.reason)
     return AccessDecision(IsAllowed=True)
@@ -81,7 +83,7 @@ def decide(rights: Rights | Unrestricted, question: AccessQuestion) -> AccessDec
 def resolve_rights(
     source: AccessSource,
     index: GrantIndex,
-    own: Rights | Unrestricted,
+    own_rights: Rights | Unrestricted,
     user: str,
     groups: list[str],
 ) -> Rights | Unrestricted:
@@ -90,9 +92,9 @@ def resolve_rights(
     Errors:  AdminRequired.
     """
     if not (user or groups):
-        return own
-    if own is not UNRESTRICTED:
-        raise AdminRequired(own.user, "asking for another user")
+        return own_rights
+    if own_rights is not UNRESTRICTED:
+        raise AdminRequired(own_rights.user, "asking for another user")
     if source.get_policy() is None:
         return UNRESTRICTED
     stored_user = source.find_user(user)
@@ -146,38 +148,36 @@ def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
 
 
 @cache
-def _get_reaches(verb: str, kind: str) -> frozenset[Reach]:
-    """Return the `Reach` values of the operations that require a verb on a kind."""
-    reaches = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
+def _get_access_levels(verb: str, kind: str) -> frozenset[AccessLevel]:
+    """Return the access levels of the operations that require a verb on a kind."""
+    levels = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
     if kind in _KINDS_CHECKED_IN_ROUTES.get(verb, "").split():
-        reaches.add(Reach.FILTERED)
-    return frozenset(reaches - {Reach.SELF, Reach.PUBLIC})
+        levels.add(AccessLevel.FILTERED)
+    return frozenset(levels - {AccessLevel.SELF, AccessLevel.PUBLIC})
 
 
 def _has_effect(verb: str, kind: str, scope: str) -> bool:
-    unavailable_reaches = {Reach.ADMIN} if scope == ALL else {Reach.ADMIN, Reach.CLUSTER}
-    return not _get_reaches(verb, kind) <= unavailable_reaches
+    unavailable_levels = (
+        {AccessLevel.ADMIN} if scope == ALL else {AccessLevel.ADMIN, AccessLevel.CLUSTER}
+    )
+    return not _get_access_levels(verb, kind) <= unavailable_levels
 
 
-def _require(rights: Rights, question: AccessQuestion) -> None:
-    verb, kind = question.verb, question.kind
-    reaches = _get_reaches(verb, kind)
-    if reaches == {Reach.ADMIN}:
+def _require(rights: Rights, query: AccessQuery) -> None:
+    verb, kind = query.verb, query.kind
+    levels = _get_access_levels(verb, kind)
+    if levels == {AccessLevel.ADMIN}:
         raise AdminRequired(rights.user, f"'{verb} {kind}'")
     stacks = rights.get_stacks(verb, kind)
-    if reaches <= {Reach.ADMIN, Reach.CLUSTER}:
+    if levels <= {AccessLevel.ADMIN, AccessLevel.CLUSTER}:
         candidates = [""]
-    elif question.stack and kind not in _SHARED_KINDS:
-        candidates = [question.stack]
+    elif query.stack and kind not in _SHARED_KINDS:
+        candidates = [query.stack]
     elif stacks is UNRESTRICTED:
         candidates = ["", *rights.scopes.by_stack]
     elif not (candidates := sorted(stacks)):
         raise MissingRight(rights.user, verb, kind, "in any scope")
-    entitled = (
-        s for s in candidates if all(rights.is_entitled(e, s) for e in question.entitlements)
-    )
+    entitled = (s for s in candidates if all(rights.is_entitled(e, s) for e in query.entitlements))
     stack = next(entitled, candidates[0])
     rights.require(verb, kind, stack)
-    rights.require_entitlements(
-        stack, [Requirement("the request", e) for e in question.entitlements]
-    )
+    rights.require_entitlements(stack, [Requirement("the request", e) for e in query.entitlements])

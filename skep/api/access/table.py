@@ -12,7 +12,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
-from skep.api.access.operation import Operation, Reach, Server, Since, Transfer
+from skep.api.access.operation import AccessLevel, MinRelease, Operation, Server, Transfer
 from skep.api.access.route_index import RouteIndex
 
 DAEMON: Final = Server.DAEMON
@@ -29,28 +29,28 @@ BUILDKIT: Final = Server.BUILDKIT
 BUILD_CLIENT: Final = Server.BUILD_CLIENT
 STREAM: Final = Transfer.STREAM
 HIJACK: Final = Transfer.HIJACK
-CLUSTER: Final = Reach.CLUSTER
-TARGET: Final = Reach.TARGET
-FILTERED: Final = Reach.FILTERED
-SHARED: Final = Reach.SHARED
-SELF: Final = Reach.SELF
-PUBLIC: Final = Reach.PUBLIC
+CLUSTER: Final = AccessLevel.CLUSTER
+TARGET: Final = AccessLevel.TARGET
+FILTERED: Final = AccessLevel.FILTERED
+SHARED: Final = AccessLevel.SHARED
+SELF: Final = AccessLevel.SELF
+PUBLIC: Final = AccessLevel.PUBLIC
 
-_ROLLOUTS: Final = Since("0.2.0", "rollouts")
-_REVISIONS: Final = Since("0.2.0", "rollbacks to a revision")
-_VERSIONS: Final = Since("0.2.0", "new versions of secrets and configs")
-_VERSION_ROLLBACKS: Final = Since("0.3.0", "rollbacks and dry runs of secrets and configs")
-_STACKS: Final = Since("0.3.0", "stack plans and deploys")
-_ACCESS_POLICIES: Final = Since("0.3.0", "access policies")
-_TRUST_POLICIES: Final = Since("0.3.0", "trust policies")
-_CLAIMS: Final = Since("0.3.0", "stateful services")
-_DRAINS: Final = Since("0.3.0", "drains with a deadline")
-_CLUSTER_VOLUMES: Final = Since("0.3.0", "cluster volumes")
-IDENTITY_ROUTES: Final = Since("0.3.0", "identity tokens")
-COMPATIBILITY_ROUTES: Final = Since("0.4.0", "compatibility levels")
-_ROLLBACK_PLANS: Final = Since("0.4.0", "plans of rollbacks")
-_RUNS: Final = Since("0.4.0", "one-off tasks and runs of jobs")
-_ADOPTED_VOLUMES: Final = Since("0.4.0", "adopted volumes")
+_ROLLOUTS: Final = MinRelease("0.2.0", "rollouts")
+_REVISIONS: Final = MinRelease("0.2.0", "rollbacks to a revision")
+_VERSIONS: Final = MinRelease("0.2.0", "new versions of secrets and configs")
+_VERSION_ROLLBACKS: Final = MinRelease("0.3.0", "rollbacks and dry runs of secrets and configs")
+_STACKS: Final = MinRelease("0.3.0", "stack plans and deploys")
+_ACCESS_POLICIES: Final = MinRelease("0.3.0", "access policies")
+_TRUST_POLICIES: Final = MinRelease("0.3.0", "trust policies")
+_CLAIMS: Final = MinRelease("0.3.0", "stateful services")
+_DRAINS: Final = MinRelease("0.3.0", "drains with a deadline")
+_CLUSTER_VOLUMES: Final = MinRelease("0.3.0", "cluster volumes")
+IDENTITY_ROUTES: Final = MinRelease("0.3.0", "identity tokens")
+COMPATIBILITY_ROUTES: Final = MinRelease("0.4.0", "compatibility levels")
+_ROLLBACK_PLANS: Final = MinRelease("0.4.0", "plans of rollbacks")
+_RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
+_ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
 SKEP_OPERATIONS: Final = (

@@ -7,7 +7,7 @@ from typing import Final, Literal
 
 
 class Unrestricted(Enum):
-    """The type of `UNRESTRICTED`, which has none of the methods of rights or of a set of stacks."""
+    """The type of `UNRESTRICTED`. It has no methods, so callers must check for it explicitly."""
 
     UNRESTRICTED = "unrestricted"
 

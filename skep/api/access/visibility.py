@@ -1,4 +1,4 @@
-"""The visibility classes of response fields."""
+"""Visibility classes: the right that a user needs to see a response field, and how to mask it."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ class AuditRecorder:
         self._env = env
         self._log: AuditLog | None = None
 
-    def is_on(self, principal: Principal, path: str) -> bool:
+    def is_enabled(self, principal: Principal, path: str) -> bool:
         """Return whether auditing is enabled: a policy exists, or this request may create one."""
         has_policy = path == _POLICY_PATH or self._env.source.get_policy() is not None
         return has_policy and principal.kind is not PrincipalKind.SYSTEM

@@ -6,7 +6,7 @@ import time
 
 from starlette.requests import Request
 
-from skep.api.access.review import decide, describe_user, parse_question, resolve_rights
+from skep.api.access.review import decide, describe_user, parse_access_query, resolve_rights
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.openapi import describe
@@ -42,7 +42,7 @@ async def get_can_i(request: Request) -> JsonResponse:
     """Check whether the sender has a right."""
     enforcer: PolicyEnforcer = request.app.state.enforcer
     query, params = await parse_query(request), request.query_params
-    question = parse_question(
+    question = parse_access_query(
         query.text("verb"), query.text("kind"), query.text("stack"), params.getlist("entitlement")
     )
     source, index, caller_rights = enforcer.source, enforcer.roles.index, get_rights(request.scope)

@@ -13,7 +13,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access.control import AccessControl, PageNotFound
 from skep.api.access.failures import FailureLimiter
-from skep.api.access.operation import Reach
+from skep.api.access.operation import AccessLevel
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.table import find_operation
 from skep.api.errors import TooManyFailures, Unauthenticated
@@ -71,7 +71,7 @@ class AuthenticationGate:
         match = find_operation(method, path)
         if match is None:
             raise PageNotFound
-        if match[0].reach is not Reach.PUBLIC:
+        if match[0].reach is not AccessLevel.PUBLIC:
             async with self._access.check(principal, method, path):
                 pass  # the check raises the refusal, and records it
 

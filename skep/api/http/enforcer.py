@@ -9,7 +9,7 @@ from typing import Final
 
 from skep.api.access.authorize import FindOwner, RoleCheck
 from skep.api.access.identity import AccessSource
-from skep.api.access.operation import Reach
+from skep.api.access.operation import AccessLevel
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import AccessRequest
 from skep.api.errors import PermissionDenied
@@ -58,7 +58,7 @@ class PolicyEnforcer:
 
     def reauthorize(self, request: AccessRequest) -> None:
         """Check that a running request is still authorized. Errors: PermissionDenied."""
-        if request.operation.reach is not Reach.PUBLIC and self._is_revoked(request):
+        if request.operation.reach is not AccessLevel.PUBLIC and self._is_revoked(request):
             request.is_revoked = True
             raise PermissionDenied("the user's rights changed while the request was being sent")
 

@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from starlette.types import Scope
 
-from skep.api.access.operation import Reach
+from skep.api.access.operation import AccessLevel
 from skep.api.access.redactor import Redactor
 from skep.api.access.request import AccessRequest
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -20,7 +20,7 @@ def find_redactor(scope: Scope) -> Redactor | None:
     request: AccessRequest | None = scope["state"].get(ACCESS_KEY) if "state" in scope else None
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return None
-    if request.operation.reach is Reach.PUBLIC:
+    if request.operation.reach is AccessLevel.PUBLIC:
         return None
     return Redactor(request, rights)
 

@@ -3,7 +3,7 @@
 import json
 import time
 
-from skep.api.access.operation import Reach, Server
+from skep.api.access.operation import AccessLevel, Server
 from skep.api.access.roles import BUILT_IN_ROLES, expand_role
 from skep.api.access.table import OPERATIONS
 from tests.support.waiting import wait_until
@@ -122,7 +122,8 @@ def _list_read_operations():
     return [
         row
         for row in OPERATIONS
-        if (row.action, row.resource) in rights or (row.reach is Reach.SELF and row.method == "GET")
-        if row.reach not in (Reach.ADMIN, Reach.CLUSTER, Reach.PUBLIC)
+        if (row.action, row.resource) in rights
+        or (row.reach is AccessLevel.SELF and row.method == "GET")
+        if row.reach not in (AccessLevel.ADMIN, AccessLevel.CLUSTER, AccessLevel.PUBLIC)
         if not row.server & (Server.BUILDKIT | Server.BUILD_CLIENT) and row.name not in _NOT_SENT
     ]

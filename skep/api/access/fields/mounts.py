@@ -1,4 +1,4 @@
-"""The entitlements of mounts and of volume options, and a scope's `HostPaths`."""
+"""Compute the entitlements that mounts and volume options require; validate `HostPaths`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _TMPFS_OPTIONS: Final = _HARMLESS_FLAGS | {"size", "mode", "uid", "gid", "nr_ino
 def list_mount_requirements(
     mount: Mount, scope: AccessScope | None, field: str
 ) -> list[Requirement]:
-    """Return the requirements of a mount, except those of a volume that already exists."""
+    """Return the requirements of a mount. The options of an existing volume are not checked."""
     requirements = list_target_requirements(mount.Target, field)
     match mount.Type:
         case "bind":

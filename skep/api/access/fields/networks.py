@@ -1,4 +1,4 @@
-"""The entitlements of networks, endpoints and published ports."""
+"""Compute the entitlements that networks, endpoints and published ports require."""
 
 from __future__ import annotations
 
@@ -83,8 +83,8 @@ def _list_ipam_requirements(ipam: IPAM, field: str) -> list[Requirement]:
     ]
 
 
-def _list_template_requirements(template: ConfigReference, field: str) -> list[Requirement]:
-    return require_if(template.Network, field, _HOST_NETWORKING)
+def _list_config_from_requirements(config_from: ConfigReference, field: str) -> list[Requirement]:
+    return require_if(config_from.Network, field, _HOST_NETWORKING)
 
 
 NETWORK_RULES: Final[Mapping[str, FieldRule]] = {
@@ -93,6 +93,6 @@ NETWORK_RULES: Final[Mapping[str, FieldRule]] = {
     **dict.fromkeys(("Driver", "Options"), HARMLESS),  # see `list_driver_requirements`
     "Ingress": _HOST_NETWORKING,
     "ConfigOnly": _HOST_NETWORKING,
-    "ConfigFrom": _list_template_requirements,
+    "ConfigFrom": _list_config_from_requirements,
     "IPAM": _list_ipam_requirements,
 }

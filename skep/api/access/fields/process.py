@@ -1,4 +1,4 @@
-"""The entitlements of a container's capabilities, ulimits, sysctls, OOM score and log driver."""
+"""Compute the entitlements that capabilities, ulimits, sysctls, OOM scores and log drivers need."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _USUAL_ULIMITS: Final[Mapping[str, float]] = {
     "nofile": 524_288,
     "nproc": 65_536,
 }
-# These affect only their network namespace, and claim none of the host's memory.
+# These sysctls affect only their network namespace, and do not allocate host memory.
 _SAFE_SYSCTLS: Final = frozenset(
     {
         "net.core.somaxconn",

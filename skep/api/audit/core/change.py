@@ -6,7 +6,7 @@ References are the only values logged, and each kind is selected explicitly.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from skep.api.access.request import Detail, ObjectChange, ObjectState
@@ -36,7 +36,9 @@ def compare_states(old: ObjectState | None, new: ObjectState | None) -> ObjectCh
     state = new or old
     if state is None:
         return None
-    before, after = (frozenset() if side is None else side.references for side in (old, new))
+    before, after = (
+        frozenset() if version is None else version.references for version in (old, new)
+    )
     paths = [*map(_format_path, diff_values(old.fields, new.fields))] if old and new else []
     if old and new and not paths and before == after:
         return None
@@ -54,18 +56,18 @@ def compare_states(old: ObjectState | None, new: ObjectState | None) -> ObjectCh
 
 
 def summarize_changes(
-    own: Iterable[ObjectChange], others: Iterable[ObjectChange], stack: str
+    target_changes: Iterable[ObjectChange], other_changes: Iterable[ObjectChange], stack: str
 ) -> dict[str, Detail]:
-    """Summarize a request's changes to its target object (`own`) and to other objects.
+    """Summarize a request's changes to its target object and to other objects.
 
     The admins of `stack` read the record, so it does not describe the objects of other stacks.
     """
     lists: dict[str, list[str]] = {key: [] for key in CHANGE_KEYS}
     revision = 0
-    for change in own:
+    for change in target_changes:
         _append_change(lists, change, "")
         revision = change.revision or revision
-    for change in others:
+    for change in other_changes:
         if stack and change.stack not in {"", stack}:
             lists["changed"].append(f"a {change.kind} of another stack")
             continue
@@ -79,14 +81,10 @@ def summarize_changes(
 
 
 def _append_change(lists: dict[str, list[str]], change: ObjectChange, prefix: str) -> None:
-    lists["changed"] += _with_prefix(prefix, change.paths)
-    lists["references_added"] += _with_prefix(prefix, change.added)
-    lists["references_removed"] += _with_prefix(prefix, change.removed)
+    lists["changed"] += [prefix + path for path in change.paths]
+    lists["references_added"] += [prefix + reference for reference in change.added]
+    lists["references_removed"] += [prefix + reference for reference in change.removed]
     lists["entitlements"] += change.entitlements
-
-
-def _with_prefix(prefix: str, texts: Iterable[str]) -> Iterator[str]:
-    return (prefix + text for text in texts)
 
 
 def _format_path(change: FieldChange) -> str:

@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from skep.api.access.credentials import hide_tokens
-from skep.api.access.operation import Operation, Reach, Server, Transfer
+from skep.api.access.operation import AccessLevel, Operation, Server, Transfer
 from skep.api.access.ownership import choose_owner
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.request import (
@@ -101,7 +101,7 @@ def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
 
 def is_refusal(operation: Operation, result: AccessResult) -> bool:
     """Return whether a record goes to the refusal log, which unauthorized clients can flood."""
-    needs_no_rights = operation.reach in {Reach.PUBLIC, Reach.SELF}
+    needs_no_rights = operation.reach in {AccessLevel.PUBLIC, AccessLevel.SELF}
     return result is AccessResult.REFUSED or (
         needs_no_rights and result is not AccessResult.SUCCEEDED
     )
@@ -200,7 +200,7 @@ def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> s
         is_create
         and rights is not None
         and rights is not UNRESTRICTED
-        and operation.reach is not Reach.ADMIN
+        and operation.reach is not AccessLevel.ADMIN
     ):
         with suppress(PermissionDenied):
             return choose_owner(rights, operation.resource, name, stack)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.api.access.operation import Reach, Server
+from skep.api.access.operation import AccessLevel, Server
 from skep.api.access.table import OPERATIONS
 from tests.fakes.node_api import STACK_LABEL
 
@@ -34,7 +34,7 @@ async def test_no_operation_reaches_a_container_of_another_scope(api):
 
     for operation in operations:
         route = operation.route.replace("{id:path}", "db").replace("{id}", exec_id)
-        assert operation.reach is Reach.TARGET
+        assert operation.reach is AccessLevel.TARGET
         assert "shop" not in await api.refuse("erin", route, BODY)
     assert len(operations) > 20
 

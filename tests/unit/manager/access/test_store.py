@@ -17,7 +17,7 @@ from manager.state.objects.claim import Claim, claim_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout, Step
 from manager.state.objects.task import Task
-from skep.api.access.operation import Operation, Reach
+from skep.api.access.operation import AccessLevel, Operation
 from skep.api.access.table import OPERATIONS
 from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
 from skep.api.types.stacks import NAMESPACE_LABEL
@@ -122,7 +122,7 @@ async def app() -> AsyncIterator[ScopedApp]:
 def list_targets(stack: str) -> list[tuple[Operation, str]]:
     """Return each operation of a manager on one object, with a path to an object of the stack."""
     refs = {"tasks": f"task-{stack}_x", "stacks": stack, "cluster": f"{stack}_x.1"}
-    rows = [row for row in OPERATIONS if row.is_forwarded and row.reach is Reach.TARGET]
+    rows = [row for row in OPERATIONS if row.is_forwarded and row.reach is AccessLevel.TARGET]
     targets = []
     for row in rows:
         ref = refs.get(row.path.split("/")[1], f"{stack}_x")

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct, field
 
 from skep.api.access.credentials import hide_tokens
-from skep.api.access.operation import Operation, Reach
+from skep.api.access.operation import AccessLevel, Operation
 from skep.api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from skep.api.errors import InvalidArgument
 from skep.api.go_json import build_normalizer, describe_json_error
@@ -162,7 +162,11 @@ def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
 
     Errors:  InvalidArgument if it is malformed, so that no plugin has to guess its meaning.
     """
-    if operation is None or operation.name in WITHHELD_REQUESTS or operation.reach is Reach.PUBLIC:
+    if (
+        operation is None
+        or operation.name in WITHHELD_REQUESTS
+        or operation.reach is AccessLevel.PUBLIC
+    ):
         return b""
     if (body_type := BODY_TYPES.get(operation.name)) is None:
         return raw

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from skep.api.access.operation import Reach
+from skep.api.access.operation import AccessLevel
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.access.table import OPERATIONS
 from skep.api.types.access import AccessPolicy, Grant
@@ -49,7 +49,7 @@ def test_each_change_that_can_take_rights_away_is_tried() -> None:
         row.name
         for row in OPERATIONS
         if row.resource == "access" and row.action in ("update", "delete")
-        if row.reach is not Reach.PUBLIC
+        if row.reach is not AccessLevel.PUBLIC
     }
 
     assert names == {*LOCKOUTS, "Logout"}

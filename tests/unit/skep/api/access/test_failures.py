@@ -11,7 +11,7 @@ from skep.api.access.failures import (
     INTERVAL_S,
     MAX_ADDRESSES,
     MAX_WAIT_S,
-    TURN_S,
+    SLOT_S,
     FailureLimiter,
 )
 from skep.api.errors import TooManyFailures
@@ -68,7 +68,7 @@ def test_only_an_address_with_recent_failures_waits_for_its_turns() -> None:
     def reserve(address: str, now_s: float) -> list[float]:
         return [limiter.reserve_attempt(address, now_s) for _ in range(3)]
 
-    assert reserve("10.0.0.1", 0) == [0, TURN_S, 2 * TURN_S]
+    assert reserve("10.0.0.1", 0) == [0, SLOT_S, 2 * SLOT_S]
     assert reserve("10.0.0.2", 0) == reserve("10.0.0.1", BURST * INTERVAL_S) == [0, 0, 0]
 
 
@@ -89,7 +89,7 @@ def test_flood_is_judged_at_one_attempt_a_turn_and_leaves_no_lockout() -> None:
             waits_s.append(limiter.reserve_attempt("10.0.0.1", now_ms / 1000))
             fail(limiter, "10.0.0.1", now_ms / 1000)
 
-    assert len(waits_s) == pytest.approx((100 + MAX_WAIT_S) / TURN_S, abs=1)
+    assert len(waits_s) == pytest.approx((100 + MAX_WAIT_S) / SLOT_S, abs=1)
     assert max(waits_s) <= MAX_WAIT_S
     assert limiter.reserve_attempt("10.0.0.1", 101 + MAX_WAIT_S) == 0
 

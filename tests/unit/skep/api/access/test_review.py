@@ -7,11 +7,11 @@ import pytest
 
 from skep.api.access.grants import GrantIndex
 from skep.api.access.review import (
-    AccessQuestion,
+    AccessQuery,
     decide,
     list_rights,
     list_verbs,
-    parse_question,
+    parse_access_query,
     resolve_rights,
 )
 from skep.api.access.roles import KINDS
@@ -36,7 +36,7 @@ POLICY = build_policy("ann deployer shop devices", "ann viewer blog", "@ops admi
     ],
 )
 def test_decision_names_what_is_missing(question, reason):
-    decision = decide(build_rights(POLICY, "ann"), parse_question(*question))
+    decision = decide(build_rights(POLICY, "ann"), parse_access_query(*question))
 
     assert decision.IsAllowed == (not reason)
     assert reason in decision.Reason
@@ -45,23 +45,23 @@ def test_decision_names_what_is_missing(question, reason):
 def test_right_that_only_administrators_can_use_is_denied_to_a_scope_admin():
     rights = build_rights(POLICY, "bob", "ops")
 
-    assert not decide(rights, parse_question("delete", "node", "blog", [])).IsAllowed
+    assert not decide(rights, parse_access_query("delete", "node", "blog", [])).IsAllowed
 
 
 def test_unknown_verb_is_an_error_with_the_choices():
     with pytest.raises(InvalidArgument, match="unknown verb 'get': expected one of list, inspect"):
-        parse_question("get", "service", "", [])
+        parse_access_query("get", "service", "", [])
 
 
 @pytest.mark.parametrize("right", ["reveal secret", "exec service", "control node", "create stack"])
 def test_right_that_no_request_needs_is_an_error_with_the_verbs_of_its_kind(right):
     with pytest.raises(InvalidArgument, match=f"no request needs the right '{right}'.* list, "):
-        parse_question(*right.split(), "", [])
+        parse_access_query(*right.split(), "", [])
 
 
 def test_listed_rights_are_exactly_those_that_are_answered_with_yes():
     rights = build_rights(POLICY, "bob", "ops")
-    questions = [AccessQuestion(verb, kind, "blog") for kind in KINDS for verb in list_verbs(kind)]
+    questions = [AccessQuery(verb, kind, "blog") for kind in KINDS for verb in list_verbs(kind)]
 
     listed = list_rights(rights)["blog"]
 
