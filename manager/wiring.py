@@ -217,7 +217,7 @@ def _create_raft_node(
     )
     consensus: RaftNode = RaftNode(
         local_member=raft_log.local_member,
-        log=storage,
+        storage=storage,
         stored=raft_log.stored,
         transport=HeartbeatRepeater(
             create_transport(),

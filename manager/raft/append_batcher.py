@@ -23,13 +23,15 @@ MAX_HELD_BYTES: Final = 64 << 10
 class AppendBatcher:
     """Forwards messages to `send` in order. A delayed append is flushed before later messages.
 
-    is_spare: returns whether a quorum can be formed without a peer, from the followers ahead of
-              it. If one of them stalls, the peer overtakes it once the delayed appends arrive.
+    has_quorum_without: returns whether the followers ahead of a peer form a quorum without it.
+        If one of them stalls, the peer overtakes it once the delayed appends arrive.
     """
 
-    def __init__(self, send: Callable[[Message], None], is_spare: Callable[[int], bool]) -> None:
+    def __init__(
+        self, send: Callable[[Message], None], has_quorum_without: Callable[[int], bool]
+    ) -> None:
         self._send = send
-        self._is_spare = is_spare
+        self._has_quorum_without = has_quorum_without
         self._bursts = BurstCoalescer(_DELAY_S)
         self._held: dict[int, Message] = {}
 
@@ -57,7 +59,7 @@ class AppendBatcher:
             return False
         entries = message.entries
         return not entries or (
-            entries_size(entries) < MAX_HELD_BYTES and self._is_spare(message.to)
+            entries_size(entries) < MAX_HELD_BYTES and self._has_quorum_without(message.to)
         )
 
     def _flush(self) -> None:

@@ -128,10 +128,8 @@ def _replay_membership(stored: StoredLog) -> tuple[Configuration, MemberTable]:
     for entry in stored.entries:
         if entry.kind is EntryKind.CONF_CHANGE and entry.index > stored.snapshot.meta.index:
             conf_change = decode_conf_change(entry.data)
-            config, member_table = (
-                apply_change(config, conf_change),
-                member_table.apply(conf_change),
-            )
+            config = apply_change(config, conf_change)
+            member_table = member_table.apply(conf_change)
     return config, member_table
 
 

@@ -1,4 +1,4 @@
-"""The Raft status of each manager, and its recent saturated links and leadership losses."""
+"""The Raft status that managers report, including saturated links and recent leadership losses."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _MAX_LEADERSHIP_LOSSES = 16
 
 @dataclass(frozen=True, slots=True)
 class ConsensusStatus:
-    """The cluster as one member sees it: the Raft core's status, the leader, and the members.
+    """One member's view of the cluster: the Raft core's status, the leader, and the members.
 
     snapshot_index:  the last entry that the newest snapshot contains.
     leader_round_trip_s:  0 on the leader, or if there is no leader.
     saturated_peers:      the members whose links cannot keep up with replication.
-    deposition_ages_s:    the time since each loss of leadership, excluding transfers.
+    deposition_ages_s:    the time since each step-down as leader, excluding transfers.
     """
 
     raft_id: int

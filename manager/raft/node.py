@@ -12,6 +12,7 @@ from manager.raft.applier import Applier, StateMachine
 from manager.raft.barriers import ReadBarriers
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.errors import ProposalDropped
+from manager.raft.core.members import all_members
 from manager.raft.core.messages import NONE, HardState, Message, MessageKind, Snapshot, SnapshotMeta
 from manager.raft.core.raft import Raft
 from manager.raft.core.ready import Ready
@@ -45,7 +46,7 @@ class RaftNode:
         self,
         *,
         local_member: MemberAddress,
-        log: RaftStorage,
+        storage: RaftStorage,
         stored: StoredLog,
         transport: RaftTransport,
         machine: StateMachine,
@@ -59,7 +60,7 @@ class RaftNode:
         """
         self._settings = settings = settings or ConsensusSettings()
         self._raft_id = stored.raft_id
-        self._storage = log
+        self._storage = storage
         self._transport = transport
         self._state_machine = machine
         self._clock = clock
@@ -70,16 +71,16 @@ class RaftNode:
         self._links: Mapping[int, LinkSample] = {}
         self._link_history = LinkHistory()
         self._snapshot_senders: set[asyncio.Task[None]] = set()
-        self._appends = AppendBatcher(transport.send, self._raft.is_spare)
+        self._appends = AppendBatcher(transport.send, self._raft.has_quorum_without)
         self._proposals = PendingProposals()
         self._leadership = LeaderTracker()
         self._barriers = self._create_barriers(random_below)
         self._applier = self._create_applier()
         self._snapshots = SnapshotManager(
-            log, self._cache, settings, stored.snapshot, self._capture_state
+            storage, self._cache, settings, stored.snapshot, self._capture_state
         )
-        self._inbound = PeerReceiver(
-            self._raft_id, self._raft, log, transport, self._applier, self._receive, clock
+        self.inbound = PeerReceiver(
+            self._raft_id, self._raft, storage, transport, self._applier, self._receive, clock
         )
         self._writer = self._create_writer(stored.hard_state)
         self._driver = self._create_driver()
@@ -117,7 +118,7 @@ class RaftNode:
             self._storage,
             self._cache,
             hard_state,
-            take_staged_snapshot=self._inbound.take_staged_snapshot,
+            take_staged_snapshot=self.inbound.take_staged_snapshot,
             deliver=self._deliver,
             restore=self._restore,
             on_responded=self._on_written,
@@ -141,7 +142,7 @@ class RaftNode:
             raft=self._raft,
             proposals=self._proposals,
             leadership=self._leadership,
-            inbound=self._inbound,
+            inbound=self.inbound,
             member_table=lambda: self._applier.member_table,
             wake=self._driver.wake,
             count_bytes_after=self._count_bytes_after,
@@ -234,7 +235,7 @@ class RaftNode:
     @property
     def leader_address(self) -> str | None:
         """Address of the leader; None when no leader is known."""
-        return self._inbound.address(self._leadership.state.leader)
+        return self.inbound.address(self._leadership.state.leader)
 
     @property
     def election_extension_s(self) -> float:
@@ -248,7 +249,7 @@ class RaftNode:
 
     def count_slowly_received_bytes(self) -> int:
         """Return a byte counter that increases while entries or a snapshot arrive slowly."""
-        return self._inbound.slowly_received_bytes
+        return self.inbound.slowly_received_bytes
 
     def watch_leader(self) -> AsyncIterator[LeaderState]:
         """Yield the current leader state, then each change."""
@@ -273,11 +274,6 @@ class RaftNode:
             saturated_peers=self._link_history.list_saturated_peers(),
             deposition_ages_s=self._link_history.list_leadership_loss_ages_s(self._clock.now_s()),
         )
-
-    @property
-    def inbound(self) -> PeerReceiver:
-        """Receiver of messages from other members."""
-        return self._inbound
 
     async def take_snapshot(self) -> None:
         """Take a snapshot now, and compact the log."""
@@ -313,7 +309,7 @@ class RaftNode:
 
     def on_removed(self) -> None:
         """Stop participating: another member reported that this one was removed."""
-        self._inbound.deactivate()
+        self.inbound.deactivate()
         self._mark_removed()
 
     # Callbacks between the components
@@ -341,7 +337,7 @@ class RaftNode:
                 self._links = self._transport.sample_links()
                 self._link_history.record_links(self._links, now_s)
                 self._update_timing()
-            self._inbound.report_partial_messages()
+            self.inbound.report_partial_messages()
             if not self.removed.is_set():  # a removed member starts no elections
                 self._driver.tick()
             self._proposals.tick(now_s)
@@ -377,8 +373,7 @@ class RaftNode:
         )
 
     def _is_snapshot_outdated(self, snapshot: Snapshot) -> bool:
-        conf = snapshot.meta.conf
-        in_snapshot = {*conf.voters, *conf.voters_outgoing, *conf.learners}
+        in_snapshot = set(all_members(snapshot.meta.conf))
         return not in_snapshot.issuperset(self._applier.member_table.members)
 
     def _deliver(self, message: Message) -> None:
@@ -447,7 +442,7 @@ class RaftNode:
             self._campaign_as_only_voter()
 
     def _on_member_table(self, member_table: MemberTable) -> None:
-        self._inbound.on_member_table(member_table)
+        self.inbound.on_member_table(member_table)
         self._is_only_voter = self._raft.status().conf.voters == (self._raft_id,)
         if self._raft_id in member_table.removed:
             self._mark_removed()

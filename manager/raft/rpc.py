@@ -44,7 +44,7 @@ class RaftService:
         requests = aiter(requests)
         if (first := await anext(requests, None)) is None:
             return StepResponse()
-        sender = self._accept_stream(first.HasField("greeting"), first.greeting)
+        sender = self._accept_stream(first.greeting)
         with self._inbound.watch_stream(sender, lambda: len(context.received)):
             async for request in requests:
                 if request.messages:
@@ -58,14 +58,15 @@ class RaftService:
         first = await _next_chunk(chunks, context)
         if first is None or not first.HasField("message"):
             raise InvalidArgument("the first chunk of a snapshot must hold its message")
-        sender = self._accept_stream(first.HasField("greeting"), first.greeting)
+        sender = self._accept_stream(first.greeting)
         message: Message = from_wire(first.message)
         with self._inbound.watch_stream(sender, lambda: len(context.received)):
             await self._inbound.receive_snapshot(sender, message, _read_chunk_data(chunks, context))
         return SnapshotResponse()
 
-    def _accept_stream(self, has_greeting: bool, greeting: Greeting) -> int:
-        if not has_greeting or not greeting.sender:
+    def _accept_stream(self, greeting: Greeting) -> int:
+        """Validate a stream's greeting, and return the sender's Raft id."""
+        if not greeting.sender:  # also true if the greeting is missing
             raise InvalidArgument("a stream of raft messages must begin with a greeting")
         self._inbound.accept_stream(
             greeting.sender, greeting.receiver, greeting.address, self._get_caller_id()

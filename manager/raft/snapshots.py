@@ -42,7 +42,7 @@ class SnapshotManager:
         self._pin_counts: Counter[int] = Counter()
         self._pinned_indexes: dict[int, int] = {}
         self._bytes_at_snapshot = 0
-        self._size_bytes = 0  # the size of the current snapshot
+        self._size_bytes = 0  # the size of the current snapshot; `on_restored` sets it at startup
         self._snapshot_lock = asyncio.Lock()
         self.current = current
 
@@ -112,8 +112,8 @@ class SnapshotManager:
         log.info("raft.dump_taken", index=meta.index, pieces=count, size_bytes=size_bytes)
         await self._set_current(stored, size_bytes)
 
-    async def on_received(self, stored: StoredSnapshot, size_bytes: int) -> None:
-        """Switch to a snapshot from the leader, which has replaced the log."""
+    async def on_restored(self, stored: StoredSnapshot, size_bytes: int) -> None:
+        """Switch to a snapshot that was received from the leader, or read from disk at startup."""
         await self._set_current(stored, size_bytes)
 
     @asynccontextmanager

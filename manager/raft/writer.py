@@ -14,19 +14,17 @@ from manager.raft.core.messages import Entry, HardState, Message, Snapshot, Snap
 from manager.raft.core.storage import MemoryLog
 from manager.raft.storage.interface import RaftStorage, StoredSnapshot, WriteBatch
 
-Deliver = Callable[[Message], None]
-
 
 class LogWriter:
     """Handles messages of kind STORAGE_APPEND."""
 
     def __init__(
         self,
-        log: RaftStorage,
+        storage: RaftStorage,
         cache: MemoryLog,
         hard_state: HardState,
         take_staged_snapshot: Callable[[SnapshotMeta], StoredSnapshot],
-        deliver: Deliver,
+        deliver: Callable[[Message], None],
         restore: Callable[[StoredSnapshot], Awaitable[None]],
         on_responded: Callable[[], None],
     ) -> None:
@@ -38,7 +36,7 @@ class LogWriter:
                                and before its responses are sent.
         on_responded:          called when the responses to a write have been delivered.
         """
-        self._storage = log
+        self._storage = storage
         self._cache = cache
         self._written_hard_state = self._latest_hard_state = hard_state
         self._take_staged_snapshot = take_staged_snapshot

@@ -1,4 +1,7 @@
-"""Queue of pending changes, and the order in which they are packed into Raft entries."""
+"""Queue the store's pending changes, and pack them into Raft entries.
+
+A change is a function that reads and writes a transaction.
+"""
 
 from __future__ import annotations
 
@@ -131,10 +134,10 @@ def _failing_change(error: Exception) -> Change[Any]:
 
 
 class BatchQueue:
-    """The waiting batches. An entry takes single updates first, and then bulk batches in turn.
+    """The waiting batches. An entry takes single updates first, then bulk batches round-robin.
 
-    A client's write thus waits for one entry, however much work the loops have queued. Each entry
-    takes at least one bulk change, so that clients cannot starve the loops.
+    A client's write thus waits for one entry, however much work the control loops have queued. Each
+    entry takes at least one bulk change, so that clients cannot starve the control loops.
     """
 
     def __init__(self, max_change_s: float = math.inf) -> None:

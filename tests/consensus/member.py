@@ -170,7 +170,7 @@ async def main(options: argparse.Namespace) -> None:
     registers = Registers()
     consensus = RaftNode(
         local_member=local_member,
-        log=log,
+        storage=log,
         stored=stored,
         transport=GrpcRaftTransport(stored.raft_id, address, connect),
         machine=registers,

@@ -89,7 +89,7 @@ class RaftNetwork:
         self.registers[raft_id] = Registers()
         member = self.members[raft_id] = RaftNode(
             local_member=member_address(raft_id),
-            log=log,
+            storage=log,
             stored=log.stored(),
             transport=FakeTransport(self, raft_id),
             machine=self.registers[raft_id],

@@ -37,7 +37,7 @@ class MemberConfig:
     max_uncommitted_bytes:  size of uncommitted proposals; further proposals are dropped.
     max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
     max_entry_bytes:     size of one proposal's data.
-    thrifty_reads:       confirm a read with as few messages as possible: see reads.py.
+    thrifty_reads:       confirm a read with a quorum only, not with all followers (reads.py).
     async_storage_writes:  etcd's AsyncStorageWrites: send storage work to workers as messages, so
                            that a leader writes to disk and replicates in parallel.
     """

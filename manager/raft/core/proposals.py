@@ -22,6 +22,11 @@ class ProposalOutcome(enum.Enum):
     UNKNOWN = "unknown"
 
 
+def _decide_outcome(term: int, committed_term: int) -> ProposalOutcome:
+    """Return a proposal's outcome, given the term of the entry committed at its index."""
+    return ProposalOutcome.COMMITTED if term == committed_term else ProposalOutcome.NOT_COMMITTED
+
+
 class ProposalTracker(Generic[Waiter]):
     """The pending proposals of a member. A waiter identifies the caller that awaits a proposal.
 
@@ -44,15 +49,10 @@ class ProposalTracker(Generic[Waiter]):
 
     def on_committed(self, entry: Entry) -> list[tuple[Waiter, ProposalOutcome]]:
         """Process a committed entry; return the proposals whose outcome it decides."""
-        outcomes: list[tuple[Waiter, ProposalOutcome]] = []
-        for term, waiter in self._by_index.pop(entry.index, ()):
-            is_same_entry = term == entry.term
-            outcomes.append(
-                (
-                    waiter,
-                    ProposalOutcome.COMMITTED if is_same_entry else ProposalOutcome.NOT_COMMITTED,
-                )
-            )
+        outcomes = [
+            (waiter, _decide_outcome(term, entry.term))
+            for term, waiter in self._by_index.pop(entry.index, ())
+        ]
         if entry.term > self._term:
             outcomes += self._fail_older_terms(entry.term)
         return outcomes
@@ -64,12 +64,7 @@ class ProposalTracker(Generic[Waiter]):
             for term, waiter in self._by_index.pop(index):
                 outcome = ProposalOutcome.UNKNOWN
                 if index == meta.index:
-                    is_same_entry = term == meta.term
-                    outcome = (
-                        ProposalOutcome.COMMITTED
-                        if is_same_entry
-                        else ProposalOutcome.NOT_COMMITTED
-                    )
+                    outcome = _decide_outcome(term, meta.term)
                 outcomes.append((waiter, outcome))
         outcomes += self._fail_older_terms(meta.term)
         return outcomes
@@ -98,16 +93,12 @@ class ProposalTracker(Generic[Waiter]):
         self._term = max(self._term, term)
         outcomes: list[tuple[Waiter, ProposalOutcome]] = []
         for index, proposals in list(self._by_index.items()):
-            outcomes += [
-                (waiter, ProposalOutcome.NOT_COMMITTED)
-                for proposal_term, waiter in proposals
-                if proposal_term < self._term
-            ]
-            remaining = [
-                (proposal_term, waiter)
-                for proposal_term, waiter in proposals
-                if proposal_term >= self._term
-            ]
+            remaining = []
+            for proposal_term, waiter in proposals:
+                if proposal_term < self._term:
+                    outcomes.append((waiter, ProposalOutcome.NOT_COMMITTED))
+                else:
+                    remaining.append((proposal_term, waiter))
             if remaining:
                 self._by_index[index] = remaining
             else:

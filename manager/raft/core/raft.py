@@ -123,7 +123,7 @@ class Raft:
         is_applied = state.log.applied == state.log.committed
         return is_applied and state.role is RaftRole.LEADER and reads.is_only_voter(state)
 
-    def is_spare(self, peer: int) -> bool:
+    def has_quorum_without(self, peer: int) -> bool:
         """Return whether the leader and the followers ahead of `peer` form a quorum without it."""
         return self._state.tracker.is_quorum_ahead_of(peer, self._state.id)
 

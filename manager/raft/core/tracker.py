@@ -70,10 +70,10 @@ class ProgressTracker:
 
     def is_quorum_ahead_of(self, id_: int, leader: int) -> bool:
         """Return whether the leader and the members ahead of `id_` are a quorum. Ids break ties."""
-        own = self.peers.get(id_)
-        if own is None:
+        progress = self.peers.get(id_)
+        if progress is None:
             return False
-        rank = (own.match, id_)
+        rank = (progress.match, id_)
         ahead = {other: (peer.match, other) > rank for other, peer in self.peers.items()}
         return self.tally_votes(ahead | {leader: True}) is VoteResult.WON
 

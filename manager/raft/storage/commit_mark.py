@@ -20,11 +20,11 @@ _MAGIC = b"skepmark"
 
 
 class MarkDamaged(Exception):
-    """The file's content is damaged."""
+    """The mark file has a wrong size, magic number or checksum."""
 
 
 class MarkLocked(Exception):
-    """Another process uses the file."""
+    """Another process holds the lock on the mark file."""
 
 
 class CommitMark:

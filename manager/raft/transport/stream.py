@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import NoReturn
 
 from manager.raft.core.messages import Message
-from manager.raft.transport.wire import size_of, to_wire
+from manager.raft.transport.wire import estimate_size, to_wire
 from protos.skep.v1.raft_pb2 import Greeting, StepRequest
 from skep.process.streams import timeout_without_progress
 from skep.transport.channel import Channel, ClientCall, Stub
@@ -45,7 +45,7 @@ class Outbox:
         if call is not None and call.try_write(StepRequest(messages=[to_wire(message)])):
             return True
         self.idle_call = None
-        size = size_of(message)
+        size = estimate_size(message)
         if self._bytes + size > _MAX_QUEUE_BYTES or len(self._messages) >= _MAX_QUEUE_MESSAGES:
             return False
         self._bytes += size
@@ -59,7 +59,7 @@ class Outbox:
         size = 0
         while self._messages and size < _MAX_REQUEST_BYTES:
             batch.append(self._messages.popleft())
-            size += size_of(batch[-1])
+            size += estimate_size(batch[-1])
         self._bytes -= size
         return batch
 

@@ -85,7 +85,7 @@ def from_wire(wire: pb.RaftMessage) -> Message:
     )
 
 
-def size_of(message: Message) -> int:
+def estimate_size(message: Message) -> int:
     """Return a message's approximate encoded size in bytes."""
     size = MESSAGE_OVERHEAD_BYTES + len(message.context)
     for entry in message.entries:

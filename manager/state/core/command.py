@@ -193,19 +193,7 @@ def decode_envelope(data: bytes) -> tuple[int, Raw]:
 def _migrate(command: _Body, schema: int) -> Command:
     changes = []
     for change in command.changes:
-        own = {
-            **change.own,
-            **{
-                name: command.shared[position] for name, position in change.shared_positions.items()
-            },
-        }
-        changes.append(
-            ObjectChange(
-                change.action,
-                change.kind,
-                change.id,
-                migrate_fields(schema, change.kind, own),
-                {},
-            )
-        )
+        shared = {name: command.shared[i] for name, i in change.shared_positions.items()}
+        fields = migrate_fields(schema, change.kind, change.own | shared)
+        changes.append(ObjectChange(change.action, change.kind, change.id, fields, {}))
     return Command(schema, command.sequence, command.time_ns, [], changes)

@@ -1,4 +1,4 @@
-"""Drafts of the store's state.
+"""Drafts: mutable, copy-on-write versions of the store's immutable state.
 
 Creating a draft is O(1). Its writes go to an overlay, visible to its reads. `freeze` turns it into
 the next state; the original state does not change.
@@ -67,26 +67,21 @@ class TableDraft(Generic[T]):
 class StoreDraft:
     """Drafts of all tables; unused tables stay shared with the original state."""
 
-    __slots__ = ("_base", "_tables", "schema")
+    __slots__ = ("_tables", "base", "schema")
 
     def __init__(self, base: StoreState) -> None:
-        self._base = base
+        self.base = base
         self.schema = base.schema
         self._tables: dict[str, TableDraft[Any]] = {}
-
-    @property
-    def base(self) -> StoreState:
-        """The state from which the draft was created."""
-        return self._base
 
     def table(self, table: Table[T]) -> TableDraft[T]:
         """Return the draft of one table."""
         draft = self._tables.get(table.kind)
         if draft is None:
-            draft = self._tables[table.kind] = TableDraft(self._base.tables[table.kind])
+            draft = self._tables[table.kind] = TableDraft(self.base.tables[table.kind])
         return draft
 
     def freeze(self, *, version: int, sequence: int) -> StoreState:
         """Return the next state. Freezing a second draft of the same state copies its tables."""
         changed = {kind: draft.freeze() for kind, draft in self._tables.items()}
-        return StoreState(version, sequence, {**self._base.tables, **changed}, self.schema)
+        return StoreState(version, sequence, {**self.base.tables, **changed}, self.schema)

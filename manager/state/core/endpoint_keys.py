@@ -29,9 +29,11 @@ def list_port_keys(ports: Iterable[int]) -> set[str]:
     return {f"port:{group}" for group in {port // _PORTS_PER_KEY for port in ports if port}}
 
 
-def list_endpoint_keys(specs: Iterable[ServiceSpec], held: Iterable[PortConfig] = ()) -> list[str]:
+def list_endpoint_keys(
+    specs: Iterable[ServiceSpec], allocated: Iterable[PortConfig] = ()
+) -> list[str]:
     """Return the index keys for a service's specs and its allocated ports."""
-    ports, names = [*held], set[str]()
+    ports, names = [*allocated], set[str]()
     for spec in specs:
         ports += [*(spec.EndpointSpec.Ports if spec.EndpointSpec else ()), *health_ports(spec)]
         names.update(list_host_names(spec.Labels))

@@ -1,4 +1,4 @@
-"""Cache values that were computed from a group of objects, until one of the objects changes."""
+"""Memoize values computed from a group of objects, such as a service's tasks, until it changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read objects of a state by id, index or prefix. Results are sorted by id."""
+"""Query the store's objects by id, index or prefix. Results are sorted by id."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ READ_REPLY = Message(kind=MessageKind.READ_INDEX_REPLY, to=2, sender=1, index=5)
 
 def send_after(proposals: int, *messages: Message) -> asyncio.Queue[Message]:
     sent = asyncio.Queue[Message]()
-    batcher = AppendBatcher(sent.put_nowait, is_spare=lambda member: member == 3)
+    batcher = AppendBatcher(sent.put_nowait, has_quorum_without=lambda member: member == 3)
     for _ in range(proposals):
         batcher.count_proposal(0)
     for message in messages:

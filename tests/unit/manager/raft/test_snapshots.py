@@ -109,7 +109,7 @@ async def test_local_snapshot_older_than_a_received_one_is_dropped() -> None:
     await asyncio.sleep(0)
     received = StoredSnapshot(meta=SnapshotMeta(index=80, term=1), chunk_count=1, handle=99)
     harness.log.start = harness.log.start.__class__(term=1, index=80)
-    await harness.snapshots.on_received(received, 10)
+    await harness.snapshots.on_restored(received, 10)
     harness.log.release()
     await taking
 
@@ -136,7 +136,7 @@ async def test_snapshots_are_triggered_by_entries_and_by_bytes() -> None:
 
 async def test_large_snapshot_is_replaced_only_when_the_log_has_grown_by_its_size() -> None:
     harness, size_bytes = SnapshotHarness(), 2 * SETTINGS.small_snapshot_bytes
-    await harness.snapshots.on_received(StoredSnapshot(), size_bytes)
+    await harness.snapshots.on_restored(StoredSnapshot(), size_bytes)
 
     harness.snapshots.on_applied(99, size_bytes - 1)
     assert not harness.snapshots._snapshot_due.is_set()

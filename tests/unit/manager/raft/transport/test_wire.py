@@ -16,7 +16,7 @@ from manager.raft.core.messages import (
     Snapshot,
     SnapshotMeta,
 )
-from manager.raft.transport.wire import from_wire, size_of, to_wire
+from manager.raft.transport.wire import estimate_size, from_wire, to_wire
 from protos.skep.v1.raft_pb2 import RaftMessage
 
 numbers = st.integers(0, 2**64 - 1)
@@ -71,7 +71,7 @@ def test_message_round_trips(message: Message) -> None:
 def test_size_estimate_is_at_least_the_encoded_size(message: Message) -> None:
     """Snapshots are excluded: they are sent in a separate call."""
     if message.snapshot is None:
-        assert size_of(message) >= to_wire(message).ByteSize()
+        assert estimate_size(message) >= to_wire(message).ByteSize()
 
 
 @pytest.mark.parametrize("kind", [0, 20, 23, 99])
