@@ -1,4 +1,4 @@
-"""The newest objects of a table, with their indexes, in plain dictionaries."""
+"""In-memory storage for the newest version of a table: its objects and secondary indexes."""
 
 from __future__ import annotations
 

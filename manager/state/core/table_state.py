@@ -144,8 +144,8 @@ class TableState(Generic[T]):
             stored = self._objects
             if self._overlay is None:
                 return len(stored)
-            hidden = self._catch_up(self._overlay).objects.items()
-            return len(stored) + sum((item is not None) - (id_ in stored) for id_, item in hidden)
+            overlaid = self._catch_up(self._overlay).objects.items()
+            return len(stored) + sum((item is not None) - (id_ in stored) for id_, item in overlaid)
 
     def get_memo(self, group: str) -> Memo:
         """Return the cache for values that are computed from the objects of a group."""
@@ -188,8 +188,8 @@ class TableState(Generic[T]):
         """Return whether any object has a key, without copying a large set of ids."""
         with self._history.lock:
             assert self._overlay is not None
-            hidden = self._catch_up(self._overlay).objects
-            is_visible = any(id_ not in hidden for id_ in self._history.storage.ids(index, key))
+            overlaid = self._catch_up(self._overlay).objects
+            is_visible = any(id_ not in overlaid for id_ in self._history.storage.ids(index, key))
             return is_visible or bool(self.ids(index, key))
 
     def _catch_up(self, overlay: Overlay[T]) -> Overlay[T]:

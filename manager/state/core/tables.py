@@ -146,27 +146,13 @@ def _label_index(get: Callable[[T], Mapping[str, str]], field_name: str) -> Tabl
     return TableIndex(keys, (field_name,))
 
 
-def _spec_name(item: Any) -> str:
-    name: str = item.spec.Name
-    return name
+_spec_name = attrgetter("spec.Name")
+_spec_labels = attrgetter("spec.Labels")
+_annotated_name = attrgetter("annotations.Name")
+_annotated_labels = attrgetter("annotations.Labels")
 
 
-def _spec_labels(item: Any) -> Mapping[str, str]:
-    labels: Mapping[str, str] = item.spec.Labels
-    return labels
-
-
-def _annotated_name(item: Any) -> str:
-    name: str = item.annotations.Name
-    return name
-
-
-def _annotated_labels(item: Any) -> Mapping[str, str]:
-    labels: Mapping[str, str] = item.annotations.Labels
-    return labels
-
-
-def _owner(item: StoredObject) -> tuple[str, ...]:
+def _owner_keys(item: StoredObject) -> tuple[str, ...]:
     owner = get_owner(item)
     return (owner,) if owner else ()
 
@@ -177,7 +163,7 @@ _SPEC_INDEXES: dict[str, TableIndex[Any]] = {
 }
 _OWNED_INDEXES: dict[str, TableIndex[Any]] = {
     **_SPEC_INDEXES,
-    "owner": TableIndex(_owner, ("spec", "owner")),
+    "owner": TableIndex(_owner_keys, ("spec", "owner")),
 }
 _ANNOTATION_INDEXES: dict[str, TableIndex[Any]] = {
     "name": _name_index(_annotated_name, "annotations"),
@@ -190,20 +176,20 @@ def _service_name(service: Service) -> str:
     return "" if service.is_removed else service.spec.Name
 
 
-def _service_names(service: Service) -> tuple[str, ...]:
+def _service_name_keys(service: Service) -> tuple[str, ...]:
     name = _service_name(service)
     return (name.lower(),) if name else ()
 
 
-def _hosts(service: Service) -> tuple[str, ...]:
+def _host_keys(service: Service) -> tuple[str, ...]:
     return () if service.is_removed else list_host_names(service.spec.Labels)
 
 
-def _https_hosts(service: Service) -> tuple[str, ...]:
-    return _hosts(service) if get_certificate_settings(service.spec.Labels) else ()
+def _https_host_keys(service: Service) -> tuple[str, ...]:
+    return _host_keys(service) if get_certificate_settings(service.spec.Labels) else ()
 
 
-def _endpoints_of_service(service: Service) -> list[str]:
+def _endpoint_keys(service: Service) -> list[str]:
     specs = filter(None, (service.spec, service.previous_spec))
     return list_endpoint_keys(specs, service.endpoint.Ports)
 
@@ -214,11 +200,11 @@ def _lost_session_keys(node: Node) -> tuple[str, ...]:
     return ("lost",) if is_lost else ()
 
 
-def _networks_of_node(node: Node) -> Sequence[str]:
+def _node_network_keys(node: Node) -> Sequence[str]:
     return [*{network.network_id for network in (*node.networks, *node.gateway_networks)}]
 
 
-def _networks_of_task(task: Task) -> Sequence[str]:
+def _task_network_keys(task: Task) -> Sequence[str]:
     """Return the cluster networks of a task; node-local networks need no index."""
     if not task.networks:
         return ()
@@ -229,26 +215,22 @@ def _networks_of_task(task: Task) -> Sequence[str]:
     ]
 
 
-def _content_ids(*specs: ServiceSpec | None) -> set[str]:
+def _secret_and_config_ids(*specs: ServiceSpec | None) -> set[str]:
     return {id_ for spec in specs if spec for id_ in list_secret_and_config_ids(spec.TaskTemplate)}
 
 
-def _content_ids_of_service(service: Service) -> list[str]:
-    return [*_content_ids(service.spec, service.previous_spec)]
+def _service_content_keys(service: Service) -> list[str]:
+    return [*_secret_and_config_ids(service.spec, service.previous_spec)]
 
 
-def _content_ids_of_task(task: Task) -> list[str]:
+def _task_content_keys(task: Task) -> list[str]:
     ids = list_secret_and_config_ids(task.spec)
     return ids if task.reload is None else [*ids, *task.reload.notified_ids]
 
 
-def _content_ids_of_revision(revision: Revision) -> list[str]:
-    return [*_content_ids(revision.spec)]
-
-
-def _content_ids_of_stack(revision: StackRevision) -> list[str]:
+def _stack_content_keys(revision: StackRevision) -> list[str]:
     snapshots = (revision.snapshot, revision.baseline)
-    ids = _content_ids(*(saved.spec for s in snapshots for saved in s.services.values()))
+    ids = _secret_and_config_ids(*(saved.spec for s in snapshots for saved in s.services.values()))
     return [*ids.union(content.id for snapshot in snapshots for content in snapshot.contents)]
 
 
@@ -262,7 +244,7 @@ def container_key(container_id: str) -> str:
     return container_id[:3]
 
 
-def _certificate_request(node: Node) -> tuple[str, ...]:
+def _csr_keys(node: Node) -> tuple[str, ...]:
     return (request_key(node.certificate.request),) if node.certificate.request else ()
 
 
@@ -271,11 +253,11 @@ def request_key(csr: bytes) -> str:
     return str(crc32(csr))
 
 
-def _service_of_replica(task: Task) -> tuple[str, ...]:
+def _replica_service_keys(task: Task) -> tuple[str, ...]:
     return (task.service_id,) if task.service_id and task.one_off is None else ()
 
 
-def _service_of_one_off(task: Task) -> tuple[str, ...]:
+def _one_off_service_keys(task: Task) -> tuple[str, ...]:
     return () if task.one_off is None else (task.service_id,)
 
 
@@ -285,6 +267,7 @@ def _slot_keys(task: Task) -> tuple[str, ...]:
 
 
 def _pull_stack_keys(task: Task) -> tuple[str, ...]:
+    """Index a task that only pulls an image by the stack that is being deployed."""
     return (task.pull_for.rpartition(".")[0],) if task.pull_for else ()
 
 
@@ -294,6 +277,7 @@ def slot_key(service_id: str, slot: int) -> str:
 
 
 def _bind_mount_scope_keys(claim: Claim) -> tuple[str, ...]:
+    """Index a claim, which pins a task's data to a node, by scope if it is for a bind mount."""
     return (claim.realm,) if claim.source.startswith("/") and claim.node_id else ()
 
 
@@ -302,7 +286,7 @@ def _anonymous_volume_slot_keys(claim: Claim) -> tuple[str, ...]:
     return (f"{claim.service_name}.{claim.slot}",) if is_anonymous else ()
 
 
-def _mounted_volumes(service: Service) -> list[str]:
+def _mounted_volume_keys(service: Service) -> list[str]:
     container = service.spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container is not None else ()
     return [*{mount.Source for mount in mounts if mount.Source and mount.Type == "volume"}]
@@ -317,9 +301,9 @@ NODES: Table[Node] = Table(
         "label": _label_index(_spec_labels, "spec"),
         "role": TableIndex(lambda node: (node.role.value,), ("role",)),
         "wanted_role": TableIndex(lambda node: (node.spec.Role,), ("spec",)),
-        "request": TableIndex(_certificate_request, ("certificate",)),
+        "request": TableIndex(_csr_keys, ("certificate",)),
         "membership": TableIndex(lambda node: ("manager",) if node.manager else (), ("manager",)),
-        "network": TableIndex(_networks_of_node, ("networks", "gateway_networks")),
+        "network": TableIndex(_node_network_keys, ("networks", "gateway_networks")),
         "session": TableIndex(_lost_session_keys, ("status", "is_serving")),
     },
     interners={"description": intern_description},
@@ -330,13 +314,13 @@ SERVICES: Table[Service] = Table(
     Service,
     {
         **_OWNED_INDEXES,
-        "name": TableIndex(_service_names, ("spec", "is_removed"), ignores_case=True),
+        "name": TableIndex(_service_name_keys, ("spec", "is_removed"), ignores_case=True),
         "runtime": TableIndex(lambda service: (service.spec.TaskTemplate.Runtime,), ("spec",)),
-        "content": TableIndex(_content_ids_of_service, ("spec", "previous_spec")),
-        "endpoint": TableIndex(_endpoints_of_service, ("spec", "previous_spec", "endpoint.Ports")),
-        "mount": TableIndex(_mounted_volumes, ("spec",)),
-        "host": TableIndex(_hosts, ("spec", "is_removed")),
-        "https_host": TableIndex(_https_hosts, ("spec", "is_removed")),
+        "content": TableIndex(_service_content_keys, ("spec", "previous_spec")),
+        "endpoint": TableIndex(_endpoint_keys, ("spec", "previous_spec", "endpoint.Ports")),
+        "mount": TableIndex(_mounted_volume_keys, ("spec",)),
+        "host": TableIndex(_host_keys, ("spec", "is_removed")),
+        "https_host": TableIndex(_https_host_keys, ("spec", "is_removed")),
     },
     name=_service_name,
     shared=frozenset({"spec", "previous_spec"}),  # a revision stores the same spec
@@ -347,13 +331,13 @@ TASKS: Table[Task] = Table(
     "task",
     Task,
     {
-        "service": TableIndex(_service_of_replica, ("service_id", "one_off")),
-        "one_off": TableIndex(_service_of_one_off, ("service_id", "one_off")),
+        "service": TableIndex(_replica_service_keys, ("service_id", "one_off")),
+        "one_off": TableIndex(_one_off_service_keys, ("service_id", "one_off")),
         "node": _attribute_index("node_id"),
         "slot": TableIndex(_slot_keys, ("service_id", "slot", "one_off")),
         "container": TableIndex(_container_keys, ("status.ContainerStatus",)),
-        "network": TableIndex(_networks_of_task, ("networks",)),
-        "content": TableIndex(_content_ids_of_task, ("spec", "reload")),
+        "network": TableIndex(_task_network_keys, ("networks",)),
+        "content": TableIndex(_task_content_keys, ("spec", "reload")),
         "pull": TableIndex(_pull_stack_keys, ("pull_for",)),
     },
     shared=frozenset({"spec", "service_labels", "endpoint", "log_driver"}),
@@ -429,7 +413,7 @@ REVISIONS: Table[Revision] = Table(
     Revision,
     {
         "service": _attribute_index("service_id"),
-        "content": TableIndex(_content_ids_of_revision, ("spec",)),
+        "content": TableIndex(lambda revision: [*_secret_and_config_ids(revision.spec)], ("spec",)),
         "endpoint": TableIndex(lambda revision: list_endpoint_keys([revision.spec]), ("spec",)),
     },
     shared=frozenset({"spec"}),
@@ -440,7 +424,7 @@ STACK_REVISIONS: Table[StackRevision] = Table(
     StackRevision,
     {
         "stack": _attribute_index("stack"),
-        "content": TableIndex(_content_ids_of_stack, ("snapshot", "baseline")),
+        "content": TableIndex(_stack_content_keys, ("snapshot", "baseline")),
     },
 )
 ROLLOUTS: Table[Rollout] = Table("rollout", Rollout, {})
