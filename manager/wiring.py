@@ -19,7 +19,7 @@ from manager.ca.external_issuer import CfsslIssuer
 from manager.ca.issuer import Issuer
 from manager.ca.local_issuer import LocalIssuer
 from manager.dispatcher.host_probe import is_host_up
-from manager.gateway.acme_session import connect_acme
+from manager.gateway.acme_client import AcmeClient
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
@@ -300,7 +300,7 @@ def _create_leader_env(
         statuses=core.status,
         issuer=issuer,
         metrics_provider=HttpMetricsProvider(),
-        connect_acme=connect_acme,
+        connect_acme=AcmeClient,
         unreachable_managers=core.status.unreachable_managers,
         is_host_up=is_host_up,
         keep_verifier_ready=image_verifier.keep_ready,

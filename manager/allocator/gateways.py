@@ -67,12 +67,8 @@ class GatewayAllocator:
                 if self._networks.record_service(view, service, is_deleted=is_deleted):
                     self._enqueue_all_nodes(view)
                 if not is_deleted:
-                    released_networks = previous_networks - self._networks.service_networks(
-                        service.id
-                    )
-                    self._linger_until_s |= dict.fromkeys(
-                        released_networks, self._clock.now_s() + _LINGER_S
-                    )
+                    released = previous_networks - self._networks.service_networks(service.id)
+                    self._linger_until_s |= dict.fromkeys(released, self._clock.now_s() + _LINGER_S)
             case Network() as network:
                 if network.spec.Ingress:
                     self.resync(view)
@@ -119,10 +115,8 @@ class GatewayAllocator:
     ) -> Iterator[TaskNetwork]:
         required_networks = set(self._networks.node_networks(node, _iter_live_tasks(view, node)))
         attached_networks = {attachment.network_id for attachment in node.gateway_networks}
-        if (
-            lingering_networks := (attached_networks & self._linger_until_s.keys())
-            - required_networks
-        ):
+        lingering_networks = (attached_networks & self._linger_until_s.keys()) - required_networks
+        if lingering_networks:
             self._retry_nodes.add(node.id)
         for network_id in sorted(required_networks | lingering_networks):
             if network_id not in view.networks:

@@ -213,11 +213,11 @@ class AllocateLoop:
             yield _build_service_change(service, endpoint)
 
     def _record_failure(self, service_id: str, error: SkepError) -> None:
-        reason = error.reason if isinstance(error, AddressesExhausted) else error.message
-        if isinstance(error, AddressesExhausted) and self._allocation.has_quarantined(
-            error.network_id
-        ):
-            reason += _QUARANTINE_REMEDY
+        reason = error.message
+        if isinstance(error, AddressesExhausted):
+            reason = error.reason
+            if self._allocation.has_quarantined(error.network_id):
+                reason += _QUARANTINE_REMEDY
         if self._service_errors.get(service_id) != reason:
             log.warning("service.not_allocated", service_id=service_id, reason=reason)
         self._service_errors[service_id] = reason

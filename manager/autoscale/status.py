@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from manager.autoscale.core.admission import describe_fault
+from manager.autoscale.core.admission import describe_policy_error
 from manager.autoscale.core.autoscaler import Evaluation
 from manager.autoscale.core.count import can_store_decisions
 from manager.orchestrator.core.replicated import get_replicas
@@ -59,7 +59,9 @@ def inspect_autoscaler(env: AutoscaleEnv, ref: str) -> AutoscalerStatus:
 def _to_api(view: View, service: Service, evaluation: Evaluation | None) -> AutoscalerStatus:
     policy, replicas = get_policy(service.spec), get_replicas(service.spec)
     if policy is None:
-        evaluation = Evaluation(replicas=replicas, metrics=[], problem=describe_fault(service.spec))
+        evaluation = Evaluation(
+            replicas=replicas, metrics=[], problem=describe_policy_error(service.spec)
+        )
     elif not can_store_decisions(view):
         problem = "autoscaling needs a newer version of Skep on all managers"
         evaluation = Evaluation(replicas=replicas, metrics=[], problem=problem)

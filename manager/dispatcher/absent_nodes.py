@@ -49,15 +49,15 @@ class AbsentNodes:
         self._has_older_nodes = False
         self._next_version_check_s = -math.inf
 
-    def follow(self, since_by_node: Mapping[str, float], group: asyncio.TaskGroup) -> None:
-        """Start the probes that are due for these nodes, and forget all other nodes."""
-        for node_id in self._absences.keys() - since_by_node.keys():
+    def start_probes(self, absent_since_s: Mapping[str, float], group: asyncio.TaskGroup) -> None:
+        """Start the probes that are due for the absent nodes, and forget all other nodes."""
+        for node_id in self._absences.keys() - absent_since_s.keys():
             self.forget(node_id)
         now_s = self._now_s()
-        if since_by_node and now_s >= self._next_version_check_s:
+        if absent_since_s and now_s >= self._next_version_check_s:
             self._next_version_check_s = now_s + _VERSION_CHECK_INTERVAL_S
             self._has_older_nodes = has_nodes_without_probes(self._store.view())
-        for node_id, since_s in since_by_node.items():
+        for node_id, since_s in absent_since_s.items():
             self._absences.setdefault(node_id, Absence(since_s))
             self._probed_s.setdefault(node_id, now_s - _PROBE_INTERVAL_S)
         due = [

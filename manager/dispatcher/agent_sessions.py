@@ -114,7 +114,8 @@ class AgentSessions:
         # Keyed by node id: the session-end callbacks, and the session message feeds.
         self._on_end: dict[str, list[Callable[[SkepError], None]]] = {}
         self._feeds: dict[str, _SessionFeed] = {}
-        self._cluster_info_cache: tuple[object, ClusterSessionInfo] | None = None
+        self._cluster_info: ClusterSessionInfo | None = None
+        self._cluster_info_key: object = None
         self._host_networks = HostNetworkRecords(store, clock)
         self.connections = ConnectionReports(lambda: self.period_s)
         self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
@@ -154,7 +155,7 @@ class AgentSessions:
         Errors:  Overloaded; as `register`.
         """
         self._store.view().nodes.require(node_id)
-        self._table.excuse(node_id, math.inf)
+        self._table.defer_expiry(node_id, math.inf)
         started_s, may_have_given_up = self._clock.now_s(), True
         has_long_timeout = supported_version(registration.description) > 1
         try:
@@ -167,7 +168,7 @@ class AgentSessions:
             return session_id
         finally:
             if may_have_given_up:
-                self._table.excuse(node_id, self._detector.now_s() + _REREGISTER_TIMEOUT_S)
+                self._table.defer_expiry(node_id, self._detector.now_s() + _REREGISTER_TIMEOUT_S)
 
     async def register(self, node_id: str, registration: Registration) -> str:
         """Start a session, replacing the node's previous session; return the session id.
@@ -182,12 +183,12 @@ class AgentSessions:
         self._detector.register(node_id, session_id)
         self._on_end[node_id] = []
         # Suspend the timeout: the agent cannot send heartbeats until it has the session id.
-        self._table.excuse(node_id, math.inf)
+        self._table.defer_expiry(node_id, math.inf)
         try:
             # Write even if the node looks ready: a change that marks it down may be in flight.
             await self._store.update(partial(self._store_registration, node_id, registration))
         finally:
-            self._table.excuse(node_id, self._detector.now_s())
+            self._table.defer_expiry(node_id, self._detector.now_s())
         self._table.heartbeat(node_id, session_id, self._detector.now_s())
         log.info("session.registered", node_id=node_id, address=registration.address)
         return session_id
@@ -300,24 +301,20 @@ class AgentSessions:
             self.period_s,
             *((node.id, node.manager) for node in managers),
         ]
-        cached_key, _ = self._cluster_info_cache or (None, None)
-        if self._cluster_info_cache is None or cached_key != cache_key:
-            self._cluster_info_cache = (
-                cache_key,
-                build_cluster_info(
-                    cluster,
-                    managers,
-                    self._node_id,
-                    has_access_policy=has_policy,
-                    reconnect_window_s=self._reconnect_window_s,
-                    heartbeat_period_s=self.period_s,
-                    compatibility_level=level,
-                    node_blocks=self._host_networks.node_blocks,
-                    link_mtu=self._link_mtus.smallest,
-                ),
+        if self._cluster_info is None or self._cluster_info_key != cache_key:
+            self._cluster_info = build_cluster_info(
+                cluster,
+                managers,
+                self._node_id,
+                has_access_policy=has_policy,
+                reconnect_window_s=self._reconnect_window_s,
+                heartbeat_period_s=self.period_s,
+                compatibility_level=level,
+                node_blocks=self._host_networks.node_blocks,
+                link_mtu=self._link_mtus.smallest,
             )
-        _, info = self._cluster_info_cache
-        return info
+            self._cluster_info_key = cache_key
+        return self._cluster_info
 
     def _update_intervals(self) -> None:
         """Adapt the intervals to the cluster's spec and size."""
@@ -326,7 +323,9 @@ class AgentSessions:
         period_s = (configured_ns if configured_ns > 0 else DEFAULT_HEARTBEAT_NS) / SECOND_NS
         self._table.change_period(max(period_s, get_min_heartbeat_period_s(len(view.nodes))))
         self._reconnect_window_s = get_reconnect_window_s(len(view.nodes))
-        self._table.lost_grace_s = compute_grace_period_s(self.period_s) + self._reconnect_window_s
+        self._table.grace_period_s = (
+            compute_grace_period_s(self.period_s) + self._reconnect_window_s
+        )
 
     async def _watch_store(self) -> None:
         """Notify the sessions of changes."""

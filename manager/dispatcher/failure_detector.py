@@ -108,7 +108,7 @@ class FailureDetector:
                 now_s, is_behind=self._meter.is_behind, is_congested=self._meter.is_congested
             )
             await self._evict(expired)
-            self._absent.follow(self._list_nodes_to_probe(), group)
+            self._absent.start_probes(self._list_nodes_to_probe(), group)
             await self._mark_absent_nodes()
             await self._sleep()
 
@@ -167,7 +167,7 @@ class FailureDetector:
     async def _sleep(self) -> None:
         """Sleep until the next check. Only this time counts towards the nodes' timeouts."""
         now_s, due_s = self.now_s(), self.table.next_expiry_s()
-        # Ignore a deadline in the past: it belongs to an excused node.
+        # Ignore a deadline in the past: that node's expiry was deferred.
         until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s
         sleep_s = min(max(until_due_s, _MIN_SLEEP_S), _CHECK_INTERVAL_S)
         self._node_clock.run_for(sleep_s, self._clock.now_s())

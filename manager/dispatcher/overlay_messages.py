@@ -5,16 +5,14 @@ from __future__ import annotations
 import weakref
 from collections.abc import Iterable, Iterator
 from functools import cached_property
-from itertools import chain, islice
-from typing import TypeVar
+from itertools import chain
 
 from msgspec.structs import replace
 
 from protos.overlay import change_to_wire, to_wire
 from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
-
-T = TypeVar("T")
+from skep.process.time_slice import split_into_batches
 
 # Members and services per message, which keeps it well below gRPC's limit.
 _ITEMS_PER_MESSAGE = 2000
@@ -109,21 +107,15 @@ def _split_by_ids(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     services = tuple(replace(service, targets={}) for service in change.services)
     yield replace(change, services=services, targets=(), removed_members=())
     empty = NetworkUpdate(network_id=change.network_id)
-    added = (TargetsChange(service_id=whole.id, targets=whole.targets) for whole in change.services)
+    added = (TargetsChange(service_id=s.id, targets=s.targets) for s in change.services)
     for targets in (*added, *change.targets):
         no_targets = TargetsChange(service_id=targets.service_id)
-        for weights in _iter_chunks(targets.targets.items()):
+        for weights in split_into_batches([*targets.targets.items()], _IDS_PER_MESSAGE):
             yield replace(empty, targets=(replace(no_targets, targets=dict(weights)),))
-        for ids in _iter_chunks(targets.removed):
-            yield replace(empty, targets=(replace(no_targets, removed=ids),))
-    for ids in _iter_chunks(change.removed_members):
-        yield replace(empty, removed_members=ids)
-
-
-def _iter_chunks(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
-    remaining = iter(items)
-    while piece := tuple(islice(remaining, _IDS_PER_MESSAGE)):
-        yield piece
+        for ids in split_into_batches(targets.removed, _IDS_PER_MESSAGE):
+            yield replace(empty, targets=(replace(no_targets, removed=tuple(ids)),))
+    for ids in split_into_batches(change.removed_members, _IDS_PER_MESSAGE):
+        yield replace(empty, removed_members=tuple(ids))
 
 
 def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:

@@ -1,4 +1,7 @@
-"""One node's stream of overlay updates, and the rounds of updates that are not confirmed yet."""
+"""One node's stream of overlay updates, and the rounds of updates that are not confirmed yet.
+
+A *round* is a numbered batch of changes, which overlays.py sends to all affected nodes.
+"""
 
 from __future__ import annotations
 

@@ -147,15 +147,11 @@ class OverlayLoop:
                 self._update_node_state(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
             case Cluster() as cluster if _has_new_compatibility_level(cluster, event.old):
-                self._ensure_next_round().is_resync = (
-                    True  # the compatibility level affects retries
-                )
+                self._ensure_next_round().is_resync = True  # the level affects retries
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._ensure_next_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
-                self._ensure_next_round().is_resync = (
-                    True  # the scopes decide which aliases are hidden
-                )
+                self._ensure_next_round().is_resync = True  # scopes decide which aliases are hidden
         self._enqueue_services(find_affected_services(self._store.view(), event))
 
     async def reconcile(self) -> float:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -51,8 +50,6 @@ from skep.api.types.nodes import NodeRole as Role
 from skep.api.wire_version import VERSION
 from skep.transport.server import FeedResponse, ServerCall
 
-T = TypeVar("T")
-
 _ROLES = {Role.WORKER: NodeRole.NODE_ROLE_WORKER, Role.MANAGER: NodeRole.NODE_ROLE_MANAGER}
 _AVAILABILITIES = {
     Availability.ACTIVE: NodeAvailability.NODE_AVAILABILITY_ACTIVE,
@@ -88,7 +85,7 @@ class DispatcherService:
             return SessionMessage(leader=self._build_leader_redirect())
         node_id = caller().node_id
         registration = Registration(
-            description=_decode_description(request.description, NodeDescription),
+            description=_decode_description(request.description),
             address=request.address or context.connection.peer_host,
             data_path_address=request.data_path_address,
             host_networks=_decode_host_networks(request),
@@ -233,13 +230,13 @@ def _decode_health(report: bytes) -> HealthReport:
         raise InvalidArgument(f"invalid health report: {error}") from error
 
 
-def _decode_description(value: ApiValue, kind: type[T]) -> T:
+def _decode_description(value: ApiValue) -> NodeDescription:
     if value.version > VERSION:
         raise Unsupported(
             f"the node describes itself in version {value.version}; this manager reads up to "
             f"{VERSION}: upgrade the managers first"
         )
     try:
-        return msgspec.msgpack.decode(value.msgpack, type=kind)
+        return msgspec.msgpack.decode(value.msgpack, type=NodeDescription)
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"invalid description of a node: {error}") from error

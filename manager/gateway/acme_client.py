@@ -180,11 +180,8 @@ class AcmeClient:
         self._last_response = response
 
     def _parse_retry_after_s(self) -> float:
-        header = (
-            ""
-            if self._last_response is None
-            else self._last_response.headers.get("Retry-After", "")
-        )
+        response = self._last_response
+        header = "" if response is None else response.headers.get("Retry-After", "")
         try:
             if header.isdecimal():
                 return float(header[:12])

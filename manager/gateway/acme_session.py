@@ -15,7 +15,6 @@ from typing import TypeVar
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from manager.gateway.acme_client import AcmeClient
 from manager.gateway.acme_server import AcmeServer, ConnectAcme
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError
@@ -25,11 +24,6 @@ from skep.process.libraries import import_library
 T = TypeVar("T")
 
 _CALL_TIMEOUT_S = 120.0
-
-
-def connect_acme(settings: AcmeSettings, account_key: bytes) -> AcmeServer:
-    """Return a client for the configured ACME server."""
-    return AcmeClient(settings, account_key)
 
 
 def generate_key() -> bytes:

@@ -117,11 +117,7 @@ class GatewayNetworks:
         if self._client_node_networks:
             local_networks = {network.network_id for task in tasks for network in task.networks}
             local_networks.update(network.network_id for network in node.gateway_networks)
-            network_ids.update(
-                network_id
-                for network_id in local_networks
-                if network_id in self._client_node_networks
-            )
+            network_ids.update(self._client_node_networks.keys() & local_networks)
         return sorted(network_ids)
 
     def _compute_required(self, view: View, service: Service) -> _RequiredNetworks:

@@ -28,7 +28,7 @@ _WIDE_PREFIX_LENGTH: Final = 16
 _NO_NETWORKS: Final = HostNetworks()
 
 
-class HiddenNetwork(Struct, frozen=True):
+class ShadowedNetwork(Struct, frozen=True):
     """A host network that an overlay's containers cannot reach, because the subnets overlap."""
 
     network: Network
@@ -101,7 +101,7 @@ def guess_address_block(address: str) -> str:
 
 def iter_shadowed_networks(
     networks: Iterable[Network], nodes: Iterable[Node], pools: Sequence[str]
-) -> Iterator[HiddenNetwork]:
+) -> Iterator[ShadowedNetwork]:
     """Yield one overlap for each overlay network that overlaps a network of a node.
 
     A route that covers a whole pool is ignored, since it does not show which addresses are in use.
@@ -118,7 +118,7 @@ def iter_shadowed_networks(
     for network, subnets in overlays if candidates else ():
         pairs = ((a, b) for a in subnets for b in candidates if overlaps(a, [b]))
         if (pair := next(pairs, None)) is not None:
-            yield HiddenNetwork(network, *pair, names[pair[1]])
+            yield ShadowedNetwork(network, *pair, names[pair[1]])
 
 
 def _group_node_names(nodes: Iterable[Node], pools: tuple[str, ...]) -> dict[str, list[str]]:

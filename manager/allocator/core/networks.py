@@ -225,25 +225,11 @@ def _allocate_subnets(
     versions = {ip_network(pool.Subnet).version for pool in configs}
     if 4 not in versions and has_ipv4(network.spec):
         last_allocated = "" if network.spec.Ingress else cluster.last_allocated.subnet4
-        configs.insert(
-            0,
-            _choose_subnet(
-                _list_ipv4_pools(network, cluster, used_subnets),
-                used_subnets,
-                avoided,
-                last_allocated,
-            ),
-        )
+        pools = _list_ipv4_pools(network, cluster, used_subnets)
+        configs.insert(0, _choose_subnet(pools, used_subnets, avoided, last_allocated))
     if _has_ipv6(network) and 6 not in versions:
-        last_allocated = cluster.last_allocated.subnet6
-        configs.append(
-            _choose_subnet(
-                [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)],
-                used_subnets,
-                avoided,
-                last_allocated,
-            )
-        )
+        pools = [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)]
+        configs.append(_choose_subnet(pools, used_subnets, avoided, cluster.last_allocated.subnet6))
     if network.spec.Ingress and 4 not in versions:
         with suppress(PoolsExhausted):  # the user has taken the block for other networks
             pools = [(_OVERFLOW_POOL, _OVERFLOW_PREFIX_LENGTH)]

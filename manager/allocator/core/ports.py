@@ -195,8 +195,7 @@ def map_port_subnets(service: Service) -> dict[tuple[str, int], tuple[str, ...]]
         requested = _find_requested_port(ports, allocated)
         subnets = () if requested is None else get_subnets(service.spec.Labels, requested, ports)
         if subnets is not None:
-            key = allocated.Protocol or "tcp", allocated.PublishedPort
-            subnets_by_port[key] = tuple(map(str, subnets))
+            subnets_by_port[get_port_key(allocated)] = tuple(map(str, subnets))
     return subnets_by_port
 
 

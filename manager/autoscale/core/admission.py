@@ -19,7 +19,7 @@ from skep.api.labels.table.http import HTTP_HOST, HTTP_TARGET_PORT
 from skep.api.types.services import ServiceSpec
 
 
-def describe_fault(spec: ServiceSpec) -> str:
+def describe_policy_error(spec: ServiceSpec) -> str:
     """Return why a service's autoscaling labels cannot work; "" if they can."""
     try:
         check_autoscaling(spec)

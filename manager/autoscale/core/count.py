@@ -52,18 +52,18 @@ def with_decision(service: Service, decision: ScalingDecision) -> Service:
 
 
 def resolve_replica_count(
-    service: Service, spec: ServiceSpec, sent: ServiceSpec, read: ServiceSpec
+    service: Service, spec: ServiceSpec, sent: ServiceSpec, base: ServiceSpec
 ) -> tuple[ServiceSpec, list[str]]:
     """Return the spec to store for a client's update, and warnings about its replica count.
 
     spec:  the normalized spec of the update.
     sent:  the spec as the client sent it.
-    read:  the service's spec at the version that the client has read.
+    base:  the service's spec at the version that the client has read.
     Errors:  InvalidSpec, if the client scales the service beyond its bounds.
     """
     policy, preserved_spec = get_policy(spec), keep_count(service, spec)
     requested = _get_requested_replicas(sent)
-    if policy is None or requested is None or requested == get_replicas(read):
+    if policy is None or requested is None or requested == get_replicas(base):
         return preserved_spec, []
     if not _is_edited_copy(sent):
         return preserved_spec, describe_ignored_count(sent, preserved_spec)

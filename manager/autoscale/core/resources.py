@@ -44,11 +44,11 @@ class TaskUsage(Struct, frozen=True, gc=False):
 class ServiceUsage(Struct, frozen=True, kw_only=True):
     """The resource usage of the tasks that serve traffic.
 
-    `sides` holds one group of tasks, or during a rollout, a canary group and a stable group.
+    `groups` holds one group of tasks, or during a rollout, a canary group and a stable group.
     `warming_up` and `unreported` count the serving tasks that have no usable sample.
     """
 
-    sides: Sequence[Sequence[TaskUsage]]
+    groups: Sequence[Sequence[TaskUsage]]
     warming_up: int = 0
     unreported: int = 0
 
@@ -57,9 +57,9 @@ def collect_usage(
     view: View, service: Service, stats: StatsStore, warm_up_s: float, now_s: float, now_ns: int
 ) -> ServiceUsage:
     """Return a service's usage. `now_s` is the monotonic time, and `now_ns` the wall-clock time."""
-    sides, warming_up, unreported = [], 0, 0
+    groups, warming_up, unreported = [], 0, 0
     for tasks in _list_serving_tasks(view, service):
-        side = []
+        group = []
         for task in tasks:
             sample = stats.get_task(task.id, now_s)
             warm_up_end_s = now_s - (now_ns - task.running_ns) / 1e9 + warm_up_s
@@ -69,18 +69,20 @@ def collect_usage(
                 warming_up += 1
             else:
                 usage, limit = sample.usage, get_limit(task.spec, Metric.CPU)
-                side.append(TaskUsage(usage.cpu_cores, usage.memory_bytes, limit))
-        if side:
-            sides.append(side)
-    return ServiceUsage(sides=sides, warming_up=warming_up, unreported=unreported)
+                group.append(TaskUsage(usage.cpu_cores, usage.memory_bytes, limit))
+        if group:
+            groups.append(group)
+    return ServiceUsage(groups=groups, warming_up=warming_up, unreported=unreported)
 
 
 def _list_serving_tasks(view: View, service: Service) -> list[list[Task]]:
     if active_rollout(view, service.id) is None:
         return [[task for task in view.tasks.by(service=service.id) if is_target(task)]]
-    canary, stable = ([*filter(is_target, side)] for side in split_canary_and_stable(view, service))
+    canary, stable = (
+        [*filter(is_target, group)] for group in split_canary_and_stable(view, service)
+    )
     weights = compute_target_weights(view, service, [*canary, *stable])
-    return [[task for task in side if weights[task.id]] for side in (canary, stable)]
+    return [[task for task in group if weights[task.id]] for group in (canary, stable)]
 
 
 def build_resource_reading(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Reading:
@@ -92,24 +94,25 @@ def build_resource_reading(usage: ServiceUsage, target: TaskTarget, replicas: in
     metric = target.metric
     if not target.value:
         return Reading(metric=metric, target=0, error="the tasks have no reservation")
-    if not usage.sides:
+    if not usage.groups:
         error = "no task's node reports its usage" if usage.unreported else ""
         note = _describe_unmeasured(usage) or "no task is running"
         return Reading(metric=metric, target=target.value, note="" if error else note, error=error)
     is_cpu = metric is Metric.CPU
-    sums = [sum(t.cpu_cores if is_cpu else t.memory_bytes for t in side) for side in usage.sides]
-    means = [total / len(side) for total, side in zip(sums, usage.sides, strict=True)]
+    sums = [sum(t.cpu_cores if is_cpu else t.memory_bytes for t in group) for group in usage.groups]
+    means = [total / len(group) for total, group in zip(sums, usage.groups, strict=True)]
     if is_cpu:
         total = sum(sums)
         low = sum(
-            cores * (SATURATION_FACTOR if _is_saturated(side) else 1)
-            for cores, side in zip(sums, usage.sides, strict=True)
+            cores * (SATURATION_FACTOR if _is_saturated(group) else 1)
+            for cores, group in zip(sums, usage.groups, strict=True)
         )
     else:
         # Unlike CPU load, memory usage is not spread across tasks. An update's extra tasks would
         # inflate the total, so count at most `replicas` tasks.
         total = low = max(
-            mean * min(len(side), replicas) for mean, side in zip(means, usage.sides, strict=True)
+            mean * min(len(group), replicas)
+            for mean, group in zip(means, usage.groups, strict=True)
         )
     high = low + target.value * (usage.warming_up + usage.unreported)
     notes = ["the tasks are at their CPU limit" if low > total else "", _describe_unmeasured(usage)]
@@ -134,11 +137,10 @@ def get_limit(task: TaskSpec, metric: Metric) -> float:
     return _get_amount(None if task.Resources is None else task.Resources.Limits, metric)
 
 
-def _is_saturated(side: Sequence[TaskUsage]) -> bool:
-    limits = [task.cpu_limit_cores for task in side]
-    return all(limits) and sum(task.cpu_cores for task in side) >= _SATURATION_THRESHOLD * sum(
-        limits
-    )
+def _is_saturated(group: Sequence[TaskUsage]) -> bool:
+    limits = [task.cpu_limit_cores for task in group]
+    used_cores = sum(task.cpu_cores for task in group)
+    return all(limits) and used_cores >= _SATURATION_THRESHOLD * sum(limits)
 
 
 def _describe_unmeasured(usage: ServiceUsage) -> str:

@@ -310,25 +310,21 @@ def _load_object(kind: type[AssignedObject], object_id: str, view: View) -> Assi
         return None if network is None else network_to_api(network)
     if kind is AssignedSecret:
         secret = view.secrets.get(object_id)
-        return (
-            None
-            if secret is None
-            else AssignedSecret(
-                ID=secret.id,
-                Name=secret.spec.Name,
-                Data=secret.spec.Data,
-                Templating=secret.spec.Templating,
-                LeaseLabels=collect_labels(secret.spec) if is_leased(secret.spec) else {},
-            )
+        if secret is None:
+            return None
+        return AssignedSecret(
+            ID=secret.id,
+            Name=secret.spec.Name,
+            Data=secret.spec.Data,
+            Templating=secret.spec.Templating,
+            LeaseLabels=collect_labels(secret.spec) if is_leased(secret.spec) else {},
         )
     config = view.configs.get(object_id)
-    return (
-        None
-        if config is None
-        else AssignedConfig(
-            ID=config.id,
-            Name=config.spec.Name,
-            Data=config.spec.Data,
-            Templating=config.spec.Templating,
-        )
+    if config is None:
+        return None
+    return AssignedConfig(
+        ID=config.id,
+        Name=config.spec.Name,
+        Data=config.spec.Data,
+        Templating=config.spec.Templating,
     )

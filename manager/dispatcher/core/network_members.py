@@ -4,7 +4,7 @@ A *member* is a task, node or HTTP gateway with an address on a network. A *targ
 its service's load balancer may send connections to (`state/queries/targets.py`). With
 `skep.dns.early`, starting tasks serve as targets while a service has no healthy task.
 
-This is where the canary weight of a rollout reaches the nodes: `build_overlay_service` puts each
+A rollout's canary weight reaches the nodes through `build_overlay_service`, which puts each
 target's weight (see `rollouts/core/traffic.py`) into `OverlayService.targets`, and the weights for
 the HTTP gateway into `OverlayService.http`. overlay_networks.py stores the result in its feeds.
 """
@@ -101,7 +101,7 @@ def build_overlay_service(
 ) -> OverlayService | None:
     """Return a service with its VIPs and weighted targets; None if it is not on the network.
 
-    `endpoint_id` identifies a service, or one *side* of its rollout: the canary or stable tasks.
+    `endpoint_id` identifies a service, or only the canary or the stable tasks of its rollout.
     `tasks` are the service's targets on the network, sorted by id.
     """
     service_id, side = split_side_id(endpoint_id)
@@ -149,7 +149,7 @@ def _build_member(
     names: tuple[str, ...],
     attachments: Iterable[TaskNetwork],
     network_id: str,
-    node: Node | None,
+    node: Node,
 ) -> Member | None:
     addresses = tuple(
         address.partition("/")[0]
@@ -157,7 +157,7 @@ def _build_member(
         if attachment.network_id == network_id
         for address in attachment.addresses
     )
-    if not addresses or node is None:
+    if not addresses:
         return None
     return Member(
         id=member_id,

@@ -171,10 +171,8 @@ class OverlayNetworks:
             _read_partners(view, feeds, nodes, nodes_with_new_partners),
         ):
             yield ()
-        have_tasks_changed, have_nodes_changed = (
-            feeds.tasks.commit(tasks),
-            feeds.nodes.commit(nodes),
-        )
+        have_tasks_changed = feeds.tasks.commit(tasks)
+        have_nodes_changed = feeds.nodes.commit(nodes)
         self.feeds[network_id] = feeds
         if have_tasks_changed or feeds is not old:
             yield self._task_readers.get(network_id, ())

@@ -67,10 +67,8 @@ def find_dirty_for_task(
     }
     if not network_ids:  # a task never loses its networks
         return {}
-    before, after = (
-        _get_overlay_fields(task if is_deleted else old),
-        _get_overlay_fields(None if is_deleted else task),
-    )
+    before = _get_overlay_fields(task if is_deleted else old)
+    after = _get_overlay_fields(None if is_deleted else task)
     if before == after:
         return {}
     return {
@@ -90,9 +88,8 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
     has_new_address = old is None or node is None or old.data_path_address != node.data_path_address
     before, after = _list_node_members(old), _list_node_members(node)
     dirty: dict[str, DirtySet] = {}
-    are_all_dirty = has_new_address or is_up(old) is not is_up(
-        node
-    )  # only up nodes are probe partners
+    # A node that goes down or recovers also leaves or joins the ring of probe partners.
+    are_all_dirty = has_new_address or is_up(old) is not is_up(node)
     for network_id, member_id, _ in before | after if are_all_dirty else before ^ after:
         dirty.setdefault(network_id, DirtySet()).node_members.add(member_id)
     has_same_targets = is_up(old) is is_up(node) and may_get_traffic(old) is may_get_traffic(node)
@@ -111,7 +108,10 @@ def find_dirty_for_node(view: View, old: Node | None, node: Node | None) -> dict
 def add_global_tasks_of_down_nodes(
     view: View, node_ids: Iterable[str], dirty: Mapping[str, DirtySet]
 ) -> None:
-    """Mark down nodes' global tasks dirty if their service has dirty targets (`gets_traffic`)."""
+    """Mark the global tasks of down nodes as dirty, if their service has dirty targets.
+
+    Whether such a task gets traffic depends on the service's other targets (`gets_traffic`).
+    """
     for node_id in node_ids:
         for task in view.tasks.by(node=node_id):
             for network in () if task.slot else task.networks:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from itertools import takewhile
 
 # Number of consecutive missed heartbeats after which a node counts as down.
 MAX_MISSED_HEARTBEATS = 3
@@ -33,17 +34,15 @@ CONGESTED_TIMEOUTS = 10
 def compute_grace_period_s(period_s: float) -> float:
     """Return how long a node keeps its tasks after its connection has timed out."""
     timeout_s = period_s * MAX_MISSED_HEARTBEATS
-    return (
-        timeout_s - _EARLY_EXPIRY_S - _DETECTION_DELAY_S
-        if period_s >= _MIN_PERIOD_FOR_GRACE_S
-        else timeout_s
-    )
+    if period_s < _MIN_PERIOD_FOR_GRACE_S:
+        return timeout_s
+    return timeout_s - _EARLY_EXPIRY_S - _DETECTION_DELAY_S
 
 
 class SessionTable:
     """The agents' sessions, at most one per node.
 
-    A session expires `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `lost_grace_s`
+    A session expires `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `grace_period_s`
     after its connection broke, whichever comes first. Unless the period is short, the break counts
     as a heartbeat, so that the tolerated outage does not depend on when the last heartbeat came.
     If the host still responds, the break was detected immediately, so the grace period is extended
@@ -60,7 +59,7 @@ class SessionTable:
     suspected, since its manager stops together with its daemon. While many nodes are awaited, each
     one that registers restarts the timeout of the others, which may be queued behind it.
 
-    A node is *excused*, and does not expire, while this manager keeps it from registering. The
+    A node's expiry is deferred for as long as this manager keeps it from registering. The
     manager cannot tell which nodes are stuck in slow handshakes. So while it is *congested*, and
     for one heartbeat timeout afterwards, the timeout is multiplied by `CONGESTED_TIMEOUTS` for all
     nodes that are not suspected.
@@ -68,9 +67,9 @@ class SessionTable:
     Units:   now_s is seconds of the `NodeClock`, which excludes this manager's own stalls.
     """
 
-    def __init__(self, period_s: float, lost_grace_s: float) -> None:
+    def __init__(self, period_s: float, grace_period_s: float) -> None:
         self.period_s = period_s
-        self.lost_grace_s = lost_grace_s
+        self.grace_period_s = grace_period_s
         self._session_ids: dict[str, str] = {}
         # By node, oldest heartbeat first: each event moves its node to the end.
         self._last_heartbeat: dict[str, float] = {}
@@ -81,7 +80,7 @@ class SessionTable:
         self._paused: set[str] = set()
         self._awaited_since: dict[str, float] = {}
         self._last_progress_s = self._last_congestion_s = float("-inf")
-        self._excused_until: dict[str, float] = {}
+        self._deferred_until: dict[str, float] = {}
 
     def __len__(self) -> int:
         return len(self._session_ids)
@@ -151,13 +150,13 @@ class SessionTable:
         if node_id in self._disconnected_since:
             self._detected_immediately.add(node_id)
 
-    def excuse(self, node_id: str, until_s: float) -> None:
+    def defer_expiry(self, node_id: str, until_s: float) -> None:
         """Keep a node from expiring before this time, or until it has a new session."""
-        self._excused_until[node_id] = until_s
+        self._deferred_until[node_id] = until_s
 
     def remove(self, node_id: str) -> bool:
         """Delete a node's session; return whether it had one."""
-        for times in (self._last_heartbeat, self._awaited_since, self._excused_until):
+        for times in (self._last_heartbeat, self._awaited_since, self._deferred_until):
             times.pop(node_id, None)
         self._forget_absence(node_id)
         self._paused.discard(node_id)
@@ -214,7 +213,7 @@ class SessionTable:
         expired = [
             node_id
             for node_id in dict.fromkeys(overdue)
-            if self._excused_until.get(node_id, now_s) <= now_s
+            if self._deferred_until.get(node_id, now_s) <= now_s
         ]
         for node_id in expired:
             self.remove(node_id)
@@ -233,7 +232,7 @@ class SessionTable:
 
     def _get_grace_end_s(self, node_id: str) -> float:
         extra_s = _DETECTION_DELAY_S if node_id in self._detected_immediately else 0
-        return self._disconnected_since[node_id] + self.lost_grace_s + extra_s
+        return self._disconnected_since[node_id] + self.grace_period_s + extra_s
 
     def _restart_timeout(self, node_id: str, now_s: float) -> None:
         del self._last_heartbeat[node_id]
@@ -272,9 +271,4 @@ class SessionTable:
 
 def _list_expired_nodes(times: Mapping[str, float], cutoff_s: float) -> list[str]:
     """Return the nodes whose time is at or before the cutoff; `times` is sorted, oldest first."""
-    node_ids = []
-    for node_id, since_s in times.items():
-        if since_s > cutoff_s:
-            break
-        node_ids.append(node_id)
-    return node_ids
+    return list(takewhile(lambda node_id: times[node_id] <= cutoff_s, times))

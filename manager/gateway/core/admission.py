@@ -61,10 +61,7 @@ def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Ser
 
     Errors:  InvalidSpec.
     """
-    previous, current = (
-        http_settings(previous_spec.Labels),
-        http_settings(service.spec.Labels),
-    )
+    previous, current = http_settings(previous_spec.Labels), http_settings(service.spec.Labels)
     if current is None:
         return []
     rollout = active_rollout(tx, service.id)

@@ -61,17 +61,16 @@ def check_certificate_secret(tx: Transaction, secret: Secret) -> tuple[list[str]
     Errors:  InvalidArgument if a service would lose its certificate.
     """
     service_names, warnings = [], []
-    for service, certificate in _iter_service_certificates(
-        tx, tx.services.by(label=HTTP_TARGET_PORT.name), secret
-    ):
+    services = tx.services.by(label=HTTP_TARGET_PORT.name)
+    for service, certificate in _iter_service_certificates(tx, services, secret):
         if secret.spec.Name not in certificate.secret_names:
             continue
         replaced = load_replaced_bundle(tx, certificate, secret)
-        if problem := (
-            certificate.error_message
-            if certificate.bundle is None
-            else _describe_regression(certificate, replaced, tx.now_ns)
-        ):
+        if certificate.bundle is None:
+            problem = certificate.error_message
+        else:
+            problem = _describe_regression(certificate, replaced, tx.now_ns)
+        if problem:
             raise InvalidArgument(
                 f"service '{service.spec.Name}' cannot use this content for HTTPS: {problem}"
             )

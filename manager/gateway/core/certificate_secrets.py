@@ -90,9 +90,8 @@ def load_secret_certificate(
         )
     error_message = f"secret {','.join(names)} {result}"
     if isinstance(result, KeyMismatch) and len(latest_versions) > 1:
-        for pair in product(
-            *(_find_last_two_versions(state, secret) for secret in latest_versions)
-        ):
+        choices = [_find_last_two_versions(state, secret) for secret in latest_versions]
+        for pair in product(*choices):
             if isinstance(previous_bundle := _read_bundle(pair, settings.hosts), CertificateBundle):
                 return SecretCertificate(
                     secret_names=names,

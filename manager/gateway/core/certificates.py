@@ -145,9 +145,8 @@ def _iter_affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
             for service in view.services.by(label=HTTP_CERTIFICATE.name):
                 yield from list_host_names(service.spec.Labels)
         case Secret() as secret:
-            for _, settings in _iter_certificate_settings(
-                view.services.by(label=HTTP_CERTIFICATE.name)
-            ):
+            services = view.services.by(label=HTTP_CERTIFICATE.name)
+            for _, settings in _iter_certificate_settings(services):
                 if may_refer_to(settings, secret):
                     yield from settings.hosts
         case Service() as service:
@@ -156,9 +155,8 @@ def _iter_affected_hosts(view: View, event: StoreEvent) -> Iterator[str]:
                 or previous.spec != service.spec
                 or previous.is_removed != service.is_removed
             ):
-                for _, settings in _iter_certificate_settings(
-                    [service] if previous is None else [previous, service]
-                ):
+                services = [service] if previous is None else [previous, service]
+                for _, settings in _iter_certificate_settings(services):
                     yield from settings.hosts
 
 

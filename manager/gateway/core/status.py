@@ -49,19 +49,12 @@ def build_gateway_status(
     routes = [
         route for service in services for route in _iter_route_statuses(view, service, served)
     ]
-    problems = [
-        *(
-            problem
-            for service in services
-            for problem in _iter_secret_problems(view, service, now_ns)
-        ),
-        *(
-            problem
-            for host in _list_https_hosts(view)
-            for problem in _iter_acme_problems(view, host, now_ns)
-        ),
-        *_iter_node_problems(view, reports or {}),
-    ]
+    problems: list[str] = []
+    for service in services:
+        problems += _iter_secret_problems(view, service, now_ns)
+    for host in _list_https_hosts(view):
+        problems += _iter_acme_problems(view, host, now_ns)
+    problems += _iter_node_problems(view, reports or {})
     if reports is None and routes:
         problems.append("the leader did not answer, so problems of nodes are unknown")
     return GatewayStatus(
@@ -119,11 +112,9 @@ def _iter_secret_problems(view: View, service: Service, now_ns: int) -> Iterator
         yield f"service {service.spec.Name}: {certificate.describe_error()}"
     if (bundle := certificate.bundle) is None:
         return
-    lifetime_ns = bundle.not_after_ns - bundle.not_before_ns
+    warning_period_ns = min(_EXPIRY_WARNING_NS, (bundle.not_after_ns - bundle.not_before_ns) // 4)
     expiry_problem = describe_validity_error(bundle, now_ns)
-    if not expiry_problem and bundle.not_after_ns - now_ns < min(
-        _EXPIRY_WARNING_NS, lifetime_ns // 4
-    ):
+    if not expiry_problem and bundle.not_after_ns - now_ns < warning_period_ns:
         expiry_problem = f"expires at {format_time(bundle.not_after_ns)}"
     if expiry_problem:
         yield (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import cache
 from typing import Final
 
 from manager.allocator.core.vips import (
@@ -199,13 +200,11 @@ def _find_dnsrr_clients(tx: Transaction, service: Service) -> list[str]:
     )
     names = "|".join(map(re.escape, {service.spec.Name, *aliases}))
     pattern = re.compile(rf"tasks\.(?:{names})(?![\w-])".encode())
-    matches_by_config: dict[str, bool] = {}
 
+    @cache
     def is_in_config(config_id: str) -> bool:
-        if config_id not in matches_by_config:
-            config = tx.configs.get(config_id)
-            matches_by_config[config_id] = bool(config and pattern.search(config.spec.Data))
-        return matches_by_config[config_id]
+        config = tx.configs.get(config_id)
+        return bool(config and pattern.search(config.spec.Data))
 
     clients = []
     for other in tx.services:

@@ -27,7 +27,7 @@ async def test_versions_of_all_nodes_are_not_read_in_each_round(monkeypatch):
             lambda _node_id: None,
         )
         for _ in range(40):
-            absent.follow({"w1": 0.0}, group)
+            absent.start_probes({"w1": 0.0}, group)
             clock.advance(0.25)
 
     assert len(scans) == 2

@@ -16,7 +16,7 @@ from cryptography import x509
 from josepy.b64 import b64decode
 
 from manager.gateway.acme_client import AcmeClient
-from manager.gateway.acme_session import connect_acme, generate_account
+from manager.gateway.acme_session import generate_account
 from manager.gateway.core.acme_settings import AcmeSettings
 from manager.gateway.core.orders import AcmeError, RenewalInfo
 from tests.fakes.acme import DAY_S, https_cluster, https_spec
@@ -73,7 +73,7 @@ async def pebble_cluster():
             cluster.services.advance(time.time() - cluster.services.now_ns() / 1e9)
             await cluster.add_secret("ca", pebble.directory_ca.read_bytes())
             await cluster.label({DIRECTORY: pebble.directory, CA: "ca", EMAIL: "a@example.com"})
-            cluster.connect = connect_acme
+            cluster.connect = AcmeClient
             await cluster.elect()
             yield cluster, pebble
             await cluster.stop()

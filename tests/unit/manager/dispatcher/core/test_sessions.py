@@ -10,7 +10,7 @@ from manager.dispatcher.core.sessions import SessionTable, compute_grace_period_
 
 
 def _table() -> SessionTable:
-    return SessionTable(period_s=5, lost_grace_s=2)
+    return SessionTable(period_s=5, grace_period_s=2)
 
 
 def test_broken_connection_does_not_count_while_the_manager_is_behind() -> None:
@@ -42,10 +42,10 @@ def test_grace_follows_the_period_and_not_the_last_heartbeat(
     assert sessions.expire(expected_s) == ["n"]
 
 
-def test_excused_node_expires_when_its_excuse_ends() -> None:
+def test_node_expires_when_its_deferral_ends() -> None:
     sessions = _table()
     sessions.wait_for("n", 0)
-    sessions.excuse("n", 40)
+    sessions.defer_expiry("n", 40)
 
     assert sessions.expire(39) == []
     assert sessions.expire(40) == ["n"]

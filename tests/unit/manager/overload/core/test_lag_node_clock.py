@@ -22,7 +22,7 @@ def test_only_the_dead_node_expires_whatever_the_delays(
     delays_s: list[float], iterations: int
 ) -> None:
     """The leader needs some iterations of its loop to read a heartbeat, and each one is late."""
-    clock, table = NodeClock(), SessionTable(period_s=5, lost_grace_s=3.5)
+    clock, table = NodeClock(), SessionTable(period_s=5, grace_period_s=3.5)
     for node_id in ("alive", "dead"):
         table.register(node_id, "s", 0)
     now_s, next_heartbeat_s, waited, expired = 0.0, 5.0, 0, []
