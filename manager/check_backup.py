@@ -20,6 +20,9 @@ from skep.api.errors import SkepError
 
 def main() -> int:
     """Check the file; return the exit code."""
+    if len(sys.argv) != 2:
+        _print_json({"error": "usage: python -m manager.check_backup FILE"})
+        return 1
     key = sys.stdin.read().strip()
     try:
         summary = _summarize(Path(sys.argv[1]), key)
