@@ -133,7 +133,7 @@ async def _query_manager(env: AuditSearchEnv, node_id: str, address: str, query:
         try:
             await env.managers.connect(address)
             response = await env.managers.forward(address, request)
-        except (NotDone, OutcomeUnknown) as error:  # reworded: they refer to the leader
+        except (NotDone, OutcomeUnknown) as error:  # their messages mention the leader
             raise Unavailable("it cannot be reached, or runs an older version") from error
     _check_status(response.status)
     return response.body

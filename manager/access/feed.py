@@ -33,16 +33,16 @@ from skep.process.notifier import Notifier
 class _Subscriber:
     """A node's stream. Changes coalesce in `pending`, which bounds a slow node's backlog."""
 
-    needs_all: bool = True
+    needs_snapshot: bool = True
     has_node_changed: bool = False
     pending: dict[str, bytes] = field(default_factory=dict)
     excluded_scopes: bytes = b""
-    confirmed: int = -1
+    confirmed_sequence: int = -1
     error: SkepError | None = None
     wakeup: Notifier = field(default_factory=Notifier)
 
     def has_work(self) -> bool:
-        return bool(self.needs_all or self.has_node_changed or self.pending or self.error)
+        return bool(self.needs_snapshot or self.has_node_changed or self.pending or self.error)
 
     def close(self, error: SkepError) -> None:
         self.error = error
@@ -95,30 +95,30 @@ class AccessFeed:
         """Record that a node enforces everything up to `sequence`. Errors: NoSession."""
         self._sessions.attach(node_id, session_id)
         if (subscriber := self._subscribers.get(node_id)) is not None:
-            subscriber.confirmed = sequence
+            subscriber.confirmed_sequence = sequence
             self._progress.notify()
 
     async def wait_confirmed(self, node_ids: Collection[str], timeout_s: float) -> list[str]:
         """Wait for nodes to enforce the current state; return the ids of any that time out."""
         self._catch_up()
-        sequence, behind = self._sequence, list(node_ids)
+        sequence, lagging_ids = self._sequence, list(node_ids)
         is_enabled = get_access_policy(self._store.view()) is not None
 
         def is_current(node_id: str) -> bool:
             subscriber = self._subscribers.get(node_id)
             if subscriber is None:  # a node closes its stream once the policy is removed
                 return not is_enabled
-            return is_enabled and subscriber.confirmed >= sequence
+            return is_enabled and subscriber.confirmed_sequence >= sequence
 
         def are_all_current() -> bool:
-            while behind and is_current(behind[-1]):
-                behind.pop()
-            return not behind
+            while lagging_ids and is_current(lagging_ids[-1]):
+                lagging_ids.pop()
+            return not lagging_ids
 
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await self._progress.wait_for(are_all_current)
-        return [node_id for node_id in behind if not is_current(node_id)]
+        return [node_id for node_id in lagging_ids if not is_current(node_id)]
 
     def _catch_up(self) -> StoreWatch:
         """Publish everything that the store has committed; return the watch for later changes."""
@@ -134,7 +134,7 @@ class AccessFeed:
         self._documents = encode_all(self._store.view())
         self._sequence += 1
         for subscriber in self._subscribers.values():
-            subscriber.needs_all = True
+            subscriber.needs_snapshot = True
             subscriber.wakeup.notify()
         return self._changes
 
@@ -162,10 +162,14 @@ class AccessFeed:
 
     def _take_update(self, node_id: str, subscriber: _Subscriber) -> AccessUpdate:
         self._catch_up()  # so that the documents and excluded scopes come from the same policy
-        is_complete = subscriber.needs_all
+        is_complete = subscriber.needs_snapshot
         documents = {**self._documents} if is_complete else subscriber.pending
         may_scopes_differ = subscriber.has_node_changed or POLICY_KEY in documents
-        subscriber.needs_all, subscriber.has_node_changed, subscriber.pending = False, False, {}
+        subscriber.needs_snapshot, subscriber.has_node_changed, subscriber.pending = (
+            False,
+            False,
+            {},
+        )
         view = self._store.view()
         policy, node = get_access_policy(view), view.nodes.get(node_id)
         if is_complete and POLICY_KEY not in documents:

@@ -61,11 +61,11 @@ def list_scopes(env: AccessEnv) -> list[ScopeStatus]:
         ScopeStatus(
             Name=scope.Name,
             Scope=scope,
-            Tasks=use.tasks,
-            NanoCPUs=use.nano_cpus,
-            MemoryBytes=use.memory_bytes,
+            Tasks=usage.tasks,
+            NanoCPUs=usage.nano_cpus,
+            MemoryBytes=usage.memory_bytes,
         )
-        for scope, use in usages
+        for scope, usage in usages
     ]
 
 

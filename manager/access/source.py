@@ -95,11 +95,11 @@ class ManagerAccess:
 
 
 async def follow_access_changes(
-    store: ReplicatedStore, enforcer: PolicyEnforcer, store_commit_index: Callable[[], None]
+    store: ReplicatedStore, enforcer: PolicyEnforcer, persist_commit_index: Callable[[], None]
 ) -> None:
     """After each change of the policy or a credential, end revoked streams. Runs until cancelled.
 
-    Raft stores its commit index only with the next entry. Without `store_commit_index`, a manager
+    Raft stores its commit index only with the next entry. Without `persist_commit_index`, a manager
     that restarts without a leader could therefore forget the last change.
     """
     while True:
@@ -107,5 +107,5 @@ async def follow_access_changes(
             enforcer.end_revoked_streams()
             async for _ in changes:
                 enforcer.end_revoked_streams()
-                store_commit_index()
-        store_commit_index()
+                persist_commit_index()
+        persist_commit_index()

@@ -47,7 +47,7 @@ E = TypeVar("E", bound=ClusterEnv)
 FORCE_QUERY = {"force": (bool, "Proceed even if the sender is no administrator afterwards.")}
 """Query parameter of the routes that change users, credentials, grants or the policy."""
 
-_CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
+_SENSITIVE_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
     (SECRETS, "secret"),
     (SYNC_PROBLEMS, "secret"),
     (CONFIGS, "config"),
@@ -57,15 +57,14 @@ _CONTENT_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
 _MAX_INLINE_WRITES: Final = 8
 
 
-class CheckedStore:
-    """A `Store` whose changes run inside `check`."""
+class _StoreWrapper:
+    """Base class that delegates the read methods to another `Store`."""
 
-    def __init__(self, store: Store, check: Check) -> None:
+    def __init__(self, store: Store) -> None:
         self._store = store
-        self._check = check
 
     def now_ns(self) -> int:
-        """Return the time for changes."""
+        """Return the current time, as used to timestamp changes."""
         return self._store.now_ns()
 
     def view(self) -> View:
@@ -81,16 +80,24 @@ class CheckedStore:
         """Return an object's states from `version` until now."""
         return self._store.states_since(table, object_id, version)
 
+
+class CheckedStore(_StoreWrapper):
+    """A `Store` whose changes run inside `check`, which may reject them."""
+
+    def __init__(self, store: Store, check: Check) -> None:
+        super().__init__(store)
+        self._check = check
+
     async def dry_run(self, change: Change[R]) -> R:
-        """Run and check a change, and commit nothing. Errors: as `update`."""
+        """Run and check a change without committing it."""
         return await self._store.dry_run(self._with_check(change))
 
     async def update(self, change: Change[R]) -> R:
-        """Run, check and commit a change. Errors: those of the check, and of the store."""
+        """Run, check and commit a change."""
         return await self._store.update(self._with_check(change))
 
     async def batch(self, changes: Iterable[Change[R]]) -> list[R]:
-        """Run, check and commit many changes. Errors: as `update`."""
+        """Run, check and commit many changes."""
         return await self._store.batch(map(self._with_check, changes))
 
     def _with_check(self, change: Change[R]) -> Change[R]:
@@ -102,10 +109,10 @@ def build_request_env(env: ClusterEnv, request: Request) -> ClusterEnv:
     if (annotations := get_annotations(request.scope)) is not None:
         # Wrap this store first, so that only changes that pass admission are audited.
         env = replace(env, store=AuditedStore(env.store, annotations))
-    checked = get_access_request(request.scope)
-    if checked is None or _is_stack_scoped(checked.operation):
+    access = get_access_request(request.scope)
+    if access is None or _is_stack_scoped(access.operation):
         return restrict(env, request)
-    return _guard_against_lockout(env, request, checked)
+    return _guard_against_lockout(env, request, access)
 
 
 def restrict_env(env: E, rights: Rights, operation: Operation) -> E:
@@ -134,7 +141,7 @@ class ScopedStore(CheckedStore):
         stacks = rights.get_stacks(operation.action, operation.resource)
         stacks_by_kind = {
             table.kind: _intersect(stacks, rights.get_stacks("list", kind))
-            for table, kind in _CONTENT_TABLES
+            for table, kind in _SENSITIVE_TABLES
             if kind != operation.resource
         }
         by_name = rights.scopes.by_name
@@ -159,9 +166,9 @@ def _intersect(
     return first if second is UNRESTRICTED else first & second
 
 
-def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessRequest) -> ClusterEnv:
+def _guard_against_lockout(env: ClusterEnv, request: Request, access: AccessRequest) -> ClusterEnv:
     """Return an environment in which an administrator's writes cannot lock that user out."""
-    operation, principal = checked.operation, checked.principal
+    operation, principal = access.operation, access.principal
     if (
         operation.method == "GET"
         or operation.reach is AccessLevel.PUBLIC
@@ -170,10 +177,10 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, checked: AccessReq
         return env
     enforcer: PolicyEnforcer = request.app.state.enforcer
     if (
-        checked.rights is not UNRESTRICTED
+        access.rights is not UNRESTRICTED
         or enforcer.is_exempt(principal)
         or principal.role  # a limited socket gets its role from the service's label
-        or Arguments(parse_pairs(checked.query)).strict_boolean("force")
+        or Arguments(parse_pairs(access.query)).strict_boolean("force")
     ):
         return env
     if principal.kind is PrincipalKind.UNVERIFIED:  # no grant can name an older daemon's client
@@ -198,28 +205,12 @@ def _is_stack_scoped(operation: Operation) -> bool:
     return not is_open and operation.resource not in ("access", "audit")
 
 
-class AuditedStore:
+class AuditedStore(_StoreWrapper):
     """A `Store` that adds each committed change to a request's audit record."""
 
     def __init__(self, store: Store, annotations: AuditAnnotations) -> None:
-        self._store = store
+        super().__init__(store)
         self._annotations = annotations
-
-    def now_ns(self) -> int:
-        """Return the time for changes."""
-        return self._store.now_ns()
-
-    def view(self) -> View:
-        """Return the current state."""
-        return self._store.view()
-
-    async def read_current(self) -> View:
-        """Return a state with all acknowledged changes."""
-        return await self._store.read_current()
-
-    def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
-        """Return an object's states from `version` until now."""
-        return self._store.states_since(table, object_id, version)
 
     async def dry_run(self, change: Change[R]) -> R:
         """Run a change, and neither commit nor record it."""

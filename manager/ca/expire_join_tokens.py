@@ -21,12 +21,12 @@ from manager.upgrades.core.features import get_schema
 from skep.api.labels.table.cluster import JOIN_TOKEN_TTL
 from skep.process.clock import Clock
 
-# The wall clock may jump while the loop sleeps.
+# Wake up at least this often, because the wall clock may jump while the loop sleeps.
 _MAX_SLEEP_S: Final = 60.0
 
 
 class JoinTokenLoop:
-    """Applies `ca/core/tokens.py` whenever a token is due, or the cluster changes."""
+    """Renews join tokens when one is due for renewal, or when the cluster changes."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, issuer: Issuer) -> None:
         self._store = store

@@ -98,7 +98,7 @@ class CfsslIssuer:
         return await _try_in_order(cas, sign)
 
     async def cross_sign(self, cas: Sequence[ExternalCA], new_root: str, old_root: RootCA) -> str:
-        """Return the new root, cross-signed by the old root's CAs. Errors: as `issue`."""
+        """Return the new root, cross-signed by the old root's external CAs."""
         certificate = load_certificate(new_root.encode())
         payload = {"certificate_request": new_root, "profile": _CROSS_SIGN_PROFILE}
 

@@ -84,10 +84,8 @@ class LocalIssuer:
 
     def cross_sign(self, new_root: str, old_root: RootKeyPair) -> str:
         """Return a certificate for the new root's name and key, signed by the old root."""
-        certificate, signer = (
-            load_certificate(new_root.encode()),
-            load_certificate(old_root.certificate.encode()),
-        )
+        certificate = load_certificate(new_root.encode())
+        signer = load_certificate(old_root.certificate.encode())
         builder = _create_ca_builder(
             certificate.subject,
             certificate.public_key(),
@@ -144,10 +142,7 @@ def _create_ca_builder(
         create_builder(name, key, not_before, not_after)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(build_key_usage(can_sign_certificates=True), critical=True)
-        .add_extension(
-            x509.SubjectKeyIdentifier.from_public_key(key),
-            critical=False,
-        )
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
 
 

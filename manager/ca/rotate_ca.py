@@ -79,15 +79,15 @@ class RootRotationLoop:
         else:
             nodes = list(filter(None, map(view.nodes.get, changed_node_ids)))
             self._pending_nodes.difference_update(changed_node_ids)
-        to_renew: list[str] = []
+        ids_to_renew: list[str] = []
         async for batch in iter_batches(nodes, _NODES_PER_CHECK):
             progress = self._check_progress(batch, root)
-            self._pending_nodes.update(progress.waiting)
-            to_renew += progress.to_renew
-        if to_renew:
-            log.info("rotation.asking", nodes=len(to_renew))
+            self._pending_nodes.update(progress.pending_ids)
+            ids_to_renew += progress.ids_to_renew
+        if ids_to_renew:
+            log.info("rotation.asking", nodes=len(ids_to_renew))
             await self._store.batch(
-                self._build_renewal_change(node_id, root) for node_id in to_renew
+                self._build_renewal_change(node_id, root) for node_id in ids_to_renew
             )
         elif root.rotation is not None and not self._pending_nodes:
             await self._finish(root)
@@ -107,7 +107,9 @@ class RootRotationLoop:
 
         def change(tx: Transaction) -> bool:
             cluster = get_cluster(tx.clusters)
-            can_finish = cluster.root == root and not self._check_progress(tx.nodes, root).waiting
+            can_finish = (
+                cluster.root == root and not self._check_progress(tx.nodes, root).pending_ids
+            )
             if can_finish:
                 tx.clusters.update(replace(cluster, root=new_root))
             return can_finish

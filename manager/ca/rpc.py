@@ -96,17 +96,12 @@ class CAService:
         requester = _identify_requester(request)
         if not self._leadership.is_leader:
             return await self._forward_to_leader(request, requester)
+        csr = request.signing_request
         if requester.role is not CertificateRole.JOIN:
-            return _to_wire(
-                await renew_certificate(self._env, request.signing_request, requester.node_id)
-            )
+            return _to_wire(await renew_certificate(self._env, csr, requester.node_id))
         if not request.token:
             raise InvalidJoinToken
-        return _to_wire(
-            await admit_node(
-                self._env, request.signing_request, request.token, request.availability
-            )
-        )
+        return _to_wire(await admit_node(self._env, csr, request.token, request.availability))
 
     async def NodeCertificateStatus(
         self, request: NodeCertificateStatusRequest, context: ServerCall

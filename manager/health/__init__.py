@@ -1,5 +1,7 @@
 """Node health: collect the nodes' reports, and derive findings and cut-off nodes from them.
 
+A node is *cut off* if it is partitioned from its peers on the overlay network.
+
 The leader keeps each report in memory until its node's session ends. A node's text is
 untrusted, and a node may lie: `core/reports.py` truncates and sanitizes each report.
 

@@ -1,4 +1,4 @@
-"""The leader's loop that keeps the set of cut-off nodes current."""
+"""The leader's loop that tracks which nodes are cut off (partitioned) from their peers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Operations on the signing keys, and issuing identity tokens with them."""
+"""Create, list and rotate the signing keys, and issue workload identity tokens with them."""
 
 from __future__ import annotations
 
@@ -35,22 +35,26 @@ async def ensure_active_key(store: Store) -> SigningKey:
 
 
 async def list_keys(store: Store) -> list[SigningKeyStatus]:
-    """Return the public keys; there is at least one. Errors: as `ensure_active_key`."""
+    """Return the public keys; there is at least one. Errors: FeatureUnavailable, NotLeader."""
     await ensure_active_key(store)
     return describe_keys(store.view())
 
 
-async def rotate_key(store: Store, *, is_now: bool, is_revoking: bool) -> list[SigningKeyStatus]:
+async def rotate_key(
+    store: Store, *, activate_now: bool, revoke_others: bool
+) -> list[SigningKeyStatus]:
     """Publish the next key, and optionally activate it; return all keys. Errors: Conflict."""
     new_key = await generate_key()
-    await store.update(lambda tx: rotate_keys(tx, new_key, is_now=is_now, is_revoking=is_revoking))
+    await store.update(
+        lambda tx: rotate_keys(tx, new_key, activate_now=activate_now, revoke_others=revoke_others)
+    )
     return describe_keys(store.view())
 
 
 async def issue_token(
     store: ReplicatedStore, request: TokenRequest, key: SigningKey | None = None
 ) -> str:
-    """Return a JWT, by default signed with the active key. Errors: as `ensure_active_key`."""
+    """Return a JWT signed with `key`, or the active key. Errors: FeatureUnavailable, NotLeader."""
     key = key or await ensure_active_key(store)
     cluster = get_cluster(store.view().clusters)
     return await sign_claims(key, build_claims(cluster, request, store.now_ns(), new_object_id()))

@@ -12,7 +12,7 @@ from manager.identity.core.keyring import (
     KeyStep,
     activate_key,
     hold_key,
-    iter_timed_batches,
+    iter_key_steps,
     publish_key,
 )
 from manager.identity.signing import generate_key
@@ -32,12 +32,12 @@ log = structlog.get_logger(__name__)
 CheckKey = Callable[[SigningKey], Awaitable[str]]
 """Returns why the cluster could not log in to its Vault with a key, or ""."""
 
-# The wall clock may jump while the loop sleeps. A held key is checked again at this interval.
+# Wake up at least this often, to notice jumps of the wall clock and to recheck a key on hold.
 _MAX_SLEEP_S: Final = 60.0
 
 
 class SigningKeyLoop:
-    """Runs the steps of `core/keyring.py` when they are due."""
+    """Runs each step of the key rotation schedule (`core/keyring.py`) when it is due."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, check_key: CheckKey) -> None:
         self._store = store
@@ -59,7 +59,7 @@ class SigningKeyLoop:
     async def reconcile(self) -> float:
         """Run the key rotation steps that are due; return the seconds until the next check."""
         view = self._store.view()
-        steps = list(iter_timed_batches(view))
+        steps = list(iter_key_steps(view))
         if not steps:
             return NEVER
         for step in steps:
@@ -74,7 +74,7 @@ class SigningKeyLoop:
             return
 
         def change(tx: Transaction) -> None:
-            if step not in iter_timed_batches(tx):  # a command has changed the keys meanwhile
+            if step not in iter_key_steps(tx):  # a command has changed the keys meanwhile
                 return
             match step.action:
                 case KeyAction.PUBLISH:

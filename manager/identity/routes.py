@@ -34,8 +34,10 @@ async def get_keys(env: Cluster) -> JsonResponse:
 )
 async def post_rotate(env: Cluster, query: Query) -> JsonResponse:
     """Publish the next signing key."""
-    is_now, is_revoking = query.strict_boolean("now"), query.strict_boolean("revoke")
-    return JsonResponse(await rotate_key(env.store, is_now=is_now, is_revoking=is_revoking))
+    activate_now, revoke_others = query.strict_boolean("now"), query.strict_boolean("revoke")
+    return JsonResponse(
+        await rotate_key(env.store, activate_now=activate_now, revoke_others=revoke_others)
+    )
 
 
 @router.get(JWKS_PATH, openapi_extra=describe(dict[str, Any]))

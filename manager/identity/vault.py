@@ -1,8 +1,8 @@
-"""Connect to the cluster's Vault, and ask whether it trusts a key before that key signs.
+"""Connect to the cluster's Vault, and check that it trusts a signing key before its activation.
 
-A Vault with a fixed list of public keys does not learn of a new key. The check logs in with an
-audience that no role accepts: Vault verifies the signature first, so its refusal tells whether it
-knows the key.
+A Vault that is configured with static public keys does not pick up a new signing key. To detect
+this, the check logs in with an audience that no role accepts. Vault verifies the signature before
+the audience, so the error shows whether it knows the key.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from skep.vault.core.settings import VaultSettings
 from skep.vault.core.sources import parse_source
 from skep.vault.errors import VaultRefused, VaultUnavailable
 
-_REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
+_PROBE_REQUEST: Final = TokenRequest({"sub": "key-check", "kind": "key-check"}, "skep-key-check")
 _MAX_SECRET_ROLES: Final = 3
 
 
@@ -39,7 +39,7 @@ async def check_key(store: ReplicatedStore, key: SigningKey) -> str:
     view = store.view()
     if not VAULT_ADDRESS.is_set(get_swarm_labels(view)):
         return ""
-    token = await issue_token(store, _REQUEST, key)
+    token = await issue_token(store, _PROBE_REQUEST, key)
     try:
         settings = load_vault_settings(view)
         async with create_client(settings) as client:

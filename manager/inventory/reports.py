@@ -16,7 +16,7 @@ from skep.api.types.node_volumes import (
 async def store_report(store: Store, node_id: str, report: InventoryReport) -> InventoryReply:
     """Store the volumes that a report lists, if any, up to the node's limit.
 
-    Errors:  InvalidArgument, NoSuchNode; those of the store.
+    Errors:  InvalidArgument, NoSuchNode, and any error of `Store.batch`.
     """
     view = store.view()  # up to date, since this leader committed the node's registration
     reply = build_reply(view, node_id)

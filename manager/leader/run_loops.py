@@ -63,16 +63,16 @@ async def run_leader_loops(
 async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> None:
     async with asyncio.TaskGroup() as group:
         tasks = [
-            group.create_task(_supervise(name, loop, clock, turn))
-            for turn, (name, loop) in enumerate(term.loops.items())
+            group.create_task(_supervise(name, loop, clock, position))
+            for position, (name, loop) in enumerate(term.loops.items())
         ]
         await deposed
         for task in tasks:
             task.cancel()
 
 
-async def _supervise(name: str, loop: Loop, clock: Clock, start_turn: int) -> None:
-    for _ in range(start_turn):  # stagger the starts: many loops begin by reading all nodes
+async def _supervise(name: str, loop: Loop, clock: Clock, position: int) -> None:
+    for _ in range(position):  # stagger the starts: many loops begin by reading all nodes
         await asyncio.sleep(0)
     failures = 0
     while True:

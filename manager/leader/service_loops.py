@@ -51,27 +51,23 @@ from skep.process.clock import Clock
 def create_service_loops(
     store: ReplicatedStore,
     clock: Clock,
-    now_ns: Callable[[], int],
     metrics_provider: MetricsProvider,
     collector: RolloutCollector,
     open_stream: OpenStream,
     health: HealthReports,
 ) -> Mapping[str, Loop]:
-    """Return the loops of one term, by name. `now_ns` returns the wall-clock time."""
+    """Return the loops of one term, by name."""
 
     def on_demand(
-        table: Table[Any], run: Loop, needs: Callable[[Any], bool] = lambda _: True
+        table: Table[Any], run: Loop, is_needed: Callable[[Any], bool] = lambda _: True
     ) -> Loop:
-        return partial(run_on_demand, store, table, needs, run)
+        return partial(run_on_demand, store, table, is_needed, run)
 
     def retain_versions(table: Table[T]) -> Loop:
         return on_demand(table, RetentionLoop(store, clock, table).run, is_older_version)
 
-    reports, connections, results = (
-        collector.reports,
-        collector.connections,
-        collector.check_results,
-    )
+    reports, connections = collector.reports, collector.connections
+    results, now_ns = collector.check_results, store.now_ns
     tracker = CutOffTracker()
     return {
         "cut-off nodes": partial(track_cut_off_nodes, store, clock, health, tracker),

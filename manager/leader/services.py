@@ -169,13 +169,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "certificates": certificates.run,
             **create_source_loops(SourceLoopEnv(store, clock, dispatch, secret_clients)),
             **create_service_loops(
-                store,
-                clock,
-                store.now_ns,
-                env.metrics_provider,
-                collector,
-                env.open_stream,
-                sessions.health,
+                store, clock, env.metrics_provider, collector, env.open_stream, sessions.health
             ),
         },
     )

@@ -79,7 +79,7 @@ async def run_process(
             if start_settings is None:
                 return
             options, init_config = start_settings
-        is_locked = await _stays_locked(state, unlocker, auto_unlock)
+        is_locked = await _is_locked_after_auto_unlock(state, unlocker, auto_unlock)
 
         async def open_listeners(node_id: str) -> None:
             state.commit()
@@ -147,7 +147,7 @@ async def _prepare_standalone(
     return start_options, await standalone_bootstrap.load_init_config(options)
 
 
-async def _stays_locked(
+async def _is_locked_after_auto_unlock(
     state: StateDirectory, unlocker: Unlocker, auto_unlock: AutoUnlock | None
 ) -> bool:
     """Try to unlock the keys automatically; return whether they are still locked."""

@@ -1,9 +1,8 @@
 """The log broker: connects clients that read task logs with the nodes that hold them.
 
 A subscription is one `docker service logs` request; the protocol calls its id `reading_id`. Each
-merges its nodes' output by time in a bounded buffer, so a slow reader applies backpressure only to
-its own subscription. A stalled reader is dropped. Subscriptions reach the nodes through
-`NodeBroker`.
+subscription merges its nodes' output by time in a bounded buffer, so a slow reader applies
+backpressure only to itself. A stalled reader is dropped. `NodeBroker` sends subscriptions to nodes.
 """
 
 from __future__ import annotations
@@ -174,11 +173,11 @@ class LogBroker:
         if message.problem:
             subscription.add_problem(message.problem)
         try:
-            is_wanted = await subscription.wait_for_room(source)
+            is_open = await subscription.wait_for_room(source)
         except ReaderStalled as error:
             log.warning("logs.reader_dropped", reading_id=subscription.id)
             raise SubscriptionClosed from error
-        if not is_wanted:
+        if not is_open:
             raise SubscriptionClosed
         subscription.write(
             source, message.task_id, message.data, message.position, message.watermark_ns
@@ -202,13 +201,13 @@ class LogBroker:
         self, subscription: Subscription, node_id: str, task_ids: Sequence[str]
     ) -> None:
         # Older releases do not merge the logs of several tasks, so request one stream per task.
-        is_old = self._nodes.is_old_release(node_id)
+        is_legacy = self._nodes.is_old_release(node_id)
         options = replace(subscription.options, timestamps=True)
-        for group in [(id_,) for id_ in task_ids] if is_old else [tuple(task_ids)]:
+        for group in [(id_,) for id_ in task_ids] if is_legacy else [tuple(task_ids)]:
             positions = {
                 id_: subscription.positions[id_] for id_ in group if id_ in subscription.positions
             }
-            subscription.expect_source(node_id, is_old=is_old)
+            subscription.expect_source(node_id, is_legacy=is_legacy)
             self._nodes.send(
                 node_id, SubscriptionMessage(subscription.id, options, group, positions=positions)
             )

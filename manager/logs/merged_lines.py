@@ -71,11 +71,11 @@ async def _encode_lines(
     try:
         async for chunk in chunks:
             view = env.store.view()
-            origins: dict[tuple[bytes, ...], StackLogLine] = {}
+            templates: dict[tuple[bytes, ...], StackLogLine] = {}
             async for batch in iter_batches(parser.feed(chunk)):
                 lines = []
                 for stream, text in batch:
-                    line = _parse_line(view, origins, line, stream, text)
+                    line = _parse_line(view, templates, line, stream, text)
                     if not search or line.Error or search in line.Text.casefold():
                         lines.append(line)
                 if lines:
@@ -86,7 +86,7 @@ async def _encode_lines(
 
 def _parse_line(
     view: View,
-    origins: dict[tuple[bytes, ...], StackLogLine],
+    templates: dict[tuple[bytes, ...], StackLogLine],
     previous: StackLogLine,
     stream: int,
     data: bytes,
@@ -98,10 +98,10 @@ def _parse_line(
     if match is None:
         return replace(previous, Text=_decode(data))
     ids = match.groups()[1:]
-    if ids not in origins:
-        origins[ids] = _build_line_template(view, *map(bytes.decode, ids))
+    if ids not in templates:
+        templates[ids] = _build_line_template(view, *map(bytes.decode, ids))
     return replace(
-        origins[ids],
+        templates[ids],
         Time=match[1].decode().rstrip(),
         Stream="stderr" if stream == Stream.STDERR else "stdout",
         Text=_decode(data[match.end() :]),

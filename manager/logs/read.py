@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from manager.logs.core.selection import LogSelector
 from manager.routing.env import ClusterEnv
@@ -44,12 +44,11 @@ class NoStreamSelected(InvalidArgument):
         super().__init__("Bad parameters: you must choose at least one stream")
 
 
-class LogStream:
+class LogStream(NamedTuple):
     """A stream of log output. With `has_terminal` it is raw text, otherwise multiplexed."""
 
-    def __init__(self, chunks: AsyncIterator[bytes], *, has_terminal: bool) -> None:
-        self.chunks = chunks
-        self.has_terminal = has_terminal
+    chunks: AsyncIterator[bytes]
+    has_terminal: bool
 
 
 def read_service_logs(env: LogsEnv, ref: str, options: LogOptions) -> LogStream:

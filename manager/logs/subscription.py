@@ -94,18 +94,18 @@ class Subscription:
             return _STALLED_MESSAGE
         return describe_incomplete_log(self._problems) if self._problems else ""
 
-    def expect_source(self, node_id: str, *, is_old: bool) -> None:
+    def expect_source(self, node_id: str, *, is_legacy: bool) -> None:
         """Make the merge wait for a stream that a node has been asked to open."""
-        delays_live_output = self.options.follow and (is_old or self._poll_count > 0)
+        delays_live_output = self.options.follow and (is_legacy or self._poll_count > 0)
         timeout_s = _LIVE_TIMEOUT_S if delays_live_output else _BACKLOG_TIMEOUT_S
-        source = Source(node_id, timeout_s, self._now_s(), is_old=is_old)
+        source = Source(node_id, timeout_s, self._now_s(), is_legacy=is_legacy)
         self._merge.sources.add(source)
         self._unclaimed.setdefault(node_id, []).append(source)
 
     def claim_source(self, node_id: str) -> Source:
         """Return the source for a stream that a node has opened."""
         if not self._unclaimed.get(node_id):
-            self.expect_source(node_id, is_old=False)
+            self.expect_source(node_id, is_legacy=False)
         return self._unclaimed[node_id].pop(0)
 
     async def wait_for_room(self, source: Source) -> bool:
@@ -139,8 +139,8 @@ class Subscription:
         watermark_ns: int,
     ) -> None:
         """Add a chunk of a task's log. Call `wait_for_room` first."""
-        source.heard_s = self._now_s()
-        if source.is_old and position is not None:
+        source.last_seen_s = self._now_s()
+        if source.is_legacy and position is not None:
             watermark_ns = position.moment_ns
         source.watermark_ns = max(source.watermark_ns, watermark_ns)
         splitter = LineSplitter(keeps_timestamps=self.options.timestamps)
@@ -150,7 +150,7 @@ class Subscription:
             position = None
         if position is not None:
             self.positions[task_id] = position
-        self._merge.add(task_id, splitter.split(data), position, source.heard_s)
+        self._merge.add(task_id, splitter.split(data), position, source.last_seen_s)
         self._changed.notify()
 
     def finish(self, source: Source, problem: str = "") -> None:

@@ -1,4 +1,4 @@
-"""The parts of a control loop, which reconciles the current state with the desired state.
+"""Building blocks of a control loop, which reconciles the current state with the desired state.
 
     store ── watch ──► run_controller ──► resync     read everything, once
                                           on_event   record each change

@@ -78,7 +78,7 @@ async def run_controller(
                         await wait_for_turn()
                     else:
                         await asyncio.sleep(0)
-                    await _pass_events(controller, changes, clock)
+                    await _deliver_events(controller, changes, clock)
         except LaggedBehind as error:
             log.warning("loop.lagged", loop=type(controller).__name__, reason=error.message)
 
@@ -121,7 +121,7 @@ def isolate(
             retry(object_id)
 
 
-async def _pass_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:
+async def _deliver_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:
     """Deliver all unread events. Skip `wait_for_turn`, since this must keep up with the writes."""
     time_slice = TimeSlice(now_s=clock.now_s)
     for events in iter(changes.poll, []):

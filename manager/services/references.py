@@ -69,7 +69,7 @@ def resolve_networks(tx: View | Transaction, spec: ServiceSpec) -> ServiceSpec:
 def authorize_secret_use(env: ClusterEnv, spec: ServiceSpec) -> None:
     """Authorize the use of secrets and configs early, so that later errors cannot leak details."""
     if env.rights is not UNRESTRICTED:
-        references.check_new_contents(env.store.view(), env.rights, spec)
+        references.check_new_secrets_and_configs(env.store.view(), env.rights, spec)
 
 
 def check_references(tx: Transaction, spec: ServiceSpec) -> None:

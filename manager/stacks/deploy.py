@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from manager.access.admission.core.references import check_new_contents
+from manager.access.admission.core.references import check_new_secrets_and_configs
 from manager.access.core.view import hide_service_names
 from manager.rollouts.collector import RolloutCollector
 from manager.rollouts.env import RolloutsEnv
@@ -141,7 +141,7 @@ def _authorize_secret_access(view: View, rights: Rights, stack: StackSpec) -> No
             rights.require("update", "config", get_owner(config), name)
     for spec in stack.Services:
         labels = {**spec.Labels, NAMESPACE_LABEL: stack.Name}
-        check_new_contents(view, rights, replace(spec, Labels=labels))
+        check_new_secrets_and_configs(view, rights, replace(spec, Labels=labels))
 
 
 async def _preauthorize(env: RolloutsEnv, request: StackDeployRequest) -> None:

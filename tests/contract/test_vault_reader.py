@@ -180,7 +180,7 @@ async def test_faults_name_their_cause(vault: VaultServer, leader: Leader) -> No
             await leader.read("kv/shop/db")
     finally:
         vault.unseal()
-    await rotate_key(leader.cluster.store, is_now=True, is_revoking=False)
+    await rotate_key(leader.cluster.store, activate_now=True, revoke_others=False)
     with pytest.raises(VaultRefused, match="skep identity keys --format pem"):
         await leader.read("kv/shop/db")
     for label, value, error, reason in [

@@ -70,7 +70,6 @@ class Leader(SmallCluster):
         loops = create_service_loops(
             store,
             clock,
-            store.now_ns,
             self.metrics,
             collector,
             self.tunnels.open,

@@ -104,7 +104,7 @@ def _admit_stack_revision(
     rights.require("update", "stack", new.stack)
     if old is not None or new.state.is_final:
         return
-    for kind, rows in review.list_owned_rows():
+    for kind, rows in review.list_owned_tables():
         for pruned in filter(None, map(rows.get, new.pruned_ids)):
             rights.require("delete", kind, get_owner(pruned), pruned.spec.Name)
     entitlements = sorted(rights.get_permissions(new.stack).entitlements)
@@ -121,12 +121,12 @@ def _admit_service_child(
     review: Review, old: Revision | Rollout | Task | None, new: Revision | Rollout | Task | None
 ) -> None:
     """Accept a revision, rollout or task only as a side effect of an authorized change."""
-    part = new or old
-    assert part is not None
-    if isinstance(part, Task) and part.one_off is not None:
-        admit_one_off(review, part, is_new=old is None)
-    elif (part.id if isinstance(part, Rollout) else part.service_id) not in review.service_ids:
-        raise AdminRequired(review.rights.user, f"a direct change of {part.id}")
+    child = new or old
+    assert child is not None
+    if isinstance(child, Task) and child.one_off is not None:
+        admit_one_off(review, child, is_new=old is None)
+    elif (child.id if isinstance(child, Rollout) else child.service_id) not in review.service_ids:
+        raise AdminRequired(review.rights.user, f"a direct change of {child.id}")
 
 
 # A rule may rely on the owners that the rules before it have stored.

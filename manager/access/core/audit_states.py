@@ -76,7 +76,7 @@ class _ChangeDescriber:
     def describe(self, kind: str, item: StoredObject | None) -> ObjectState | None:
         if item is None or getattr(item, "is_removed", False):
             return None
-        name, fields, references = self._split(item)
+        name, fields, references = self._extract(item)
         is_credential = isinstance(item, StoredCredential)  # its full id is a token's digest
         return ObjectState(
             kind="policy" if isinstance(item, AccessSettings) else kind,
@@ -101,7 +101,7 @@ class _ChangeDescriber:
             ]
         )
 
-    def _split(self, item: StoredObject) -> tuple[str, object, set[str]]:  # noqa: C901 - dispatch
+    def _extract(self, item: StoredObject) -> tuple[str, object, set[str]]:  # noqa: C901 - dispatch
         """Return an object's name, audited fields and references, with one case per kind."""
         name, references = "", set[str]()
         fields: object

@@ -109,7 +109,7 @@ class Lockout(Conflict):
 def run_without_lockout(
     tx: Transaction, change: Change[R], identity: UserIdentity, *, has_logged_in: bool
 ) -> R:
-    """Run a change, and reject it if it locks out the caller. Errors: Lockout; those of `change`.
+    """Run a change, and raise Lockout if the caller would lose administrator access.
 
     has_logged_in:  the caller is a stored user, not a node's own account or certificate.
     """

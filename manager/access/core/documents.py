@@ -28,7 +28,7 @@ def encode_all(view: View) -> dict[str, bytes]:
 
 
 def encode_object(item: AccessObject) -> dict[str, bytes]:
-    """Return an object's documents. A removed policy has none: session messages report removal."""
+    """Return an object's documents. A removed policy has none; the session reports its removal."""
     match item:
         case StoredUser():
             return {USER_PREFIX + item.id: msgspec.json.encode(item.user)}

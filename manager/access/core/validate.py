@@ -24,7 +24,7 @@ from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, 
 MAX_POLICY_BYTES: Final = 1 << 20
 _MAX_SUBJECT_LENGTH: Final = 512
 _NAME: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9_.-]{{0,{MAX_STACK_NAME_LENGTH - 1}}}")
-_OWN_PREFIXES: Final = (UNIX_PREFIX, CERTIFICATE_PREFIX)
+_BUILT_IN_PREFIXES: Final = (UNIX_PREFIX, CERTIFICATE_PREFIX)
 
 
 def validate_policy(policy: AccessPolicy) -> None:
@@ -56,7 +56,7 @@ def validate_grants(policy: AccessPolicy, grants: Iterable[Grant]) -> None:
     """Check that grants name the policy's roles, scopes and providers. Errors: InvalidArgument."""
     roles = dict.fromkeys(role.Name for role in (*BUILT_IN_ROLES, *policy.Roles))
     scopes = {ALL, *(scope.Name for scope in policy.Scopes)}
-    prefixes = [*_OWN_PREFIXES, *(f"{provider.Name}:" for provider in policy.Providers)]
+    prefixes = [*_BUILT_IN_PREFIXES, *(f"{provider.Name}:" for provider in policy.Providers)]
     for grant in grants:
         if bool(grant.User) == bool(grant.Group):
             raise InvalidArgument(f"a grant of {grant.Role[:64]!r} needs either a user or a group")

@@ -52,8 +52,8 @@ _OWNED_KINDS: Final = frozenset(
     table.kind
     for table in (SERVICES, NETWORKS, SECRETS, CONFIGS, CLAIMS, SYNC_PROBLEMS, NODE_VOLUMES)
 )
-_SERVICE_PART_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})
-_FILTERED_KINDS: Final = _OWNED_KINDS | _SERVICE_PART_KINDS | {ROLLOUTS.kind, STACK_REVISIONS.kind}
+_SERVICE_CHILD_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})
+_FILTERED_KINDS: Final = _OWNED_KINDS | _SERVICE_CHILD_KINDS | {ROLLOUTS.kind, STACK_REVISIONS.kind}
 _MAX_CHECKED_IDS: Final = 64
 """Up to this many candidates are checked one by one, which saves listing the visible objects."""
 
@@ -81,12 +81,12 @@ class ScopedView(View):
         state: StoreState,
         stacks: Stacks,
         scopes: Collection[AccessScope] = (),
-        narrower: Mapping[str, Stacks] | None = None,
+        stacks_by_kind: Mapping[str, Stacks] | None = None,
     ) -> None:
         super().__init__(state)
         self._stacks = stacks
         self._scopes = scopes
-        self._narrower = narrower or {}
+        self._stacks_by_kind = stacks_by_kind or {}
         self._unfiltered = View(state)
         self._rows: dict[str, Rows[Any]] = {}
         self._shared_ids: dict[str, set[str]] = {}
@@ -115,14 +115,14 @@ class ScopedView(View):
             return Rows(table, source)
         if table.kind not in _FILTERED_KINDS:
             return Rows(table, _VisibleSource(source, set, lambda _: False))
-        if (stacks := self._narrower.get(table.kind, self._stacks)) is UNRESTRICTED:
+        if (stacks := self._stacks_by_kind.get(table.kind, self._stacks)) is UNRESTRICTED:
             return Rows(table, source)
         list_ids = partial(self._list_ids, table, stacks)
         is_visible = partial(self._is_visible, table, stacks)
         return Rows(table, _VisibleSource(source, list_ids, is_visible))
 
     def _is_visible(self, table: Table[Any], stacks: Collection[str], item: Any) -> bool:
-        if table.kind in _SERVICE_PART_KINDS or table is ROLLOUTS:
+        if table.kind in _SERVICE_CHILD_KINDS or table is ROLLOUTS:
             service_id = item.id if table is ROLLOUTS else item.service_id
             return get_owner(self._unfiltered.services.get(service_id)) in stacks
         owner = get_owner(item)
@@ -132,7 +132,7 @@ class ScopedView(View):
         source = self._state.tables[table.kind]
         if table is ROLLOUTS:
             return {id_ for id_ in self._list_ids(SERVICES, stacks) if source.get(id_) is not None}
-        if table.kind in _SERVICE_PART_KINDS:
+        if table.kind in _SERVICE_CHILD_KINDS:
             service_ids = self._list_ids(SERVICES, stacks)
             indexes = ("service", "one_off") if table is TASKS else ("service",)
             return {id_ for key in service_ids for i in indexes for id_ in source.ids(i, key)}

@@ -79,7 +79,7 @@ def _to_name(text: str) -> x509.Name:
 
 
 async def log_in_with_token(env: AccessEnv, request: TokenLoginRequest) -> LoginResponse:
-    """Return a certificate for the user of a token. Errors: as `issue_certificate`."""
+    """Return a certificate for the user of a token. See `issue_certificate` for errors."""
     token_id = compute_credential_id(request.Token.encode())
     return await issue_certificate(env, request, partial(redeem_token, token_id=token_id))
 
@@ -90,7 +90,7 @@ async def issue_certificate(
     """Return a certificate for the user that `authenticate` returns, once all nodes accept it.
 
     `authenticate` runs in the same transaction, so a failed login does not consume a token.
-    Errors:  those of `authenticate`; InvalidArgument; Conflict without a policy, or at a limit.
+    Errors:  InvalidArgument; Conflict if the cluster has no policy or too many credentials.
     """
     kind = CredentialKind.CERTIFICATE
     validate_lifetime(kind, request.TTL)

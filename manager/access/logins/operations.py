@@ -93,7 +93,7 @@ def generate_token(prefix: str) -> tuple[str, str]:
 
 
 async def create_token(env: AccessEnv, caller: Caller, spec: TokenSpec) -> TokenResponse:
-    """Return a new token, and store its digest. Errors: as `add_token`."""
+    """Return a new token, and store its digest. See `add_token` for errors."""
     token, token_id = generate_token(ONE_TIME_TOKEN_PREFIX if spec.OneTime else TOKEN_PREFIX)
     credential, user = await env.store.update(lambda tx: add_token(tx, caller, spec, token_id))
     if get_access_policy(env.store.view()) is None:

@@ -150,8 +150,8 @@ async def delete_credential(env: Env, request: Request, ref: str) -> JsonRespons
 
 
 def _get_caller(request: Request) -> Caller:
-    checked = get_access_request(request.scope)
+    access_request = get_access_request(request.scope)
     is_admin = get_rights(request.scope) is UNRESTRICTED
-    if checked is None:
+    if access_request is None:
         return Caller("", is_admin)
-    return Caller(checked.user, is_admin, checked.principal.credential_id)
+    return Caller(access_request.user, is_admin, access_request.principal.credential_id)

@@ -24,7 +24,7 @@ from skep.api.types.logins import SessionRequest, TokenResponse
 
 
 async def start_session_with_token(env: AccessEnv, request: SessionRequest) -> TokenResponse:
-    """Return a session for the user of a token. Errors: as `issue_session`."""
+    """Return a session for the user of a token. Errors: Unauthenticated, Conflict."""
     token_id = compute_credential_id(request.Token.encode())
     return await issue_session(env, 0, partial(redeem_token, token_id=token_id))
 
@@ -34,7 +34,7 @@ async def issue_session(
 ) -> TokenResponse:
     """Return a session for the user that `authenticate` returns, once all nodes accept it.
 
-    Errors:  those of `authenticate`; Conflict without a policy, or at a limit.
+    Errors:  Conflict if the cluster has no policy or too many credentials.
     """
     kind = CredentialKind.SESSION
     token, token_id = generate_token(TOKEN_PREFIX)

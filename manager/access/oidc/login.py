@@ -15,7 +15,7 @@ from manager.access.logins.core.credentials import Login, get_now_s
 from manager.access.logins.sessions import issue_session
 from manager.access.oidc.core.claims import (
     derive_user,
-    has_own_grant,
+    has_direct_grant,
     merge_userinfo,
     needs_userinfo,
     verify_access_token,
@@ -80,7 +80,7 @@ async def log_in_with_id_token(
 ) -> LoginResponse:
     """Return a certificate for a token's user. `annotate` adds fields to the audit record.
 
-    Errors:  Unauthenticated; UserRefused; ProviderUnavailable; those of `issue_certificate`.
+    Errors:  Unauthenticated, UserRefused, ProviderUnavailable, InvalidArgument, Conflict.
     """
     provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
     token = await env.id_tokens.verify(request.IDToken, provider)
@@ -95,7 +95,7 @@ async def log_in_with_id_token(
 async def start_session_with_id_token(
     env: OidcEnv, request: IdTokenSessionRequest, annotate: Callable[..., None]
 ) -> TokenResponse:
-    """Return a session for a person's token. Errors: as `log_in_with_id_token`."""
+    """Return a session for a person's token. See `log_in_with_id_token` for errors."""
     provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
     if not provider.ClientID:
         raise InvalidArgument(f"the provider {provider.Name} is for CI jobs: use `skep login`")
@@ -119,7 +119,7 @@ async def _add_userinfo(
         userinfo = await env.id_tokens.fetch_userinfo(access_token, provider)
     except ProviderUnavailable as error:
         # The endpoint may be on a host that managers cannot reach, as Entra ID's is.
-        if not has_own_grant(policy, provider, token.claims):
+        if not has_direct_grant(policy, provider, token.claims):
             raise
         log.warning("provider.no_userinfo", provider=provider.Name, error=error.reason)
         return token

@@ -136,12 +136,12 @@ def finish_rotation(root: RootCA, digest: str) -> RootCA:
 class RotationProgress:
     """The nodes whose certificates were not issued by the signing root.
 
-    to_renew: nodes that must be asked to renew.
-    waiting:  nodes that have not yet reported a new certificate, including to_renew.
+    ids_to_renew:  nodes that must be asked to renew.
+    pending_ids:   nodes that have not yet reported a new certificate, including `ids_to_renew`.
     """
 
-    to_renew: tuple[str, ...] = ()
-    waiting: tuple[str, ...] = ()
+    ids_to_renew: tuple[str, ...] = ()
+    pending_ids: tuple[str, ...] = ()
 
 
 def compute_progress(
@@ -152,7 +152,7 @@ def compute_progress(
     is_issued: returns whether that root signed the node's latest certificate. This suffices only
     for nodes that never report their issuer, since a node may have failed to store the certificate.
     """
-    to_renew, waiting = [], []
+    ids_to_renew, pending_ids = [], []
     for node in nodes:
         reported_key = node.description.TLSInfo.CertIssuerPublicKey
         if reported_key == issuer_key:
@@ -160,10 +160,10 @@ def compute_progress(
         has_certificate = is_issued(node)
         if not reported_key and has_certificate:
             continue
-        waiting.append(node.id)
+        pending_ids.append(node.id)
         if not has_certificate and node.certificate.state is not IssuanceState.RENEW:
-            to_renew.append(node.id)
-    return RotationProgress(tuple(to_renew), tuple(waiting))
+            ids_to_renew.append(node.id)
+    return RotationProgress(tuple(ids_to_renew), tuple(pending_ids))
 
 
 def request_renewal(node: Node) -> Node:

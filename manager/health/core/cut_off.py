@@ -51,16 +51,16 @@ class CutOffTracker:
 
     def __init__(self) -> None:
         self.suspected = self.confirmed = NO_CUT_OFF_NODES
-        self._plain, self._encrypted = _DebouncedSet(), _DebouncedSet()
+        self._unencrypted, self._encrypted = _DebouncedSet(), _DebouncedSet()
 
-    def update(self, present: CutOffNodes, now_s: float) -> None:
+    def update(self, current: CutOffNodes, now_s: float) -> None:
         """Record the nodes that are cut off at this time."""
-        self.suspected = present
-        encrypted_ids = self._encrypted.update(present.encrypted_node_ids, now_s)
-        network_ids = present.encrypted_network_ids or self.confirmed.encrypted_network_ids
+        self.suspected = current
+        encrypted_ids = self._encrypted.update(current.encrypted_node_ids, now_s)
+        network_ids = current.encrypted_network_ids or self.confirmed.encrypted_network_ids
         self.confirmed = replace(
-            present,
-            node_ids=self._plain.update(present.node_ids, now_s),
+            current,
+            node_ids=self._unencrypted.update(current.node_ids, now_s),
             encrypted_node_ids=encrypted_ids,
             encrypted_network_ids=network_ids if encrypted_ids else frozenset(),
         )

@@ -1,4 +1,4 @@
-"""Findings about broken paths, and about nodes' self-reported problems.
+"""Findings about broken network paths between nodes, and about nodes' self-reported problems.
 
 Broken-path reports from many nodes are merged into one finding about the node at fault.
 """
@@ -94,16 +94,16 @@ def _describe_node(node: Node) -> str:
 
 
 def check_node_problems(
-    view: View, reports: Mapping[str, HealthReport], leader_id: str, *, shows_text: bool
+    view: View, reports: Mapping[str, HealthReport], leader_id: str, *, may_read_messages: bool
 ) -> Iterator[Finding]:
     """Report each node's problems, merging a problem that many nodes share into one finding.
 
-    shows_text: the user may read the nodes' messages, which can name any scope's objects.
+    may_read_messages: the user may read the nodes' messages, which can name any scope's objects.
     """
     names_by_problem: dict[NodeProblem, list[str]] = {}
     for node_id, report in _attribute_clock_offset(view, reports, leader_id).items():
         if (node := view.nodes.get(node_id)) is not None:
-            for problem in report.problems if shows_text else _redact_problems(report):
+            for problem in report.problems if may_read_messages else _redact_problems(report):
                 names_by_problem.setdefault(problem, []).append(node.display_name)
     for problem, names in names_by_problem.items():
         if problem.reason == "network-starting" and not _has_public_service(view):
@@ -147,8 +147,10 @@ def _attribute_clock_offset(
         node_id: replace(report, problems=tuple(p for p in report.problems if p != offset))
         for node_id, report in reports.items()
     }
-    own = blamed.get(leader_id, HealthReport())
-    return blamed | {leader_id: replace(own, problems=(*own.problems, _LEADER_CLOCK_PROBLEM))}
+    leader_report = blamed.get(leader_id, HealthReport())
+    return blamed | {
+        leader_id: replace(leader_report, problems=(*leader_report.problems, _LEADER_CLOCK_PROBLEM))
+    }
 
 
 def _redact_problems(report: HealthReport) -> list[NodeProblem]:

@@ -1,4 +1,4 @@
-"""Decide which end of each broken path is at fault.
+"""Decide which node is at fault for each broken network path between two nodes.
 
 A broken path has two ends, and neither can tell whose firewall drops the packets. The node with
 the most broken paths is blamed first, and then the next, until no broken path is left. So the

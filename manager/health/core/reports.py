@@ -1,4 +1,7 @@
-"""The leader's table of health reports, and the smallest link MTU, which all nodes apply."""
+"""The leader's in-memory record of the nodes' health reports and link MTUs.
+
+All nodes adopt the smallest MTU that any node reports.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Describe the public keys: for clients, as a JWK Set, and by OpenID Connect Discovery."""
+"""Render the public signing keys as API responses, a JWK Set and an OIDC discovery document."""
 
 from __future__ import annotations
 

@@ -63,7 +63,7 @@ def find_key(state: View | Transaction, key_state: State) -> SigningKey | None:
     return next((key for key in state.signing_keys if key.state is key_state), None)
 
 
-def iter_timed_batches(state: View | Transaction) -> Iterator[KeyStep]:
+def iter_key_steps(state: View | Transaction) -> Iterator[KeyStep]:
     """Yield the scheduled steps, in no particular order."""
     cluster = next(iter(state.clusters), None)
     if cluster is None:
@@ -90,7 +90,7 @@ def compute_end_ns(view: View, key: SigningKey) -> int | None:
             return compute_end_ns(view, pending)
         rotation_ns = get_rotation_ns(cluster)
         return None if rotation_ns is None else key.since_ns + rotation_ns
-    return next(step.due_ns for step in iter_timed_batches(view) if step.key == key)
+    return next(step.due_ns for step in iter_key_steps(view) if step.key == key)
 
 
 def publish_key(tx: Transaction, new_key: SigningKey) -> SigningKey:
@@ -120,14 +120,16 @@ def hold_key(tx: Transaction, key_id: str, reason: str) -> None:
         tx.signing_keys.update(replace(key, hold_reason=reason))
 
 
-def rotate_keys(tx: Transaction, new_key: SigningKey, *, is_now: bool, is_revoking: bool) -> None:
+def rotate_keys(
+    tx: Transaction, new_key: SigningKey, *, activate_now: bool, revoke_others: bool
+) -> None:
     """Start a manual key rotation.
 
-    is_now:       immediately activate the pending key, or the new key if none is pending.
-    is_revoking:  activate the new key, and remove all others, since any of them may have leaked.
-    Errors:       Conflict.
+    activate_now:   immediately activate the pending key, or the new key if none is pending.
+    revoke_others:  activate the new key, and remove all others, since any of them may have leaked.
+    Errors:         Conflict.
     """
-    if is_revoking:
+    if revoke_others:
         for key in list(tx.signing_keys):
             tx.signing_keys.remove(key.id)
     next_key = publish_key(tx, new_key)
@@ -136,7 +138,7 @@ def rotate_keys(tx: Transaction, new_key: SigningKey, *, is_now: bool, is_revoki
             f"the cluster publishes {_MAX_KEYS} keys already: wait a day, until the retired keys "
             "are removed, or remove them with --revoke"
         )
-    if is_now:
+    if activate_now:
         activate_key(tx, next_key.id)
 
 

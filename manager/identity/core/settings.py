@@ -46,7 +46,7 @@ def load_vault_settings(view: View) -> VaultSettings:
 
 
 def get_vault_cache_key(view: View) -> object:
-    """Return a cache key for the Vault settings, which is cheaper to compute than they are."""
+    """Return a cache key for the Vault settings, without the cost of loading them."""
     labels = get_swarm_labels(view)
     name = VAULT_CA.read(labels)
     ca = (view.secrets.find(name=name) or view.configs.find(name=name)) if name else None

@@ -1,5 +1,6 @@
 """Find the nodes that hold a named volume, so that the scheduler can prefer them.
 
+Local volumes of the same name on different nodes are called *copies*; their data is not replicated.
 These functions read the volumes of all scopes. Pass only names that the caller may mount.
 """
 

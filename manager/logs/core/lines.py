@@ -82,11 +82,11 @@ class MergedLogParser:
     """Splits a merged log with timestamps and details, in which frames and raw lines alternate."""
 
     def __init__(self) -> None:
-        self._carry = b""
+        self._remainder = b""
 
     def feed(self, chunk: bytes) -> list[tuple[int, bytes]]:
         """Return the stream and text of each line, or part of a line, that the chunk completes."""
-        data, offset = self._carry + chunk, 0
+        data, offset = self._remainder + chunk, 0
         lines: list[tuple[int, bytes]] = []
         while offset < len(data):
             if _FRAME_START.match(data, offset):
@@ -104,5 +104,5 @@ class MergedLogParser:
                     end = next_line.start()
             lines.append((stream, data[start:end]))
             offset = end
-        self._carry = data[offset:]
+        self._remainder = data[offset:]
         return lines

@@ -1,6 +1,6 @@
 """Merge the logs of several nodes by time, in bounded memory.
 
-A *source* is one stream from a node. Its *watermark* promises that it will send no older line. A
+A *source* is one stream from a node. Its *watermark* is a lower bound on its future timestamps. A
 line is released once all watermarks have reached its time. When the buffer is full, only the
 sources whose watermarks block the oldest line may add more, about one chunk per task.
 
@@ -32,22 +32,22 @@ class Source:
     """A stream of log chunks from a node.
 
     timeout_s:   how long the merge waits for the source's next chunk.
-    heard_s:     when its last chunk arrived, or when the stream was requested.
-    is_old:      the node sends no watermarks, so it was asked for one task only.
+    last_seen_s: when its last chunk arrived, or when the stream was requested.
+    is_legacy:   the node's release sends no watermarks, so it was asked for one task only.
     is_blocked:  the source is waiting for buffer space.
     """
 
     node_id: str
     timeout_s: float
-    heard_s: float
+    last_seen_s: float
     watermark_ns: int = 0
-    is_old: bool = False
+    is_legacy: bool = False
     is_blocked: bool = False
 
     @property
     def deadline_s(self) -> float:
         """The time from which the merge no longer waits for this source."""
-        return math.inf if self.is_blocked else self.heard_s + self.timeout_s
+        return math.inf if self.is_blocked else self.last_seen_s + self.timeout_s
 
 
 class LogMerge:

@@ -1,6 +1,6 @@
-"""Entitlements that a service's fields and labels require: an allow-list per part of the spec.
+"""Map the fields and labels of a service spec to the entitlements that they require.
 
-A `skep.*` label that is not listed is only for administrators.
+Each struct in the spec has an allow-list. Only administrators may set an unlisted `skep.*` label.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.access.admission.core.names import OPENING, expand_safe_placeholders
+from manager.access.admission.core.names import TEMPLATE_START, expand_safe_placeholders
 from manager.rollouts.notifications.core.labels import is_inactive_label
 from skep.api.access import privileges
 from skep.api.access.fields.mounts import list_mount_requirements, list_target_requirements
@@ -114,14 +114,14 @@ def _has_own_network(spec: ServiceSpec) -> bool:
 
 def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator[Requirement]:
     """Yield a templated mount's worst-case requirements, since it expands per task and node."""
-    if OPENING in mount.Target:
+    if TEMPLATE_START in mount.Target:
         target = expand_safe_placeholders(mount.Target, name)
         if target is None:
             yield Requirement(f"{field} with a computed target", _SECURITY_OPTIONS)
         else:
             yield from list_target_requirements(target, field)
     driver = (mount.VolumeOptions or VolumeOptions()).DriverConfig or VolumeDriverConfig()
-    if any(OPENING in value for value in (driver.Options or {}).values()):
+    if any(TEMPLATE_START in value for value in (driver.Options or {}).values()):
         yield Requirement(f"{field} with a placeholder in a driver option", Entitlement.HOST_PATHS)
 
 
@@ -131,7 +131,7 @@ def _list_swap_requirements(resources: ResourceRequirements) -> list[Requirement
     return require_if(exceeds_default, "Resources.SwapBytes", Entitlement.NO_LIMITS)
 
 
-def _list_part_requirements(value: Struct | list[Struct], field: str) -> list[Requirement]:
+def _list_nested_requirements(value: Struct | list[Struct], field: str) -> list[Requirement]:
     """Apply a nested struct's rules. As in the manual, field paths omit `TaskTemplate`."""
     prefix = "" if field == "TaskTemplate" else f"{field}."
     parts = value if isinstance(value, list) else [value]
@@ -155,9 +155,9 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     ServiceSpec: {
         **_allow("Name Mode UpdateConfig RollbackConfig"),
         **_allow("Labels"),  # see `list_service_requirements`
-        **dict.fromkeys(("TaskTemplate", "Networks", "EndpointSpec"), _list_part_requirements),
+        **dict.fromkeys(("TaskTemplate", "Networks", "EndpointSpec"), _list_nested_requirements),
     },
-    EndpointSpec: {**_allow("Mode"), "Ports": _list_part_requirements},
+    EndpointSpec: {**_allow("Mode"), "Ports": _list_nested_requirements},
     PortConfig: _allow("Name Protocol TargetPort PublishMode PublishedPort"),  # see limits.py
     NetworkAttachmentConfig: {
         **_allow("Aliases"),  # see references.py
@@ -166,7 +166,7 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     },
     TaskSpec: {
         **_allow("RestartPolicy Placement ForceUpdate"),
-        **dict.fromkeys(("ContainerSpec", "Resources", "Networks"), _list_part_requirements),
+        **dict.fromkeys(("ContainerSpec", "Resources", "Networks"), _list_nested_requirements),
         **dict.fromkeys(("PluginSpec", "NetworkAttachmentSpec"), None),
         "LogDriver": lambda driver, field: list_log_requirements(
             driver.Name, driver.Options, field
@@ -176,7 +176,7 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
     ResourceRequirements: {
         **_allow("Limits MemorySwappiness"),
         **_allow("SwapBytes"),  # see `list_service_requirements`
-        "Reservations": _list_part_requirements,
+        "Reservations": _list_nested_requirements,
     },
     ResourceObject: {**_allow("NanoCPUs MemoryBytes"), "GenericResources": Entitlement.DEVICES},
     ContainerSpec: {
@@ -184,14 +184,14 @@ RULES: Final[Mapping[type[Struct], Mapping[str, FieldRule]]] = {
         **_allow("StopGracePeriod Healthcheck Hosts DNSConfig Isolation CapabilityDrop"),
         **_allow("Labels Mounts Sysctls"),  # see `list_service_requirements`
         **_allow("Hostname Secrets Configs"),  # see references.py
-        "Privileges": _list_part_requirements,
+        "Privileges": _list_nested_requirements,
         "CapabilityAdd": list_capability_requirements,
         "Ulimits": list_ulimit_requirements,
         "OomScoreAdj": list_oom_requirements,
     },
     Privileges: {
         **_allow("NoNewPrivileges"),
-        **dict.fromkeys(("SELinuxContext", "Seccomp", "AppArmor"), _list_part_requirements),
+        **dict.fromkeys(("SELinuxContext", "Seccomp", "AppArmor"), _list_nested_requirements),
         "CredentialSpec": None,
     },
     SELinuxContext: dict.fromkeys(("Disable", "User", "Role", "Type", "Level"), _SECURITY_OPTIONS),

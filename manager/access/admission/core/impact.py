@@ -140,7 +140,7 @@ def _iter_update_blockers(
         if not _is_met(rights, stack, requirement):
             yield (
                 f"has {requirement.field}: its deployers cannot update it without "
-                f"{_describe_need(requirement)}, which no grant in the scope {scope.Name} gives"
+                f"{_describe_right(requirement)}, which no grant in the scope {scope.Name} gives"
             )
     for key in iter_missing_limits(scope, spec):
         yield (
@@ -157,7 +157,7 @@ def _is_met(rights: Rights, stack: str, requirement: Requirement) -> bool:
     return True
 
 
-def _describe_need(requirement: Requirement) -> str:
+def _describe_right(requirement: Requirement) -> str:
     if requirement.entitlement is None:
         return "rights in the whole cluster"
     return f"the entitlement '{requirement.entitlement}'"

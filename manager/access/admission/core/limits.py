@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
-from manager.access.admission.core.names import OPENING
+from manager.access.admission.core.names import TEMPLATE_START
 from manager.access.admission.core.quota import parse_quota
 from manager.access.admission.core.review import Review
 from manager.scheduler.core.constraint import parse_constraints
@@ -87,7 +87,7 @@ def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requir
     """
     if scope is None:
         return [Requirement(f"the Vault path {path}", Entitlement.DAEMON_REQUESTS)]
-    literal_prefix = path.partition(OPENING)[0]
+    literal_prefix = path.partition(TEMPLATE_START)[0]
     is_allowed = any(
         literal_prefix.startswith(pattern[:-1])
         if pattern.endswith("*")

@@ -17,7 +17,7 @@ from skep.api.errors import PermissionDenied
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 
-OPENING: Final = "{{"
+TEMPLATE_START: Final = "{{"
 
 _SERVICE_NAME: Final = re.compile(r"\{\{ *\.Service\.Name *\}\}")
 _TASK_NAME: Final = re.compile(r"\{\{ *\.Task\.Name *\}\}")
@@ -26,15 +26,15 @@ _ID_PLACEHOLDER: Final = re.compile(r"\{\{ *\.(?:(?:Service|Task|Node)\.ID|Task\
 
 def get_fixed_prefix(text: str, service_name: str) -> tuple[str, bool]:
     """Return the prefix common to all expansions of a template, and whether it is the full text."""
-    text = _TASK_NAME.sub(lambda _: f"{service_name}.{OPENING}", text)
-    prefix, opening, _ = _SERVICE_NAME.sub(lambda _: service_name, text).partition(OPENING)
+    text = _TASK_NAME.sub(lambda _: f"{service_name}.{TEMPLATE_START}", text)
+    prefix, opening, _ = _SERVICE_NAME.sub(lambda _: service_name, text).partition(TEMPLATE_START)
     return (prefix.rstrip(), False) if opening else (prefix, True)  # `{{-` trims white space
 
 
 def expand_safe_placeholders(text: str, service_name: str) -> str | None:
     """Return a sample expansion; None if a placeholder may yield non-alphanumeric characters."""
     expanded = _ID_PLACEHOLDER.sub("0", _SERVICE_NAME.sub(lambda _: service_name, text))
-    return None if OPENING in expanded else expanded
+    return None if TEMPLATE_START in expanded else expanded
 
 
 def check_dns_names(

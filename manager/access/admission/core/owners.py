@@ -42,7 +42,7 @@ def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
 def _check_not_id(review: Review, kind: Resource, name: str) -> None:
     """Refuse a name that would shadow an id, or block `NAME.ID`, which a rotation needs."""
     suffix = name.rpartition(".")[2].lower()
-    tables = (review.tx.tasks, *(rows for _, rows in review.list_owned_rows()))
+    tables = (review.tx.tasks, *(rows for _, rows in review.list_owned_tables()))
     if len(suffix) >= _SHORT_ID_LENGTH and any(rows.find_by_prefix(suffix) for rows in tables):
         raise PermissionDenied(
             f"{suffix} is the id of another object: give the {kind} another name"

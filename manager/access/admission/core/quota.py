@@ -106,12 +106,10 @@ def check_quotas(review: Review) -> None:
         changes[scope.Name].append((before, after))
     for name, pairs in changes.items():
         scope = scopes.by_name[name]
-        before, after = (_add(side) for side in zip(*pairs, strict=True))
+        before, after = map(_add, zip(*pairs, strict=True))
         has_increased = [new > old for old, new in zip(before, after, strict=True)]
-        limits = parse_quota(scope)
-        limits = QuotaLimits(
-            *(n if up else None for n, up in zip(limits, has_increased, strict=False))
-        )
+        quota = zip(parse_quota(scope), has_increased, strict=False)
+        limits = QuotaLimits(*(limit if increased else None for limit, increased in quota))
         if any(limit is not None for limit in limits):
             for excess in iter_quota_violations(compute_scope_usage(tx, scope), limits):
                 raise PermissionDenied(f"with this change, the scope {name} would use {excess}")
@@ -156,17 +154,11 @@ def _measure_service(
         return QuotaUsage()
     if rollout is not None and not rollout.is_finished:
         versions = (service, stable_service(state, service, rollout))
-        return _add(_measure_spec(state, scope, service, side.spec, ()) for side in versions)
+        return _add(_measure_spec(state, scope, service, version.spec, ()) for version in versions)
     resources = service.spec.TaskTemplate.Resources
-    older = [
-        _measure_task(task.spec)
-        for task in (
-            state.tasks.by(service=service.id)
-            if service.previous_spec or service.update_status
-            else ()
-        )
-        if is_active(task) and task.spec.Resources != resources
-    ]
+    was_updated = service.previous_spec or service.update_status
+    tasks = state.tasks.by(service=service.id) if was_updated else ()
+    older = [_measure_task(t.spec) for t in tasks if is_active(t) and t.spec.Resources != resources]
     # This includes the spec that a failed update would roll back to.
     specs = specs_in_use(state, service)
     usages = [_measure_spec(state, scope, service, spec, older) for spec in specs]
@@ -181,10 +173,8 @@ def _measure_spec(
     older: Iterable[QuotaUsage],
 ) -> QuotaUsage:
     """Return a spec's worst-case usage, in which the largest older tasks still hold slots."""
-    count, task = (
-        _count_tasks(state, scope, replace(service, spec=spec)),
-        _measure_task(spec.TaskTemplate),
-    )
+    count = _count_tasks(state, scope, replace(service, spec=spec))
+    task = _measure_task(spec.TaskTemplate)
     surpluses = (
         [max(old - new, 0) for old in amounts] for new, *amounts in zip(task, *older, strict=True)
     )

@@ -31,8 +31,8 @@ def check_references(
 
     Unchanged references are checked too: changing a service's command can expose its secrets.
     """
-    for content in iter_secrets_and_configs(tx, spec):
-        _check_secret_or_config(tx, rights, stack, content)
+    for item in iter_secrets_and_configs(tx, spec):
+        _check_secret_or_config(tx, rights, stack, item)
     if label := spec.Labels.get(NAMESPACE_LABEL):
         # Check the stack-prefixed name too, since such a secret takes precedence once it exists.
         for name in _list_label_secret_names(spec.Labels):
@@ -44,30 +44,30 @@ def check_references(
     _check_services(tx, rights, stack, spec)
 
 
-def check_new_contents(view: View, rights: Rights, spec: ServiceSpec) -> None:
+def check_new_secrets_and_configs(view: View, rights: Rights, spec: ServiceSpec) -> None:
     """Refuse another scope's secrets and configs before a validation error can leak their data.
 
     Errors:  PermissionDenied.
     """
     stored = view.services.find(name=spec.Name)
     already_used_ids = (
-        {content.id for content in iter_secrets_and_configs(view, stored.spec)} if stored else set()
+        {item.id for item in iter_secrets_and_configs(view, stored.spec)} if stored else set()
     )
-    for content in iter_secrets_and_configs(view, spec):
-        kind, name = _get_kind(content), get_original_name(content)
+    for item in iter_secrets_and_configs(view, spec):
+        kind, name = _get_kind(item), get_original_name(item)
         stacks_with_access = (
             stack
             for stack in rights.list_granted_stacks("use", kind)
             if name in get_listed_names(rights.scopes.by_stack[stack], kind)
         )
-        if content.id not in already_used_ids and not any(stacks_with_access):
-            rights.require("use", kind, get_owner(content), name)
+        if item.id not in already_used_ids and not any(stacks_with_access):
+            rights.require("use", kind, get_owner(item), name)
 
 
 def iter_used_objects(view: View, spec: ServiceSpec) -> Iterator[tuple[ListedKind, str, str]]:
     """Yield the kind, name and owner of each stored secret, config and network of a spec."""
-    for content in iter_secrets_and_configs(view, spec):
-        yield _get_kind(content), get_original_name(content), get_owner(content)
+    for item in iter_secrets_and_configs(view, spec):
+        yield _get_kind(item), get_original_name(item), get_owner(item)
     for config in (*spec.TaskTemplate.Networks, *spec.Networks):
         if network := view.networks.get(config.Target):
             yield "network", network.spec.Name, get_owner(network)
@@ -108,17 +108,17 @@ def _get_container(spec: ServiceSpec) -> ContainerSpec:
     return spec.TaskTemplate.ContainerSpec or ContainerSpec()
 
 
-def _get_kind(content: Secret | Config) -> ListedKind:
-    return "secret" if isinstance(content, Secret) else "config"
+def _get_kind(item: Secret | Config) -> ListedKind:
+    return "secret" if isinstance(item, Secret) else "config"
 
 
 def _check_secret_or_config(
-    tx: Transaction, rights: Rights, stack: str, content: Secret | Config
+    tx: Transaction, rights: Rights, stack: str, item: Secret | Config
 ) -> None:
     """Check both the referenced version and the current one, which a rotation would swap in."""
-    kind, name = _get_kind(content), get_original_name(content)
+    kind, name = _get_kind(item), get_original_name(item)
     current = (tx.secrets if kind == "secret" else tx.configs).find(name=name)
-    for version in (content, current or content):
+    for version in (item, current or item):
         _check_use(rights, stack, kind, name, get_owner(version))
 
 

@@ -18,7 +18,7 @@ T = TypeVar("T", bound=StoredObject)
 
 
 class Review:
-    """The state that the rules share.
+    """The state that the admission rules share.
 
     changes:      the old and the new object, by kind and id. None if it does not exist.
     service_ids:  the services whose revisions, rollouts and tasks may change too.
@@ -50,7 +50,7 @@ class Review:
         change = self.changes.get(table.kind, {}).get(object_id)
         return self.tx.rows(table).get(object_id) if change is None else change[0]
 
-    def list_owned_rows(self) -> list[tuple[Resource, Rows[Any]]]:
+    def list_owned_tables(self) -> list[tuple[Resource, Rows[Any]]]:
         """Return the tables of the objects that a stack consists of."""
         tx = self.tx
         return [

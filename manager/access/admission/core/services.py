@@ -134,7 +134,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
 
 
 def choose_confinement(review: Review, stack: str) -> Confinement:
-    """Return how to confine a user's services; NONE if a scope of the policy confines them."""
+    """Return how nodes must restrict a user's services; NONE if a policy scope already does."""
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
     return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE

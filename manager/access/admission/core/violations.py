@@ -46,10 +46,8 @@ def check_scopes(view: View, policy: AccessPolicy) -> Iterator[Finding]:
             yield subject.report(FindingLevel.WARNING, "over-quota", message, "skep access show")
         for service in filter(is_global, list_services(view, scope)):
             if not _has_eligible_node(view, scope, service):
-                subject, message = (
-                    FindingSubject("service", service.spec.Name),
-                    _describe_no_eligible_node(scope),
-                )
+                subject = FindingSubject("service", service.spec.Name)
+                message = _describe_no_eligible_node(scope)
                 yield subject.report(FindingLevel.WARNING, "no-node", message, "skep access show")
 
 

@@ -42,7 +42,7 @@ LIFETIMES: Final[Mapping[CredentialKind, Lifetimes]] = {
 
 
 class Login(Struct, frozen=True):
-    """The user who gets a new credential.
+    """An authenticated user, and the constraints on the credential that they are issued.
 
     max_expires_s:  the latest expiry of that credential, in seconds since the epoch.
     parent_id:      the credential that proved the user's identity, and whose revocation also
@@ -107,7 +107,7 @@ def add_credential(
     tx: Transaction, credential_id: str, kind: CredentialKind, login: Login, expires_s: int
 ) -> Credential:
     """Store a credential. Errors: Conflict if there are too many."""
-    _make_room(tx, kind, login)
+    _enforce_limits(tx, kind, login)
     credential = Credential(
         ID=credential_id,
         Kind=kind,
@@ -137,7 +137,7 @@ def remove_credentials(tx: Transaction, credentials: Iterable[Credential]) -> No
             tx.credentials.remove(credential.ID)
 
 
-def _make_room(tx: Transaction, kind: CredentialKind, login: Login) -> None:
+def _enforce_limits(tx: Transaction, kind: CredentialKind, login: Login) -> None:
     """Enforce the limits. At a user's limit, a login evicts the oldest credential of its kind."""
     user, now_s = login.user, get_now_s(tx)
     credentials = list_credentials(tx, user.ID)

@@ -79,7 +79,7 @@ def list_valid_credentials(
 
 
 def find_revocable_credential(tx: Transaction, caller: Caller, prefix: str) -> Credential:
-    """Return the credential with an id or prefix, among those that the caller may revoke."""
+    """Return the credential with an id or prefix, if the caller may revoke it."""
     if len(prefix) < _MIN_PREFIX_CHARS:
         raise InvalidArgument(f"name a credential by at least {_MIN_PREFIX_CHARS} digits of its id")
     if caller.is_admin:

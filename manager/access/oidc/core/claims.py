@@ -73,7 +73,7 @@ def needs_userinfo(policy: AccessPolicy, provider: Provider, claims: Mapping[str
     return not has_groups and any(grant.Group.startswith(prefix) for grant in policy.Grants)
 
 
-def has_own_grant(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
+def has_direct_grant(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
     """Return whether a token's user has a direct grant, and so can log in without groups."""
     name_claim, _ = get_user_claim_names(provider)
     name = _find_claim(claims, name_claim)
@@ -131,8 +131,8 @@ def _read_groups(provider: Provider, claims: Mapping[str, Any], user: str) -> li
     _, claim = get_user_claim_names(provider)
     value = _find_claim(claims, claim)
     if value is None:
-        is_elsewhere = _find_claim(claims, f"_claim_names.{claim}") is not None
-        if is_elsewhere or (claim == DEFAULT_GROUPS_CLAIM and claims.get("hasgroups")):
+        is_distributed_claim = _find_claim(claims, f"_claim_names.{claim}") is not None
+        if is_distributed_claim or (claim == DEFAULT_GROUPS_CLAIM and claims.get("hasgroups")):
             raise GroupOverage(user)
         return []
     groups = value if isinstance(value, list) else [value]

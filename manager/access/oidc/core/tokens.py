@@ -41,7 +41,7 @@ class InvalidIdToken(Unauthenticated):
 
 
 class UnknownSigningKey(InvalidIdToken):
-    """The key set lacks a token's key, which the provider may have added since."""
+    """The key set lacks a token's key, which the provider may have added after the last fetch."""
 
     def __init__(self, provider: Provider) -> None:
         super().__init__(f"no key of the provider {provider.Name} ({provider.Issuer}) signed it")

@@ -114,7 +114,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
 def _iter_checks(
     view: View, observed: Observations, now_ns: int
 ) -> Iterator[tuple[str, FindingCheck]]:
-    reports, shows_text = observed.health_reports, observed.sees_whole_cluster
+    reports, may_read_messages = observed.health_reports, observed.sees_whole_cluster
     check_voters = partial(check_quorum, observed.voters, observed.cut_off_message)
     yield "the quorum", partial(check_voters, has_leader=observed.has_leader)
     yield "overload", partial(check_overload, observed.overload_lags_s)
@@ -130,7 +130,7 @@ def _iter_checks(
     yield "scopes", partial(_check_scopes, view)
     yield "nodes", partial(check_nodes, view)
     check_problems = partial(check_node_problems, view, reports, observed.leader_id)
-    yield "nodes' problems", partial(check_problems, shows_text=shows_text)
+    yield "nodes' problems", partial(check_problems, may_read_messages=may_read_messages)
     yield "the paths between nodes", partial(check_paths, view, reports)
     yield "networks", partial(check_addresses, view)
     yield "subnets", partial(check_subnets, view)

@@ -80,7 +80,7 @@ async def test_schedule_can_be_turned_off(cluster: SmallCluster) -> None:
 
 async def test_key_that_vault_rejects_waits_with_a_warning(cluster: SmallCluster) -> None:
     await keys.list_keys(cluster.store)
-    await keys.rotate_key(cluster.store, is_now=False, is_revoking=False)
+    await keys.rotate_key(cluster.store, activate_now=False, revoke_others=False)
 
     assert await pass_days(cluster, 2, "Vault does not trust it") == ["k2 pending", "k1 active"]
     version = cluster.store.view().version
@@ -95,19 +95,19 @@ async def test_key_that_vault_rejects_waits_with_a_warning(cluster: SmallCluster
 
 async def test_rotate_now_takes_the_published_key(cluster: SmallCluster) -> None:
     await keys.list_keys(cluster.store)
-    for is_now in (False, False, True):
-        await keys.rotate_key(cluster.store, is_now=is_now, is_revoking=False)
+    for activate_now in (False, False, True):
+        await keys.rotate_key(cluster.store, activate_now=activate_now, revoke_others=False)
 
     assert await pass_days(cluster, 0) == ["k2 active", "k1 retired"]
 
 
 async def test_number_of_keys_is_limited_and_revoke_leaves_one(cluster: SmallCluster) -> None:
     for _ in range(10):
-        await keys.rotate_key(cluster.store, is_now=True, is_revoking=False)
+        await keys.rotate_key(cluster.store, activate_now=True, revoke_others=False)
 
     with pytest.raises(Conflict, match="10 keys"):
-        await keys.rotate_key(cluster.store, is_now=True, is_revoking=False)
-    await keys.rotate_key(cluster.store, is_now=False, is_revoking=True)
+        await keys.rotate_key(cluster.store, activate_now=True, revoke_others=False)
+    await keys.rotate_key(cluster.store, activate_now=False, revoke_others=True)
 
     assert await pass_days(cluster, 0) == ["k12 active"]
 

@@ -47,13 +47,13 @@ class BrokerHarness:
         task = Task(id=task_id, service_id=service_id, node_id=node_id, status=status)
         await self.cluster.store.update(lambda tx: tx.tasks.create(task))
 
-    async def connect(self, node_id: str, *, is_old: bool = False) -> asyncio.Task[None]:
+    async def connect(self, node_id: str, *, is_legacy: bool = False) -> asyncio.Task[None]:
         session_id = self.session_ids[node_id] = await self.sessions.register(node_id, ARRIVAL)
         received = self.messages[node_id] = []
 
         async def listen() -> None:
             with suppress(SkepError):
-                async for message in self.nodes.listen(node_id, session_id, can_dial=not is_old):
+                async for message in self.nodes.listen(node_id, session_id, can_dial=not is_legacy):
                     received.append(message)
 
         listener = asyncio.create_task(listen())
@@ -295,7 +295,7 @@ async def test_subscription_resumes_after_a_change_of_leader() -> None:
 async def test_old_node_is_asked_for_each_task_separately() -> None:
     async with broker_harness() as harness:
         await harness.add_task("t3", "w1")
-        await harness.connect("w1", is_old=True)
+        await harness.connect("w1", is_legacy=True)
 
         harness.read(WEB, LogOptions())
 

@@ -14,7 +14,7 @@ from skep.api.types.logs import LIVE_WATERMARK_NS, LogPosition
 
 
 def add_source(merge: LogMerge, watermark_ns: int = 0) -> Source:
-    source = Source("node", timeout_s=10, heard_s=0, watermark_ns=watermark_ns)
+    source = Source("node", timeout_s=10, last_seen_s=0, watermark_ns=watermark_ns)
     merge.sources.add(source)
     return source
 
