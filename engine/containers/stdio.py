@@ -116,6 +116,8 @@ async def _copy_input(
                 await stream.write(forwarded)
             if is_detach:
                 return StreamEndReason.DETACHED
+        if stream is not None and detach_filter and (partial_match := detach_filter.finish()):
+            await stream.write(partial_match)
     except ConnectionError:
         return StreamEndReason.CLIENT_GONE
     if stream is not None and config.stdin and not config.raw:

@@ -120,6 +120,21 @@ async def test_detach_keys_do_not_reach_the_process() -> None:
     assert not process.stdin_closed
 
 
+async def test_partial_detach_sequence_is_forwarded_at_eof() -> None:
+    """After EOF, the buffered ctrl-p can no longer start a detach sequence."""
+    client, process = FakeClient(), FakeMonitorStream()
+    copying = start_copying(client, process, TERMINAL)
+    client.send(b"ls\x10")
+    client.end_input()
+    process.output(1, b"$ ")
+    await client.until_received(b"$ ")
+    process.end()
+
+    await copying
+
+    assert process.typed == b"ls\x10"
+
+
 async def test_slow_client_loses_nothing() -> None:
     client, process = FakeClient(reads_output=False), FakeMonitorStream()
     copying = start_copying(client, process, TERMINAL)
