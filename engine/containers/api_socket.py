@@ -71,7 +71,7 @@ async def remount_api_sockets(env: ContainersEnv, record: ContainerRecord) -> No
 
 
 async def remount_limited_socket(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Remount a task's limited API socket in its container, after this daemon recreates it."""
+    """Remount a task's limited (restricted-access) API socket after this daemon recreates it."""
     for mount in filter(is_limited_socket, record.mounts):
         await _remount(env, record, mount)
 

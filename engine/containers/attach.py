@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, aclosing, suppress
 from typing import Any
 
@@ -15,7 +15,13 @@ from engine.containers.events import publish_event
 from engine.containers.live import LiveContainer, OpenStream
 from engine.containers.logs import check_readable, open_log
 from engine.containers.record import ContainerRecord
-from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
+from engine.containers.stdio import (
+    StdioSession,
+    StreamConfig,
+    StreamEndReason,
+    copy_streams,
+    read_output,
+)
 from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.log_renderer import LogQuery
@@ -45,14 +51,7 @@ class AttachQuery(Struct, frozen=True, kw_only=True):
     framed: bool = True
 
 
-class AttachSession(Struct, frozen=True):
-    """An accepted attach request; `serve` runs until the output ends or the client disconnects."""
-
-    tty: bool
-    serve: Callable[[Duplex], Awaitable[None]]
-
-
-async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSession:
+async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> StdioSession:
     """Validate an attach request, and return the session to serve.
 
     A client may attach before the container starts; it then receives all of the output.
@@ -75,11 +74,7 @@ async def attach(env: ContainersEnv, ref: str, query: AttachQuery) -> AttachSess
         raw=tty or not query.framed,
         detach_keys=detach_keys,
     )
-
-    async def serve(client: Duplex) -> None:
-        await _serve(env, record, query, streams, client)
-
-    return AttachSession(tty, serve)
+    return StdioSession(tty, lambda client: _serve(env, record, query, streams, client))
 
 
 async def _serve(
@@ -106,14 +101,9 @@ async def _serve(
         end_reason = await copy_streams(client, output, stream, streams)
         if end_reason is StreamEndReason.OUTPUT_ENDED and query.stream and not exited.done():
             # Wait until the exit is recorded: clients request the exit code when the stream ends.
-            conditions: list[Awaitable[object]] = [
-                exited,
-                client.closed(),
-                _wait_until_stopped(env, record.id),
-            ]
             with suppress(TimeoutError):
                 async with asyncio.timeout(_EXIT_TIMEOUT_S):
-                    await wait_first(*conditions)
+                    await wait_first(exited, client.closed(), _wait_until_stopped(env, record.id))
     if end_reason is StreamEndReason.DETACHED:
         publish_event(env, record, "detach")
     log.debug("container.attach_ended", container_id=record.id, ending=end_reason.name)

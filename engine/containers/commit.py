@@ -89,7 +89,7 @@ async def _pause_during_commit(
         return
     live = env.live.get_or_create(record.id)
     # Mark the commit before pausing, so that the node never reports the pause as user-initiated.
-    if is_only_commit := live.commit_started_s is None:
+    if is_first_commit := live.commit_started_s is None:
         live.commit_started_s = env.clock.now_s()
     try:
         await pause(env, record.id)
@@ -98,7 +98,7 @@ async def _pause_during_commit(
         finally:
             await run_to_completion(_resume(env, record.id))
     finally:
-        if is_only_commit:
+        if is_first_commit:
             live.commit_started_s = None
 
 

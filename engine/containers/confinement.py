@@ -1,7 +1,8 @@
 """Restrict the containers of an access scope to the networks that the scope may use.
 
-A container's record refers to networks by name, and another scope can reuse a name while the
-container is stopped. Every start therefore checks the networks again, and then uses their ids.
+An access scope is a group of stacks that is isolated from other groups. A container's record refers
+to networks by name, and another scope can reuse a name while the container is stopped. Every start
+therefore checks the networks again, and then uses their ids.
 """
 
 from __future__ import annotations

@@ -32,7 +32,6 @@ from skep.api.data_root import data_root_hint
 from skep.api.errors import Conflict, InvalidArgument, SkepError
 from skep.api.ids import new_id
 from skep.api.types.containers import ContainerCreateRequest, ContainerCreateResponse
-from skep.registry.core.manifest import OciPlatform
 
 log = structlog.get_logger(__name__)
 
@@ -44,15 +43,12 @@ class Admission(Protocol):
 
     def select_images(self, stack: str) -> ImagesEnv:
         """Return the image environment for a stack's containers."""
-        ...
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
         """Return the record with the policy's changes applied."""
-        ...
 
     def check(self, record: ContainerRecord) -> None:
         """Raise PermissionDenied unless the policy allows the container."""
-        ...
 
 
 async def create(
@@ -135,15 +131,11 @@ def _choose_image(env: ContainersEnv, ref: str, platform: str) -> tuple[ImageRec
     image = choose_image(env.images, ref)
     if matches_platform(image.platform, host_platform):
         return image, []
-    return image, [_format_platform_warning(image, host_platform)]
-
-
-def _format_platform_warning(image: ImageRecord, host: OciPlatform) -> str:
-    """Return the warning that the image's platform differs from the host's."""
-    return (
+    return image, [
         f"The requested image's platform ({format_platform(image.platform)}) does not match the "
-        f"detected host platform ({format_platform(host)}) and no specific platform was requested"
-    )
+        f"detected host platform ({format_platform(host_platform)}) and no specific platform was "
+        "requested"
+    ]
 
 
 def _reserve_name(env: ContainersEnv, name: str, container_id: str) -> str:
@@ -193,9 +185,8 @@ async def _create_volume(
     )
     # Never roll back a plugin's named volume: it may be pre-existing, or in use on another node.
     may_roll_back = volume.is_local or mount.anonymous
-    if (
-        is_new and may_roll_back and volume.owner == record.stack
-    ):  # another scope may have won a race
+    # Check the owner, because another scope may have created the volume concurrently.
+    if is_new and may_roll_back and volume.owner == record.stack:
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, record.id)
     rollback.callback(release, env.volumes, mount.volume, record.id)

@@ -50,10 +50,8 @@ async def update_etc_files(
 
     A resolv.conf that was edited inside the container is kept.
     """
-    old_addresses, new_addresses = (
-        _get_hostname_addresses(env, before.endpoints),
-        _get_hostname_addresses(env, after.endpoints),
-    )
+    old_addresses = _get_hostname_addresses(env, before.endpoints)
+    new_addresses = _get_hostname_addresses(env, after.endpoints)
     config = after.config
 
     def edit_hosts(text: str) -> str:

@@ -37,11 +37,9 @@ class ExecInstance(Struct, frozen=True, kw_only=True):
 
 def get_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
     """Return an instance. Errors: NoSuchExec (unknown, or its container was removed)."""
-    entry = env.live.find_exec(exec_id)
-    if entry is None:
+    instance: ExecInstance | None = env.live.find_exec(exec_id)
+    if instance is None:
         raise NoSuchExec(exec_id)
-    _, instance = entry
-    assert isinstance(instance, ExecInstance)
     return instance
 
 

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from contextlib import aclosing
+from functools import partial
 
 import structlog
-from msgspec import Struct
 
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
@@ -17,7 +16,13 @@ from engine.containers.exec_instance import (
     delete_instance,
     get_instance,
 )
-from engine.containers.stdio import StreamConfig, StreamEndReason, copy_streams, read_output
+from engine.containers.stdio import (
+    StdioSession,
+    StreamConfig,
+    StreamEndReason,
+    copy_streams,
+    read_output,
+)
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.containers.exec_state import ExecEvent
 from engine.core.runtime.runtime_errors import RuntimeFailed
@@ -35,16 +40,9 @@ _EXIT_KILLED = 137
 _EXIT_NOT_STARTED = 126
 
 
-class ExecSession(Struct, frozen=True):
-    """An accepted exec request; `serve` starts the command and attaches the client."""
-
-    tty: bool
-    serve: Callable[[Duplex], Awaitable[None]]
-
-
 async def exec_start(
     env: ContainersEnv, exec_id: str, request: ExecStartRequest
-) -> ExecSession | None:
+) -> StdioSession | None:
     """Return a session that starts the command; with `Detach`, start it now and return None.
 
     A session writes a start failure to the client's stream, as clients expect. Inspect then
@@ -64,11 +62,7 @@ async def exec_start(
         if stream is not None:
             stream.close()
         return None
-
-    async def serve(client: Duplex) -> None:
-        await _serve(env, instance, console_size, client, raw=request.Tty)
-
-    return ExecSession(request.Tty, serve)
+    return StdioSession(request.Tty, partial(_serve, env, instance, console_size, raw=request.Tty))
 
 
 def _parse_console_size(console_size: object) -> tuple[int, int] | None:

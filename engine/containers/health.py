@@ -51,7 +51,7 @@ def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
 
 
 async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, probe: Probe) -> None:
-    """Probe until this run of the container ends; skip probes while it is paused."""
+    """Probe until the container exits or restarts; skip probes while it is paused."""
     while (record := _find_if_same_run(env, container_id, started_ns)) is not None:
         health = record.health or HealthState()
         uptime_ns = env.clock.now_ns() - started_ns
@@ -66,6 +66,7 @@ async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, pr
 def _find_if_same_run(
     env: ContainersEnv, container_id: str, started_ns: int
 ) -> ContainerRecord | None:
+    """Return the record, or None if the process that started at `started_ns` has exited."""
     record = env.store.find(container_id)
     if record is None or not record.state.has_process or record.state.started_ns != started_ns:
         return None
@@ -137,12 +138,14 @@ async def _wait_for_probe(
     try:
         await asyncio.wait({collector, timer}, return_when=asyncio.FIRST_COMPLETED)
         if collector.done():
-            masked = mask_values(bytes(output), secret_env, is_cut=len(output) == _MAX_OUTPUT_BYTES)
+            masked = mask_values(
+                bytes(output), secret_env, is_truncated=len(output) == _MAX_OUTPUT_BYTES
+            )
             return collector.result(), truncate_output(masked)
         env.runtime.kill_process_group(monitored.pid)
         await asyncio.wait({collector}, timeout=_KILL_TIMEOUT_S)
         return NO_EXIT_CODE, timeout_message(
-            probe, mask_values(bytes(output), secret_env, is_cut=True)
+            probe, mask_values(bytes(output), secret_env, is_truncated=True)
         )
     finally:
         if not collector.done():

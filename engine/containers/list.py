@@ -18,7 +18,6 @@ from engine.containers.render import effective_network_mode, render_mount_points
 from engine.core.containers.container_filters import (
     ContainerFilters,
     FilterAttributes,
-    ResolvedFilters,
     check_list_filters,
     includes_stopped,
     matches,
@@ -61,9 +60,9 @@ async def list_containers(
     if not records:
         return []
     if limit > 0:
-        records = heapq.nlargest(limit, records, key=_created_ns)
+        records = heapq.nlargest(limit, records, key=lambda record: record.created_ns)
     else:
-        records = sorted(records, key=_created_ns, reverse=True)
+        records = sorted(records, key=lambda record: record.created_ns, reverse=True)
     now_ns = env.clock.now_ns()
     rows = [
         _build_row(env, record, now_ns, health=health, manifests=manifests) for record in records
@@ -94,10 +93,6 @@ def _collect_link_names(env: ContainersEnv) -> dict[str, list[str]]:
                 names = by_id.setdefault(env.store.resolve(target).id, [])
                 names.append(f"/{owner.name}/{alias}")
     return by_id
-
-
-def _created_ns(record: ContainerRecord) -> int:
-    return record.created_ns
 
 
 def _build_row(
@@ -131,13 +126,13 @@ def _select_records(
     since = max(
         (env.store.resolve(ref).created_ns for ref in filters.get("since", ())), default=None
     )
-    resolved = ResolvedFilters(images=_resolve_ancestors(env, filters.get("ancestor", ())))
+    ancestor_ids = _resolve_ancestors(env, filters.get("ancestor", ()))
     return [
         record
         for record in records
         if (before is None or record.created_ns < before)
         and (since is None or record.created_ns > since)
-        and matches(build_filter_attributes(env, record), filters, resolved)
+        and matches(build_filter_attributes(env, record), filters, ancestor_ids)
     ]
 
 
@@ -145,10 +140,8 @@ def _resolve_ancestors(env: ContainersEnv, refs: Iterable[str]) -> set[str]:
     image_ids: set[str] = set()
     for ref in refs:
         image_ids.update(_find_image_ids(env, _normalize_image_ref(ref)))
-        try:
+        with suppress(SkepError):  # an unknown image matches no container
             image_ids.add(env.images.store.resolve(ref).id)
-        except SkepError:
-            continue  # an unknown image matches no container
     return image_ids
 
 

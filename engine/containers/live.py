@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 OpenStream = Callable[[], Awaitable[MonitorStream]]
 
 
-# Exit codes and logs of short-lived containers that AutoRemove has just removed.
+# How long to keep the exit code and the log of a short-lived container after AutoRemove.
 #
 # Docker SDKs start a container and only then request logs, inspect and wait. With `--rm`, a
 # container that exits quickly is removed before these requests arrive, so its data is kept for a
@@ -35,7 +35,7 @@ _MAX_ENTRIES = 256
 
 @dataclass(slots=True)
 class RecentExit:
-    """A removed container. `log` keeps its deleted log open for the first reader.
+    """A recently auto-removed container. `log` keeps its deleted log open for the first reader.
 
     `expects_inspect` is set after a client requests the log, because the client then inspects the
     container to learn the log's format. Other inspect requests get 404, since clients poll
@@ -162,6 +162,12 @@ class LiveContainer:
     launching: asyncio.Future[None] | None = None
     commit_started_s: float | None = None
 
+    def cancel_restart_task(self) -> None:
+        """Cancel the pending start under a restart policy, if there is one."""
+        if self.restart_task is not None:
+            self.restart_task.cancel()
+            self.restart_task = None
+
     @contextmanager
     def mark_launching(self) -> Iterator[None]:
         """Set `launching` to a future that completes when the `with` block exits."""
@@ -237,11 +243,11 @@ class LiveContainers:
         self._by_id.pop(container_id, None)
         self.summaries.pop(container_id, None)
 
-    def find_exec(self, exec_id: str) -> tuple[str, Any] | None:
-        """Return (container id, instance) of an exec, None if there is none."""
-        for container_id, live in self._by_id.items():
+    def find_exec(self, exec_id: str) -> Any:
+        """Return the `ExecInstance` with this id, or None."""
+        for live in self._by_id.values():
             if exec_id in live.execs:
-                return container_id, live.execs[exec_id]
+                return live.execs[exec_id]
         return None
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
@@ -270,7 +276,5 @@ class LiveContainers:
 async def _log_failure(work: Coroutine[Any, Any, None], name: str) -> None:
     try:
         await work
-    except asyncio.CancelledError:
-        raise
     except Exception:  # noqa: BLE001, RUF100  (one container's failure must not affect others)
         log.exception("container.task_failed", task=name)

@@ -195,9 +195,8 @@ class LogForwarder:
         try:
             await self._resume(cursor)
             await self._send_all(cursor)
-            while (
-                self._expects_more_output
-            ):  # the container restarted while the destination was being released
+            # Repeat if the container restarted while the destination was being released.
+            while self._expects_more_output:
                 await self._send_all(cursor)
         finally:
             cursor.close()

@@ -1,4 +1,4 @@
-"""Connect containers to log driver plugins. Only containers with such a driver load this module."""
+"""Connect containers to log driver plugins."""
 
 from __future__ import annotations
 

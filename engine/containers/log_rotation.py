@@ -95,10 +95,6 @@ async def _wait_for_limit(env: ContainersEnv, path: Path, rotation: Rotation) ->
 async def _reopen(env: ContainersEnv, path: Path, monitored: MonitoredProcess) -> None:
     """Make the monitor open a new log file; this may be slow on a busy host."""
     env.monitor.reopen_log(monitored.directory)
-    await _wait_until_reopened(env, path)
-
-
-async def _wait_until_reopened(env: ContainersEnv, path: Path) -> None:
     for _ in range(_MAX_REOPEN_POLLS):
         if not await env.log_rotator.is_reopen_pending(path):
             return

@@ -44,9 +44,8 @@ async def logs(
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     await check_readable(env, record)
     # Clients inspect the container next, to learn whether the log is multiplexed.
-    (
-        env.live.recent_exits.find(record.id) or env.live.get_or_create(record.id)
-    ).expects_inspect = True
+    state = env.live.recent_exits.find(record.id) or env.live.get_or_create(record.id)
+    state.expects_inspect = True
     if details:
         query = replace(query, details=build_details_prefix(env, record))
     return await open_log(env, record, replace(query, raw=record.config.Tty), follow=follow)
@@ -108,9 +107,8 @@ async def _stream_log(
     if not record.log_path:
         return
     current = env.store.find(record.id)
-    exited = (
-        env.live.get_or_create(record.id).exited if current else ValueNotifier[int]()
-    ).subscribe()
+    notifier = env.live.get_or_create(record.id).exited if current else ValueNotifier[int]()
+    exited = notifier.subscribe()
     output_ended = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
         output_ended.set()

@@ -1,4 +1,4 @@
-"""Keep a running container's record and /etc files consistent with its sandbox's networks.
+"""Keep a running container's record and /etc files consistent with its network sandbox.
 
 The daemon may be killed between any two steps. The container's record is authoritative: at startup,
 `remove_unrecorded_endpoints` removes every other endpoint from the sandbox. A connect is therefore

@@ -100,7 +100,7 @@ async def build_record(
         log_path="" if host_config.LogConfig.Type == "none" else str(log_path),
         runtime=host_config.Runtime,
     )
-    render_tag(env, record)
+    render_tag(env, record)  # rejects an invalid tag template
     if env.apparmor is not None:
         warnings += await env.apparmor.list_warnings()
     if env.selinux is not None:

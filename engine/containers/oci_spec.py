@@ -34,7 +34,7 @@ from skep.api.types.containers import HostConfig
 log = structlog.get_logger(__name__)
 
 _SHARED_PROPAGATIONS = frozenset({"shared", "rshared"})
-_RECURSIVE_READ_ONLY_SINCE = (5, 12)
+_RECURSIVE_READ_ONLY_MIN_KERNEL = (5, 12)
 _SLAVE_PROPAGATIONS = frozenset({"slave", "rslave"})
 
 
@@ -108,11 +108,7 @@ async def gather_spec_input(
     mounts: list[SpecMount],
 ) -> SpecInput:
     """Return all inputs of a container's spec. Errors: InvalidArgument, Conflict."""
-    host_config, settings, features = (
-        record.host_config,
-        env.settings.current,
-        env.kernel.features(),
-    )
+    host_config, settings = record.host_config, env.settings.current
     return SpecInput(
         container_id=record.id,
         config=with_link_environment(env, record),
@@ -121,8 +117,8 @@ async def gather_spec_input(
         args=record.args,
         rootfs=str(mounted.root),
         user=mounted.user,
-        hostname=_resolve_hostname(env, record),
-        features=features,
+        hostname=record.config.Hostname or find_network_owner(env, record).config.Hostname,
+        features=env.kernel.features(),
         namespaces=_resolve_namespaces(env, record, sandbox),
         cgroups_path=resolve_cgroups_path(env, host_config, record.id),
         own_network=joined_container(host_config.NetworkMode) is None and sandbox is not None,
@@ -145,10 +141,6 @@ async def gather_spec_input(
         process_label=record.process_label if env.selinux else "",
         mount_label=get_mount_label(env, record),
     )
-
-
-def _resolve_hostname(env: ContainersEnv, record: ContainerRecord) -> str:
-    return record.config.Hostname or find_network_owner(env, record).config.Hostname
 
 
 def _resolve_namespaces(
@@ -211,7 +203,7 @@ async def _build_spec_mounts(env: ContainersEnv, record: ContainerRecord) -> lis
     for mount in record.mounts:
         if mount.kind == "bind" and mount.propagation in _SHARED_PROPAGATIONS | _SLAVE_PROPAGATIONS:
             await _check_propagation(env, mount)
-    has_recursive_ro = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_SINCE
+    has_recursive_ro = env.kernel.features().kernel >= _RECURSIVE_READ_ONLY_MIN_KERNEL
     return [
         _build_spec_mount(mount, sources, has_recursive_ro=has_recursive_ro)
         for mount in record.mounts

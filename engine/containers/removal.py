@@ -7,6 +7,7 @@ The record is deleted last. A crash at any point therefore leaves a record with 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -74,8 +75,6 @@ async def _release_volumes(env: ContainersEnv, record: ContainerRecord, *, remov
         await unmount_volume(env.volumes, mount.volume, record.id)
         release(env.volumes, mount.volume, record.id)
         if remove and mount.anonymous:
-            try:
+            # Keep the volume if another container uses it through --volumes-from.
+            with suppress(SkepError):
                 await remove_volume(env.volumes, mount.volume, force=True)
-            except SkepError:
-                # Another container uses it through --volumes-from: keep it.
-                continue

@@ -6,7 +6,7 @@ import asyncio
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.exec_instance import ExecInstance, get_instance
+from engine.containers.exec_instance import get_instance
 from engine.core.containers.container_state import NotRunning
 from engine.core.containers.exec_state import ExecPhase
 from skep.api.errors import Conflict, Expired, InvalidArgument
@@ -48,17 +48,13 @@ async def exec_resize(env: ContainersEnv, exec_id: str, height: int, width: int)
     check_size(height, width)
     instance = get_instance(env, exec_id)
     if not instance.started.is_set():
-        await _wait_until_started(instance)
+        try:
+            async with asyncio.timeout(_START_TIMEOUT_S):
+                await instance.started.wait()
+        except TimeoutError as error:
+            raise Expired("timeout waiting for exec session ready") from error
         instance = get_instance(env, exec_id)
     if instance.state.phase is not ExecPhase.RUNNING or instance.directory is None:
         raise Conflict(f"cannot resize a stopped exec instance: {exec_id}")
     if instance.request.Tty:
         await asyncio.to_thread(env.monitor.resize, instance.directory, height, width)
-
-
-async def _wait_until_started(instance: ExecInstance) -> None:
-    try:
-        async with asyncio.timeout(_START_TIMEOUT_S):
-            await instance.started.wait()
-    except TimeoutError as error:
-        raise Expired("timeout waiting for exec session ready") from error

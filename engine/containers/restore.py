@@ -20,7 +20,7 @@ from engine.containers.network_changes import remove_unrecorded_endpoints
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove, delete_files
 from engine.containers.start import start
-from engine.containers.stop import stop
+from engine.containers.stop import get_stop_timeout_s, stop
 from engine.containers.supervise import (
     handle_exit,
     schedule_restart,
@@ -119,12 +119,7 @@ def _backfill_owners(env: ContainersEnv) -> None:
 
 async def _stop_for_shutdown(env: ContainersEnv, record: ContainerRecord, timeout_s: int) -> None:
     try:
-        container_timeout_s = record.config.StopTimeout
-        await stop(
-            env,
-            record.id,
-            timeout_s=container_timeout_s if isinstance(container_timeout_s, int) else timeout_s,
-        )
+        await stop(env, record.id, timeout_s=get_stop_timeout_s(record, default_s=timeout_s))
         current = env.store.find(record.id)
         if current is not None:
             # This is not a stop by the user, so the restart policy applies at the next startup.
@@ -291,8 +286,7 @@ async def _retry_start_now(
     async with live.lock:
         if live.restart_task is None:
             return
-        live.restart_task.cancel()
-        live.restart_task = None
+        live.cancel_restart_task()
     await _start(env, container_id, semaphore)
 
 

@@ -1,4 +1,4 @@
-"""Give operations access to a container's rootfs, whether the container is running or not."""
+"""Access a container's rootfs for `docker cp`, `export` and `commit`, mounting it if necessary."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         container_id=record.id,
         container_name=record.name,
         hostname=record.config.Hostname,
-        endpoints=await _resolve_confined(env, record, endpoints)
+        endpoints=await confinement.resolve_networks(env, record, endpoints)
         if record.is_confined
         else endpoints,
         port_bindings=record.host_config.PortBindings or {},
@@ -67,17 +67,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
     skipped_endpoints = {
         name: EndpointSettings() for name in record.requested_endpoints if name not in endpoints
     }
-    return (
-        replace(sandbox, endpoints={**skipped_endpoints, **sandbox.endpoints})
-        if skipped_endpoints
-        else sandbox
-    )
-
-
-async def _resolve_confined(
-    env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
-) -> Mapping[str, EndpointSettings]:
-    return await confinement.resolve_networks(env, record, endpoints)
+    return replace(sandbox, endpoints={**skipped_endpoints, **sandbox.endpoints})
 
 
 def _select_endpoints(

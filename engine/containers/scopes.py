@@ -1,4 +1,4 @@
-"""The node's view of the scopes in the cluster's access policy."""
+"""The node's cached index of access scopes: the isolated groups of stacks in the access policy."""
 
 from __future__ import annotations
 
@@ -14,11 +14,9 @@ class PolicySource(Protocol):
 
     def get_policy(self) -> AccessPolicy | None:
         """Return the policy, or None. The same object is returned until the policy changes."""
-        ...
 
     def may_run(self, scope: str) -> bool:
         """Return whether a scope may have containers and builds on this node."""
-        ...
 
 
 class NodeScopes:

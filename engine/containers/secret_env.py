@@ -1,4 +1,4 @@
-"""Read a container's secret variables, which are passed only to its processes.
+"""Read the environment variables that a container gets from secrets; only its processes see them.
 
 The record stores only the paths of the in-memory files that hold the values. Each start, exec and
 health check reads these files again, so a restarted daemon needs no other state.
@@ -33,12 +33,14 @@ async def read_secret_env(env: ContainersEnv, record: ContainerRecord) -> list[s
             "the container's task has ended, so its secrets are deleted: the service starts new "
             "tasks itself, and `docker service update --force` replaces those that run"
         ) from error
-    files = {path: parse_env_secret(contents[path]) for path in {*record.secret_env_files.values()}}
+    env_files = {
+        path: parse_env_secret(contents[path]) for path in {*record.secret_env_files.values()}
+    }
     return [
         *(
-            f"{n}={files[path][n]}"
-            for n, path in record.secret_env_files.items()
-            if n in files[path]
+            f"{name}={env_files[path][name]}"
+            for name, path in record.secret_env_files.items()
+            if name in env_files[path]
         ),
         *(_format_variable(name, contents[path]) for name, path in record.secret_env.items()),
     ]

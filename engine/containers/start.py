@@ -31,7 +31,9 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
         record = env.store.get(record.id)
         # Raises if the container cannot be started in its current status.
         next_status(record.state.status, LifecycleEvent.START, record.id)
-        _reset_restart_state(env, record.id)
+        live.cancel_restart_task()
+        live.stop_requested = False
+        live.failures = live.restart_attempts = 0
         try:
             async with prepare_delivery(env, record) if needs_log_server else nullcontext():
                 await launch(env, record, supervise)
@@ -40,16 +42,6 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
             if record.host_config.AutoRemove and live.monitored is None:
                 await run_to_completion(auto_remove(env, env.store.get(record.id)))
             raise
-
-
-def _reset_restart_state(env: ContainersEnv, container_id: str) -> None:
-    live = env.live.get_or_create(container_id)
-    if live.restart_task is not None:
-        live.restart_task.cancel()
-        live.restart_task = None
-    live.stop_requested = False
-    live.failures = 0
-    live.restart_attempts = 0
 
 
 async def restart(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from enum import Enum, auto
 
 from msgspec import Struct
@@ -40,6 +40,13 @@ class StreamConfig(Struct, frozen=True, kw_only=True):
     def includes(self, stream_id: int) -> bool:
         """Return whether output of this stream goes to the client."""
         return self.stdout if stream_id == Stream.STDOUT else self.stderr
+
+
+class StdioSession(Struct, frozen=True):
+    """An accepted attach or exec request; `serve` runs until the output or the connection ends."""
+
+    tty: bool
+    serve: Callable[[Duplex], Awaitable[None]]
 
 
 async def read_output(stream: MonitorStream, config: StreamConfig) -> AsyncGenerator[bytes, None]:

@@ -49,14 +49,14 @@ async def stop(
     """
     record = env.store.resolve(ref)
     signal_number = get_stop_signal(record) if not signal else parse_signal(signal)
+    live = env.live.get_or_create(record.id)
     if not record.state.is_running:
         # Prevent a start that the restart policy may have scheduled.
-        env.live.get_or_create(record.id).stop_requested = True
+        live.stop_requested = True
         raise AlreadyStopped(record.id)
-    live = env.live.get_or_create(record.id)
-    await terminate(
-        env, record, signal_number, _stop_timeout_s(env, record) if timeout_s is None else timeout_s
-    )
+    if timeout_s is None:
+        timeout_s = get_stop_timeout_s(record, env.settings.current.default_stop_timeout_s)
+    await terminate(env, record, signal_number, timeout_s)
     publish_event(env, record, "stop")
     await env.networks.drivers.wait_for_release(record.id, live.teardown)
 
@@ -125,9 +125,7 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
         record = env.store.find(container_id)
         if record is None or record.state.status is not Status.RESTARTING:
             return record is None or not record.state.is_running
-        if live.restart_task is not None:
-            live.restart_task.cancel()
-            live.restart_task = None
+        live.cancel_restart_task()
         state = apply_event(record.state, LifecycleEvent.GIVE_UP, record.id)
         await env.store.put(replace(record, state=state, stopped_by_user=True))
     live.exited.notify(state.exit_code)
@@ -139,13 +137,9 @@ def get_stop_signal(record: ContainerRecord) -> int:
     return parse_signal(record.config.StopSignal) if record.config.StopSignal else TERM
 
 
-def _stop_timeout_s(env: ContainersEnv, record: ContainerRecord) -> int:
-    container_timeout_s = record.config.StopTimeout
-    return (
-        container_timeout_s
-        if isinstance(container_timeout_s, int)
-        else env.settings.current.default_stop_timeout_s
-    )
+def get_stop_timeout_s(record: ContainerRecord, default_s: int) -> int:
+    """Return the container's `StopTimeout`, or `default_s` if it has none."""
+    return record.config.StopTimeout if isinstance(record.config.StopTimeout, int) else default_s
 
 
 async def _completes_within(future: asyncio.Future[int], timeout_s: float | None) -> bool:
@@ -188,7 +182,7 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
     exited = live.exited.subscribe()
     try:
         await send_signal(env, record.id, signal_number)
-        if signal_number == KILL and not (await asyncio.wait({exited}, timeout=_KILL_TIMEOUT_S))[0]:
+        if signal_number == KILL and not await _completes_within(exited, _KILL_TIMEOUT_S):
             raise KillFailed(ref)
     finally:
         exited.cancel()

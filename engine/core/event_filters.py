@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 
 from skep.api.filters import has_labels
 from skep.api.types.events import EventMessage
@@ -32,31 +33,17 @@ def compile_filters(filters: EventFilters) -> Callable[[EventMessage], bool]:
     selects the events of that image's containers. Unknown keys are ignored.
     Source:  Engine API 1.56, GET /events.
     """
-    predicates: list[Callable[[EventMessage], bool]] = []
-    for key, values in filters.items():
-        if not values:
-            continue
-        predicate = _PREDICATES.get(key)
-        if predicate is not None:
-            predicates.append(_bind_values(predicate, values))
-        elif key in _OBJECT_FILTER_KEYS:
-            predicates.append(_create_object_predicate(key, values))
-    return lambda message: all(predicate(message) for predicate in predicates)
+    checks = [
+        (_PREDICATES[key], values)
+        for key, values in filters.items()
+        if values and key in _PREDICATES
+    ]
+    return lambda message: all(predicate(message, values) for predicate, values in checks)
 
 
-def _bind_values(
-    predicate: Callable[[EventMessage, Collection[str]], bool], values: Collection[str]
-) -> Callable[[EventMessage], bool]:
-    return lambda message: predicate(message, values)
-
-
-def _create_object_predicate(kind: str, values: Collection[str]) -> Callable[[EventMessage], bool]:
-    return lambda message: message.Type == kind and _matches_name(message, values)
-
-
-def _matches_name(message: EventMessage, values: Collection[str]) -> bool:
+def _matches_object(kind: str, message: EventMessage, values: Collection[str]) -> bool:
     name = message.Actor.Attributes.get("name", "")
-    return any(
+    return message.Type == kind and any(
         value and (message.Actor.ID.startswith(value) or name.startswith(value)) for value in values
     )
 
@@ -67,14 +54,6 @@ def _matches_event(message: EventMessage, values: Collection[str]) -> bool:
     return any(
         message.Action.startswith(f"{value}:") for value in values if value in _ACTIONS_WITH_DETAIL
     )
-
-
-def _matches_type(message: EventMessage, values: Collection[str]) -> bool:
-    return message.Type in values
-
-
-def _matches_scope(message: EventMessage, values: Collection[str]) -> bool:
-    return message.scope in values
 
 
 def _matches_image(message: EventMessage, values: Collection[str]) -> bool:
@@ -91,8 +70,9 @@ def _without_tag(name: str) -> str:
 
 _PREDICATES: Mapping[str, Callable[[EventMessage, Collection[str]], bool]] = {
     "event": _matches_event,
-    "type": _matches_type,
-    "scope": _matches_scope,
+    "type": lambda message, values: message.Type in values,
+    "scope": lambda message, values: message.scope in values,
     "image": _matches_image,
     "label": lambda message, values: has_labels(message.Actor.Attributes, values),
+    **{kind: partial(_matches_object, kind) for kind in _OBJECT_FILTER_KEYS},
 }

@@ -6,7 +6,6 @@ Source: Engine API 1.56, GET /containers/json and POST /containers/prune.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
 
 from msgspec import Struct
 
@@ -47,13 +46,6 @@ class FilterAttributes(Struct, frozen=True, kw_only=True):
     is_task: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class ResolvedFilters:
-    """Filter values that refer to other objects, resolved in advance: the `ancestor` image ids."""
-
-    images: Collection[str] = field(default=())
-
-
 def check_list_filters(filters: ContainerFilters) -> None:
     """Validate the filters of GET /containers/json. Errors: InvalidFilter, InvalidArgument."""
     if not filters:
@@ -89,12 +81,12 @@ def includes_stopped(filters: ContainerFilters) -> bool:
 
 
 def matches(
-    container: FilterAttributes, filters: ContainerFilters, resolved: ResolvedFilters
+    container: FilterAttributes, filters: ContainerFilters, ancestor_ids: Collection[str] = ()
 ) -> bool:
     """Return whether a container matches all filters; values are ORed, but labels are ANDed.
 
     As in Docker, `expose` and `publish` count as one key. The caller compares `before` and `since`,
-    because it has the creation times.
+    because it has the creation times, and resolves the `ancestor` values to `ancestor_ids`.
     """
     exposed, published = filters.get("expose", ()), filters.get("publish", ())
     if (exposed or published) and not (
@@ -102,7 +94,7 @@ def matches(
     ):
         return False
     return all(
-        _PREDICATES[key](container, values, resolved)
+        _PREDICATES[key](container, ancestor_ids if key == "ancestor" else values)
         for key, values in filters.items()
         if values and key in _PREDICATES
     )
@@ -164,22 +156,22 @@ def _has_port(ports: Collection[str], filters: Collection[str]) -> bool:
     return False
 
 
-_Predicate = Callable[[FilterAttributes, Collection[str], ResolvedFilters], bool]
+_Predicate = Callable[[FilterAttributes, Collection[str]], bool]
 _PREDICATES: Mapping[str, _Predicate] = {
-    "id": lambda container, values, _: _matches_id(container.id, values),
-    "name": lambda container, values, _: _matches_name(container, values),
-    "status": lambda container, values, _: container.status in values,
-    "exited": lambda container, values, _: (
+    "id": lambda container, values: _matches_id(container.id, values),
+    "name": _matches_name,
+    "status": lambda container, values: container.status in values,
+    "exited": lambda container, values: (
         container.status in {Status.EXITED, Status.DEAD}
         and container.exit_code in {int(text) for text in values}
     ),
-    "health": lambda container, values, _: container.health in values,
-    "label": lambda container, values, _: has_labels(container.labels, values),
-    "ancestor": lambda container, _, resolved: bool(set(container.images) & set(resolved.images)),
-    "network": lambda container, values, _: (
+    "health": lambda container, values: container.health in values,
+    "label": lambda container, values: has_labels(container.labels, values),
+    "ancestor": lambda container, values: bool(set(container.images) & set(values)),
+    "network": lambda container, values: (
         bool(set(container.networks) & set(values)) or _has_prefix(container.network_ids, values)
     ),
-    "volume": lambda container, values, _: bool(set(container.volumes) & set(values)),
+    "volume": lambda container, values: bool(set(container.volumes) & set(values)),
     "isolation": lambda *_: True,
-    "is-task": lambda container, values, _: container.is_task == _parse_is_task(values),
+    "is-task": lambda container, values: container.is_task == _parse_is_task(values),
 }

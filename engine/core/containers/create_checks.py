@@ -39,7 +39,10 @@ def check(config: ContainerConfig, host_config: HostConfig) -> None:
     restart.check(host_config.RestartPolicy, auto_remove=host_config.AutoRemove)
     _check_network(config, host_config)
     _check_namespaces(config, host_config)
-    _check_unsupported(host_config)
+    if host_config.StorageOpt:
+        raise InvalidArgument(
+            "--storage-opt is supported only for overlay over xfs with 'pquota' mount option"
+        )
     _check_links(host_config)
     if "" in (host_config.Annotations or {}):
         raise InvalidArgument(
@@ -77,13 +80,6 @@ def check_userns_remap(host_config: HostConfig) -> None:
     if host_config.PidMode == "host":
         raise InvalidArgument(
             "cannot share the host PID namespace when user namespaces are enabled"
-        )
-
-
-def _check_unsupported(host_config: HostConfig) -> None:
-    if host_config.StorageOpt:
-        raise InvalidArgument(
-            "--storage-opt is supported only for overlay over xfs with 'pquota' mount option"
         )
 
 

@@ -15,6 +15,7 @@ from skep.api.types.containers import ContainerCreateRequest, HostConfig, Mount
 from skep.api.types.networks import PortBinding
 from skep.api.versions import Version, format_version
 
+# The API version that introduced each behaviour.
 PLATFORM_SINCE = (1, 41)
 RECURSIVE_READ_ONLY_SINCE = (1, 44)
 _PRIVATE_IPC_SINCE = (1, 40)

@@ -5,18 +5,14 @@ Source: Engine API, `detachKeys`: single characters, or `ctrl-` with one of a-z 
 
 from __future__ import annotations
 
+from string import ascii_lowercase
+
 from skep.api.errors import InvalidArgument
 
 DEFAULT_DETACH_KEYS = "ctrl-p,ctrl-q"
 
-_CONTROL_KEYS = {f"ctrl-{chr(ord('a') + code - 1)}": code for code in range(1, 27)} | {
-    "ctrl-@": 0,
-    "ctrl-[": 27,
-    "ctrl-\\": 28,
-    "ctrl-]": 29,
-    "ctrl-^": 30,
-    "ctrl-_": 31,
-}
+# The ASCII control codes 0 to 31.
+_CONTROL_KEYS = {f"ctrl-{key}": code for code, key in enumerate(f"@{ascii_lowercase}[\\]^_")}
 
 
 def parse_detach_keys(text: str) -> bytes:

@@ -67,11 +67,7 @@ def remove_host_entries(text: str, addresses: Iterable[str]) -> str:
     """Remove the entries for `addresses` from a hosts file; leave other lines unchanged."""
     removed = set(addresses)
     lines = text.splitlines(keepends=True)
-    return "".join(
-        line
-        for line in lines
-        if line.split(maxsplit=1)[:1] not in [[address] for address in removed]
-    )
+    return "".join(line for line in lines if removed.isdisjoint(line.split()[:1]))
 
 
 def parse_extra_host(entry: str) -> tuple[str, str]:
@@ -132,7 +128,7 @@ def build_resolv_conf(
     host_servers, host_search, host_options = _parse_resolv_conf(host_resolv_conf)
     servers = [resolver] if resolver else list(dns) or host_servers
     if not resolver and not dns and not in_host_mode:
-        servers = [server for server in servers if _is_reachable(server)] or list(
+        servers = [server for server in servers if _is_reachable_from_container(server)] or list(
             DEFAULT_NAMESERVERS
         )
     domains = list(search) or host_search
@@ -182,10 +178,5 @@ def _parse_resolv_conf(text: str) -> tuple[list[str], list[str], list[str]]:
     return servers, search, options
 
 
-def _is_reachable(server: str) -> bool:
-    try:
-        address = ip_address(server)
-    except ValueError:
-        return False
-    has_zone = isinstance(address, IPv6Address) and address.scope_id is not None
-    return not (address.is_loopback or has_zone)
+def _is_reachable_from_container(server: str) -> bool:
+    return _is_ip_without_zone(server) and not ip_address(server).is_loopback

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
@@ -32,12 +29,12 @@ def merge(request: ContainerConfig, image: ContainerConfig) -> ContainerConfig:
     return replace(
         request,
         User=request.User or image.User,
-        ExposedPorts=_union(image.ExposedPorts, request.ExposedPorts) or UNSET,
+        ExposedPorts={**(image.ExposedPorts or {}), **(request.ExposedPorts or {})} or UNSET,
         Env=merge_env(request.Env or [], image.Env or []),
         Cmd=command,
         Entrypoint=entrypoint,
         Healthcheck=_merge_health(request.Healthcheck, image.Healthcheck),
-        Volumes=_union(image.Volumes, request.Volumes) or None,
+        Volumes={**(image.Volumes or {}), **(request.Volumes or {})} or None,
         WorkingDir=request.WorkingDir or image.WorkingDir,
         Labels={**(image.Labels or {}), **(request.Labels or {})},
         StopSignal=request.StopSignal or image.StopSignal or UNSET,
@@ -70,12 +67,6 @@ def _merge_command(
     if entrypoint == [""]:
         entrypoint = None
     return entrypoint, command
-
-
-def _union(
-    image: Mapping[str, Any] | UnsetType | None, request: Mapping[str, Any] | UnsetType | None
-) -> dict[str, Any]:
-    return {**(image or {}), **(request or {})}
 
 
 def _merge_health(

@@ -1,4 +1,4 @@
-"""Keep the values of secret variables out of health check results and `docker top`."""
+"""Keep secret environment variables out of health check results and `docker top`."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from skep.api.errors import Forbidden
 _MASK = b"[secret]"
 
 
-def mask_values(output: bytes, variables: Iterable[str], *, is_cut: bool) -> bytes:
+def mask_values(output: bytes, variables: Iterable[str], *, is_truncated: bool) -> bytes:
     """Replace the values of variables (`NAME=VALUE`) in a command's output.
 
-    is_cut: the output was truncated, possibly in the middle of a value.
+    is_truncated: the output was truncated, possibly in the middle of a value.
     """
     values = {variable.partition("=")[2].strip().encode() for variable in variables} - {b""}
     hidden = bytearray(len(output))
@@ -22,7 +22,7 @@ def mask_values(output: bytes, variables: Iterable[str], *, is_cut: bool) -> byt
         while start >= 0:
             hidden[start : start + len(value)] = b"\1" * len(value)
             start = output.find(value, start + len(value))
-        if is_cut and (length := _partial_match_length(output, value)):
+        if is_truncated and (length := _partial_match_length(output, value)):
             hidden[-length:] = b"\1" * length
     parts, position = [], 0
     while (start := hidden.find(1, position)) >= 0:

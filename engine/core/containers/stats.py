@@ -6,7 +6,7 @@ Source:  Engine API 1.56, ContainerStatsResponse. Files map to fields as in Dock
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from msgspec import UNSET, Struct
 
@@ -50,7 +50,9 @@ def parse_sample(
 ) -> Sample:
     """Parse a sample from the contents of cgroup and /proc files; missing values count as 0."""
     parse_cpu, parse_memory, parse_blkio = (
-        (_parse_cpu_v2, _parse_memory_v2, _parse_blkio_v2) if version == 2 else _V1_PARSERS
+        (_parse_cpu_v2, _parse_memory_v2, _parse_blkio_v2)
+        if version == 2
+        else (_parse_cpu_v1, _parse_memory_v1, _parse_blkio_v1)
     )
     system_ns, online_cpus = _parse_host_cpu(cpu_stat)
     usage, throttling = parse_cpu(files)
@@ -108,10 +110,8 @@ def _parse_pids(files: Mapping[str, str], version: int) -> PidsStats:
 
 
 def _parse_cpu_v1(files: Mapping[str, str]) -> tuple[CpuUsage, ThrottlingData]:
-    ticks, cpu_stat = (
-        parse_flat_keyed(files.get("cpuacct.stat", "")),
-        parse_flat_keyed(files.get("cpu.stat", "")),
-    )
+    ticks = parse_flat_keyed(files.get("cpuacct.stat", ""))
+    cpu_stat = parse_flat_keyed(files.get("cpu.stat", ""))
     usage = CpuUsage(
         total_usage=_read_int(files, "cpuacct.usage"),
         percpu_usage=[int(item) for item in files.get("cpuacct.usage_percpu", "").split()],
@@ -208,19 +208,10 @@ def _parse_device(text: str) -> tuple[int, int]:
 
 def parse_flat_keyed(text: str) -> dict[str, int]:
     """Parse a flat-keyed cgroup file, whose lines consist of a name and a number."""
-    return dict(_parse_pairs(text.splitlines()))
-
-
-def _parse_pairs(lines: Iterable[str]) -> Iterable[tuple[str, int]]:
-    for line in lines:
-        name, _, value = line.partition(" ")
-        if value.strip().isdecimal():
-            yield name, int(value)
+    rows = (line.partition(" ") for line in text.splitlines())
+    return {name: int(value) for name, _, value in rows if value.strip().isdecimal()}
 
 
 def _read_int(files: Mapping[str, str], name: str) -> int:
     text = files.get(name, "").strip()
     return int(text) if text.isdecimal() else 0
-
-
-_V1_PARSERS = (_parse_cpu_v1, _parse_memory_v1, _parse_blkio_v1)

@@ -37,7 +37,7 @@ _DEVICE_FIELDS = (
     "BlkioDeviceReadIOps",
     "BlkioDeviceWriteIOps",
 )
-_FIXED_FIELDS = tuple(
+_IMMUTABLE_FIELDS = tuple(
     name
     for name in Resources.__struct_fields__
     if name not in {*_SCALAR_FIELDS, *_DEVICE_FIELDS, "PidsLimit"}
@@ -59,7 +59,7 @@ def list_ignored_changes(host_config: HostConfig, request: ContainerUpdateReques
     """Return a warning for each requested change to a setting that is immutable after create."""
     return [
         f"{name} is ignored: it cannot be changed after the container is created"
-        for name in _FIXED_FIELDS
+        for name in _IMMUTABLE_FIELDS
         if _is_set(request, name) and getattr(request, name) != getattr(host_config, name)
     ]
 

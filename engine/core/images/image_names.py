@@ -1,4 +1,7 @@
-"""Image names: validate new tags, and isolate each access scope's names in a namespace."""
+"""Image names: validate new tags, and isolate each access scope's names in a namespace.
+
+An access scope is a group of stacks that the access policy isolates from other groups.
+"""
 
 from __future__ import annotations
 

@@ -46,10 +46,7 @@ def plan_removal(
     Errors:  Conflict.
     """
     if by_id or requested_reference is None:
-        if is_single_reference(references):
-            _check_conflicts(image_id, references, uses, force=force, reject_multiple_names=False)
-        else:
-            _check_conflicts(image_id, references, uses, force=force, reject_multiple_names=True)
+        _check_conflicts(image_id, references, uses, force=force)
         return RemovalPlan(references, delete=True)
     if not force and uses and is_single_reference(references):
         raise Conflict(
@@ -63,9 +60,8 @@ def plan_removal(
     ):
         untagged += [other for other in remaining if other.name == requested_reference.name]
         remaining = [other for other in remaining if other.name != requested_reference.name]
-    if remaining or any(use.running for use in uses) or (uses and not force):
-        return RemovalPlan(untagged, delete=False)
-    return RemovalPlan(untagged, delete=True)
+    is_in_use = any(use.running or not force for use in uses)
+    return RemovalPlan(untagged, delete=not (remaining or is_in_use))
 
 
 def is_single_reference(references: Sequence[Reference]) -> bool:
@@ -83,12 +79,7 @@ def is_single_reference(references: Sequence[Reference]) -> bool:
 
 
 def _check_conflicts(
-    image_id: str,
-    references: Sequence[Reference],
-    uses: Sequence[ContainerUse],
-    *,
-    force: bool,
-    reject_multiple_names: bool,
+    image_id: str, references: Sequence[Reference], uses: Sequence[ContainerUse], *, force: bool
 ) -> None:
     running_use = next((use for use in uses if use.running), None)
     if running_use is not None:
@@ -99,7 +90,7 @@ def _check_conflicts(
         )
     if force:
         return
-    if reject_multiple_names and len(references) > 1:
+    if len(references) > 1 and not is_single_reference(references):
         raise _conflict_error(
             image_id, "must be forced", "image is referenced in multiple repositories"
         )

@@ -80,14 +80,8 @@ class LogRenderer:
     def __init__(self, query: LogQuery) -> None:
         self.finished = False
         self._query = query
-        self._streams = {
-            stream
-            for stream, is_selected in (
-                (Stream.STDOUT, query.stdout),
-                (Stream.STDERR, query.stderr),
-            )
-            if is_selected
-        }
+        selection = {Stream.STDOUT: query.stdout, Stream.STDERR: query.stderr}
+        self._streams = {stream for stream, is_selected in selection.items() if is_selected}
         self._since = format_utc(query.since_ns).encode() if query.since_ns else b""
         self._until = format_utc(query.until_ns).encode() if query.until_ns else b""
         self._skip = query.skip
@@ -150,11 +144,9 @@ class LogRenderer:
             if not record.startswith(last_timestamp):
                 break
             count += 1
-        is_same_timestamp = count == len(records) and last_timestamp == self._last_timestamp
-        self._last_timestamp, self._last_timestamp_count = (
-            last_timestamp,
-            count + (self._last_timestamp_count if is_same_timestamp else 0),
-        )
+        if count == len(records) and last_timestamp == self._last_timestamp:
+            count += self._last_timestamp_count
+        self._last_timestamp, self._last_timestamp_count = last_timestamp, count
 
     def _select_fast_path(self) -> Callable[[list[bytes]], bytes | None] | None:
         query = self._query
@@ -221,10 +213,8 @@ class LogRenderer:
                 stream = _PARTIAL_KINDS.get(kind)
             if stream is None:
                 continue
-            is_continuation, self._in_partial_line[stream] = (
-                self._in_partial_line[stream],
-                not is_full,
-            )
+            is_continuation = self._in_partial_line[stream]
+            self._in_partial_line[stream] = not is_full
             if self._skip and self._is_skipped(record):
                 continue
             if stream not in self._streams:

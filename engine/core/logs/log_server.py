@@ -1,4 +1,4 @@
-"""Addresses of log servers."""
+"""Parse and represent the server addresses of remote log drivers, such as `syslog-address`."""
 
 from __future__ import annotations
 

@@ -47,12 +47,7 @@ def _iter_records_reversed(
         position = len(block)
         while position > first_record_start:
             record_start = max(block.rfind(b"\n", 0, position - 1) + 1, first_record_start)
-            yield (
-                start + record_start,
-                block[record_start + _FLAG_OFFSET : record_start + _FLAG_OFFSET + 1] == b"P",
-            )
+            yield start + record_start, block.startswith(b"P", record_start + _FLAG_OFFSET)
             position = record_start
-        end, carry = (
-            start,
-            block[:first_record_start] if first_record_start else block if start else b"",
-        )
+        # The block's first record may start in the preceding block.
+        end, carry = start, block[:first_record_start] if first_record_start else block

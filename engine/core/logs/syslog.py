@@ -1,4 +1,4 @@
-"""The log driver `syslog`.
+"""The `syslog` log driver: validate its options, and encode lines as syslog messages.
 
 Source:  Docker's options and formats; RFC 3164, 5424, 5425.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 
 from engine.core.logs.line_reader import LogLine
 from engine.core.logs.log_server import LogServer, TlsOptions, parse_address
@@ -99,17 +100,8 @@ def _format_rfc3164(source: LogSource, timestamp: bytes, priority: int) -> str:
     return f"<{priority}>{_format_short_time(timestamp)} {source.host} {source.tag}[{source.pid}]: "
 
 
-def _format_rfc5424(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return _format_rfc5424_header(source, timestamp[_UP_TO_SECONDS], timestamp[_ZONE], priority)
-
-
-def _format_rfc5424_micro(source: LogSource, timestamp: bytes, priority: int) -> str:
-    return _format_rfc5424_header(
-        source, timestamp[_UP_TO_MICROSECONDS], timestamp[_ZONE], priority
-    )
-
-
-def _format_rfc5424_header(source: LogSource, time: bytes, zone: bytes, priority: int) -> str:
+def _format_rfc5424(precision: slice, source: LogSource, timestamp: bytes, priority: int) -> str:
+    time, zone = timestamp[precision], timestamp[_ZONE]
     time_text = time.decode() + ("Z" if zone == b"+00:00" else zone.decode())
     tag = source.tag
     return f"<{priority}>1 {time_text} {source.host} {tag} {source.pid} {tag} - "
@@ -124,8 +116,8 @@ def _format_short_time(timestamp: bytes) -> str:
 _HEADER_FORMATS: Mapping[str, _HeaderFormat] = {
     "": _format_unix,
     "rfc3164": _format_rfc3164,
-    "rfc5424": _format_rfc5424,
-    "rfc5424micro": _format_rfc5424_micro,
+    "rfc5424": partial(_format_rfc5424, _UP_TO_SECONDS),
+    "rfc5424micro": partial(_format_rfc5424, _UP_TO_MICROSECONDS),
 }
 
 

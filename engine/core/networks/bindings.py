@@ -122,9 +122,7 @@ def parse_port_requests(
             )
     if publish_all:
         bound_ports = {(request.port, request.protocol) for request in requests}
-        exposed_ports = {parse_port(port) for port in exposed} | {
-            parse_port(key) for key in bindings
-        }
+        exposed_ports = {parse_port(port) for port in (*exposed, *bindings)}
         requests += [PortRequest(*pair) for pair in exposed_ports - bound_ports]
     return sorted(
         requests,
@@ -182,12 +180,9 @@ def _parse_host_ip(text: str) -> str:
 
 
 def _parse_port_number(text: str, spec: str, *, minimum: int) -> int:
-    if not (text.isascii() and text.isdigit()) or len(text) > 5:
+    if not (text.isascii() and text.isdigit() and len(text) <= 5 and minimum <= int(text) <= 65535):
         raise InvalidArgument(f"invalid port specification: {spec!r}")
-    number = int(text)
-    if not minimum <= number <= 65535:
-        raise InvalidArgument(f"invalid port specification: {spec!r}")
-    return number
+    return int(text)
 
 
 def _ip_version(address: str) -> int:

@@ -135,14 +135,9 @@ class DnsDirectory:
         """Search the networks in order, and return the entries of the first match for a name."""
         for network_id, network_name in view.networks:
             name = view.links.get((network_id, query), query)
-            host, _, suffix = name.rpartition(".")
             names = self._names.get(network_id, {})
-            entries = names.get(name)
-            if not entries and host and suffix == network_name.lower():
-                entries = names.get(host)
-            if not entries and host and name.endswith(f".{network_name.lower()}"):
-                entries = names.get(name[: -len(network_name) - 1])
-            if entries:
+            unqualified = name.removesuffix(f".{network_name.lower()}") or name
+            if entries := names.get(name) or names.get(unqualified):
                 return list(entries.values())
         return []
 
@@ -228,7 +223,7 @@ def _iter_addresses(entry: DnsEntry) -> Iterable[str]:
     return (address for address in (entry.ipv4, entry.ipv6) if address)
 
 
-# Cache the embedded DNS server's responses, since containers repeat the same few queries.
+# The size of `AnswerCache`. It can be small, since containers repeat the same few queries.
 
 MAX_ENTRIES = 256
 

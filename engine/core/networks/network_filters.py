@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 
 from skep.api.filters import Filters, has_labels
 from skep.api.name_patterns import matches_any
@@ -13,20 +13,15 @@ KEYS = frozenset({"dangling", "driver", "id", "label", "name", "scope", "type"})
 
 def matches(network: Network, filters: Filters) -> bool:
     """Return whether a network matches the driver, id, name, scope and label filters."""
+    drivers, scopes = filters.get("driver", ()), filters.get("scope", ())
     return (
-        _any_or_empty(network.Driver == driver for driver in filters.get("driver", ()))
+        (not drivers or network.Driver in drivers)
         and _matches_patterns(network.Id, filters.get("id", ()))
         and _matches_patterns(network.Name, filters.get("name", ()))
-        and _any_or_empty(network.Scope == scope for scope in filters.get("scope", ()))
+        and (not scopes or network.Scope in scopes)
         and has_labels(network.Labels, filters.get("label", ()))
     )
 
 
 def _matches_patterns(text: str, patterns: Collection[str]) -> bool:
     return not patterns or matches_any(text, patterns)
-
-
-def _any_or_empty(results: Iterable[bool]) -> bool:
-    """Return whether `results` is empty or contains a true value."""
-    outcomes = list(results)
-    return not outcomes or any(outcomes)

@@ -6,7 +6,6 @@ import pytest
 
 from engine.core.containers.container_filters import (
     FilterAttributes,
-    ResolvedFilters,
     check_list_filters,
     check_prune_filters,
     matches,
@@ -47,13 +46,13 @@ WEB = FilterAttributes(
 )  # fmt: skip
 def test_each_filter_matches_its_attribute(key: str, values: list[str], fits: bool) -> None:
     """Any value of a key may match, but all labels must."""
-    assert fits == matches(WEB, {key: values}, ResolvedFilters())
+    assert fits == matches(WEB, {key: values})
 
 
 @pytest.mark.parametrize(("images", "fits"), [({"sha256:2"}, True), (set(), False)])
 def test_ancestor_compares_resolved_images(images: set[str], fits: bool) -> None:
     """A reference to an unknown image matches nothing."""
-    assert fits == matches(WEB, {"ancestor": ["x"]}, ResolvedFilters(images))
+    assert fits == matches(WEB, {"ancestor": ["x"]}, images)
 
 
 @pytest.mark.parametrize(

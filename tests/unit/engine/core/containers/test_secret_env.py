@@ -12,7 +12,7 @@ from skep.api.errors import Forbidden
 
 
 @pytest.mark.parametrize(
-    ("output", "is_cut", "expected"),
+    ("output", "is_truncated", "expected"),
     [
         (b"ok", False, b"ok"),
         (b"A=hunter2 and hunter2.", False, b"A=[secret] and [secret]."),
@@ -24,16 +24,18 @@ from skep.api.errors import Forbidden
     ],
 )
 def test_whole_overlapping_and_cut_values_are_masked(
-    output: bytes, is_cut: bool, expected: bytes
+    output: bytes, is_truncated: bool, expected: bytes
 ) -> None:
     variables = ["A=hunter2", "B=2345", "C=x\ny\n", "EMPTY="]
 
-    assert mask_values(output, variables, is_cut=is_cut) == expected
+    assert mask_values(output, variables, is_truncated=is_truncated) == expected
 
 
 @given(st.text("ab", min_size=1, max_size=4), st.text("ab ", max_size=20), st.booleans())
-def test_masked_output_never_has_the_value(value: str, output: str, is_cut: bool) -> None:
-    assert value.encode() not in mask_values(output.encode(), [f"A={value}"], is_cut=is_cut)
+def test_masked_output_never_has_the_value(value: str, output: str, is_truncated: bool) -> None:
+    assert value.encode() not in mask_values(
+        output.encode(), [f"A={value}"], is_truncated=is_truncated
+    )
 
 
 def test_process_table_with_an_environment_is_refused() -> None:
