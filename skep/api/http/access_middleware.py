@@ -75,5 +75,6 @@ class AccessMiddleware:
 
 
 def _replace_target(path: str, request: AccessRequest, object_id: str) -> str:
+    """Put the authorized object's id in the path, so that the route acts on no other object."""
     start = request.operation.path.index("{")
     return path[:start] + object_id + path[start + len(request.target) :]

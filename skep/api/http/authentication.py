@@ -50,7 +50,7 @@ class AuthenticationGate:
         principal, state = get_principal(scope), scope["state"]
         if principal.kind is PrincipalKind.TOKEN and principal not in self._accepted_tokens:
             await self._limit_guesses(principal, scope["method"], scope["path"])
-        if self._is_unknown(principal):
+        if self._is_unauthenticated(principal):
             self._accepted_tokens.discard(principal)
             await self._require_public(principal, scope["method"], scope["path"])
             # Read here, so that a slow client holds no connection to the manager.
@@ -59,7 +59,7 @@ class AuthenticationGate:
             state[ON_AUTHENTICATED_KEY]()
         await self._app(scope, receive, send)
 
-    def _is_unknown(self, principal: Principal) -> bool:
+    def _is_unauthenticated(self, principal: Principal) -> bool:
         authorizer = self._access.authorizer
         return (
             principal.kind in _UNVERIFIED_BY_LISTENER
@@ -88,7 +88,7 @@ class AuthenticationGate:
 
     def _accept_token(self, principal: Principal) -> None:
         """Exempt a valid token at this address from rate limiting. Errors: Unauthenticated."""
-        if self._is_unknown(principal):
+        if self._is_unauthenticated(principal):
             raise Unauthenticated("the token is revoked, expired or unknown")
         if len(self._accepted_tokens) >= _MAX_ACCEPTED_TOKENS:
             self._accepted_tokens.clear()

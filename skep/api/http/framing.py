@@ -60,8 +60,8 @@ class RequestPhase(Enum):
     READ_AHEAD = auto()  # the request is complete; input is buffered until the response ends
 
 
-class Site(Struct, frozen=True):
-    """The application of one server, and its connections that still carry requests."""
+class ServerSite(Struct, frozen=True):
+    """State that a server shares with its connections. Hijacked connections leave the set."""
 
     app: ASGIApp
     uvicorn: Uvicorn
@@ -79,7 +79,7 @@ class FramingProtocol(asyncio.Protocol):
     _chunks: ChunkScanner  # set for each chunked body
     _receive: Receive  # set for each request
 
-    def __init__(self, site: Site, request_state: dict[str, Any]) -> None:
+    def __init__(self, site: ServerSite, request_state: dict[str, Any]) -> None:
         self.disconnected = asyncio.Event()
         self.wants_upgrade = False
         self._site = site

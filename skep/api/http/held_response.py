@@ -21,7 +21,7 @@ class HeldResponse:
     before_stream: runs before the head of a stream or an upgrade is sent. Its errors reach the
                    application, and nothing is sent.
     body:          the complete body, or the last chunk of a stream.
-    is_cut:        a stream has begun, and has not reached its end.
+    is_cut:        the stream has started but not finished, so it is truncated if it stops here.
     """
 
     def __init__(self, send: Send, before_stream: Callable[[], Awaitable[None]]) -> None:

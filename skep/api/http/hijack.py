@@ -53,7 +53,7 @@ class Connection(Protocol):
 
     @property
     def principal(self) -> Principal:
-        """The connection's peer. For the sender of a request, use `get_principal`."""
+        """The identity of the peer. For the sender of a request, use `get_principal`."""
         ...
 
     @property

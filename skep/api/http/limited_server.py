@@ -1,4 +1,4 @@
-"""The server of a limited socket: one principal, and a bounded number of connections."""
+"""Serve the restricted API socket of a container, with one principal and a connection limit."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class LimitedServer(ApiServer):
     ) -> None:
         super().__init__(app, [Listener(sock)], headers)
         self._principal = principal
-        # Tracked separately, since `Site.connections` omits hijacked connections.
+        # Tracked separately, since `ServerSite.connections` omits hijacked connections.
         self._connections: list[HijackProtocol] = []
 
     async def abort(self) -> None:

@@ -53,7 +53,7 @@ class _DescribedRoute:
 
 
 def build_document(routes: Sequence[RouteSpec]) -> Document:
-    """Return the document of the routes that have a description and an operation table entry."""
+    """Build the document from all routes that have a description and an operation table entry."""
     described = list(_find_described_routes(routes))
     types = [ErrorBody, *(kind for route in described for kind in route.types)]
     schemas, components = msgspec.json.schema_components(types, ref_template=_REF_TEMPLATE)

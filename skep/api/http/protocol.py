@@ -7,7 +7,7 @@ from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 from skep.api.access.principal import Principal
-from skep.api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase, Site
+from skep.api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase, ServerSite
 from skep.api.http.peers import identify_peer
 from skep.api.http.principals import BEHIND_DAEMON_KEY
 from skep.api.http.raw_stream import RawStream
@@ -36,7 +36,10 @@ class HijackProtocol(FramingProtocol):
     """
 
     def __init__(
-        self, site: Site, request_state: dict[str, Any], fixed_principal: Principal | None = None
+        self,
+        site: ServerSite,
+        request_state: dict[str, Any],
+        fixed_principal: Principal | None = None,
     ) -> None:
         super().__init__(site, request_state)
         self._fixed_principal = fixed_principal

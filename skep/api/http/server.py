@@ -10,13 +10,13 @@ from functools import partial
 from starlette.types import ASGIApp
 
 from skep.api.http.acceptor import Acceptor
-from skep.api.http.framing import Site
+from skep.api.http.framing import ServerSite
 from skep.api.http.listeners import Listener
 from skep.api.http.principals import BEHIND_DAEMON_KEY
 from skep.api.http.protocol import HijackProtocol
 from skep.api.http.server_tls import GetAuthority, ServerTls
 from skep.api.http.tls import TlsProtocol
-from skep.api.http.unknown_clients import ON_AUTHENTICATED_KEY, UnknownClients
+from skep.api.http.unknown_clients import ON_AUTHENTICATED_KEY, UnauthenticatedConnections
 from skep.api.http.uvicorn_connection import Uvicorn
 
 
@@ -39,9 +39,9 @@ class ApiServer:
         self._listeners = listeners
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
         """The TLS settings shared by all TLS listeners; None if there are none."""
-        self._unknown_clients = UnknownClients()
+        self._unauthenticated = UnauthenticatedConnections()
         self._acceptors: list[Acceptor] = []
-        self._site = Site(app, Uvicorn(headers), set())
+        self._site = ServerSite(app, Uvicorn(headers), set())
 
     async def start(self, get_authority: GetAuthority = lambda: None) -> None:
         """Start accepting connections on every listener. TLS ports also trust the users' CA."""
@@ -85,6 +85,6 @@ class ApiServer:
         context = tls.get_context()
         if context.verify_mode != ssl.CERT_OPTIONAL:  # no access policy: TLS alone authenticates
             return TlsProtocol(context, http)
-        protocol = TlsProtocol(context, http, self._unknown_clients)
-        request_state[ON_AUTHENTICATED_KEY] = partial(self._unknown_clients.discard, protocol)
+        protocol = TlsProtocol(context, http, self._unauthenticated)
+        request_state[ON_AUTHENTICATED_KEY] = partial(self._unauthenticated.discard, protocol)
         return protocol

@@ -43,7 +43,7 @@ class TlsFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class _Contents:
+class _PemContents:
     chain: bytes
     key: bytes = field(repr=False)
     ca: bytes | None
@@ -73,7 +73,7 @@ class ServerTls:
         self._authority: str | None = None
         self._passphrase = _ask_for_passphrase(files.key) if _is_encrypted(self._contents) else ""
         self._context = self._build_context(self._contents, None)
-        self._last_failure: tuple[_Contents | None, str] | None = None
+        self._last_failure: tuple[_PemContents | None, str] | None = None
         self._is_reload_requested = asyncio.Event()
         self._watcher: asyncio.Task[None] | None = None
 
@@ -117,7 +117,7 @@ class ServerTls:
         else:
             self._last_failure = None
 
-    def _build_context(self, contents: _Contents, authority: str | None) -> ServerContext:
+    def _build_context(self, contents: _PemContents, authority: str | None) -> ServerContext:
         """Return a context for TLS 1.2 or newer. Errors: SSLError."""
         context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
         context.requires_login = self._files.verify
@@ -145,12 +145,12 @@ class ServerTls:
             await self.reload()
 
 
-def _read(files: TlsFiles) -> _Contents:
+def _read(files: TlsFiles) -> _PemContents:
     ca = files.ca.read_bytes() if files.verify and files.ca is not None else None
-    return _Contents(files.cert.read_bytes(), files.key.read_bytes(), ca)
+    return _PemContents(files.cert.read_bytes(), files.key.read_bytes(), ca)
 
 
-def _is_encrypted(contents: _Contents) -> bool:
+def _is_encrypted(contents: _PemContents) -> bool:
     return (
         re.search(rb"BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED", contents.key) is not None
     )

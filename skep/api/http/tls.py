@@ -13,7 +13,7 @@ import ssl
 from contextlib import suppress
 from typing import Any, cast
 
-from skep.api.http.unknown_clients import UnknownClients
+from skep.api.http.unknown_clients import UnauthenticatedConnections
 
 HANDSHAKE_TIMEOUT_S = 30.0
 _READ_BYTES = 256 << 10
@@ -22,16 +22,16 @@ _READ_BYTES = 256 << 10
 class TlsProtocol(asyncio.Protocol):
     """The TLS layer on a TCP transport; `app` gets a TlsTransport after the handshake.
 
-    unknown_clients: if given, the connection counts against its limit, even during the handshake.
+    unauthenticated: if given, the connection counts against its limit, even during the handshake.
     """
 
     def __init__(
         self,
         context: ssl.SSLContext,
         app: asyncio.Protocol,
-        unknown_clients: UnknownClients | None = None,
+        unauthenticated: UnauthenticatedConnections | None = None,
     ) -> None:
-        self._unknown_clients = unknown_clients
+        self._unauthenticated = unauthenticated
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
@@ -49,8 +49,8 @@ class TlsProtocol(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
         loop = asyncio.get_running_loop()
         self._handshake_timer = loop.call_later(HANDSHAKE_TIMEOUT_S, self.tcp.abort)
-        if self._unknown_clients is not None:
-            self._unknown_clients.add(self, self.tcp)
+        if self._unauthenticated is not None:
+            self._unauthenticated.add(self, self.tcp)
 
     def data_received(self, data: bytes) -> None:
         """Decrypt data, and deliver it to the application protocol."""
@@ -85,8 +85,8 @@ class TlsProtocol(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the application, if the handshake was completed."""
         self._stop_timer()
-        if self._unknown_clients is not None:
-            self._unknown_clients.discard(self)
+        if self._unauthenticated is not None:
+            self._unauthenticated.discard(self)
         if self._handshake_done:
             self.app.connection_lost(exc)
 

@@ -12,7 +12,7 @@ ON_AUTHENTICATED_KEY: Final = "on_authenticated"
 """The key in a scope's state for the function that exempts its connection from the limit."""
 
 
-class UnknownClients:
+class UnauthenticatedConnections:
     """The connections that count against the limit, keyed by protocol object.
 
     Past the limit, the oldest connection from the address with the most connections is aborted.
