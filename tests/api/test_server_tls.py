@@ -318,7 +318,7 @@ async def test_token_that_gets_no_turn_is_not_judged_unless_it_has_worked_before
 
 
 async def test_unknown_clients_displace_only_each_other(open_port, monkeypatch) -> None:
-    monkeypatch.setattr("skep.api.http.unknown_clients.MAX_CONNECTIONS", 2)
+    monkeypatch.setattr("skep.api.http.unauthenticated.MAX_CONNECTIONS", 2)
     port = await open_port()
     with ExitStack() as stack:
         connections = []

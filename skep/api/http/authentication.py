@@ -19,7 +19,7 @@ from skep.api.access.table import find_operation
 from skep.api.errors import TooManyFailures, Unauthenticated
 from skep.api.http.bodies import read_body, replay_body
 from skep.api.http.principals import get_principal
-from skep.api.http.unknown_clients import ON_AUTHENTICATED_KEY
+from skep.api.http.unauthenticated import ON_AUTHENTICATED_KEY
 
 MAX_PUBLIC_BODY_BYTES: Final = 128 << 10
 _BODY_TIMEOUT_S: Final = 30.0

@@ -16,7 +16,7 @@ from skep.api.http.principals import BEHIND_DAEMON_KEY
 from skep.api.http.protocol import HijackProtocol
 from skep.api.http.server_tls import GetAuthority, ServerTls
 from skep.api.http.tls import TlsProtocol
-from skep.api.http.unknown_clients import ON_AUTHENTICATED_KEY, UnauthenticatedConnections
+from skep.api.http.unauthenticated import ON_AUTHENTICATED_KEY, UnauthenticatedConnections
 from skep.api.http.uvicorn_connection import Uvicorn
 
 

@@ -13,7 +13,7 @@ import ssl
 from contextlib import suppress
 from typing import Any, cast
 
-from skep.api.http.unknown_clients import UnauthenticatedConnections
+from skep.api.http.unauthenticated import UnauthenticatedConnections
 
 HANDSHAKE_TIMEOUT_S = 30.0
 _READ_BYTES = 256 << 10
