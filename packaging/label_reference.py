@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.api.labels.registry import LABELS
-from skep.api.labels.row import Access, Label, Need
+from skep.api.labels.row import Access, Label, Prerequisite
 from skep.client.label_help import describe_label, format_title, group_by_topic
 
 PAGE = Path(__file__).parents[1] / "docs/label-reference.md"
@@ -42,11 +42,11 @@ def format_page() -> str:
     return "\n".join(lines)
 
 
-def _format_needs(needs: list[Need]) -> str:
+def _format_needs(needs: list[Prerequisite]) -> str:
     return re.sub(r"skep\.[\w.=-]*\w", r"`\g<0>`", "; ".join(need.text for need in needs))
 
 
-def _format_row(label: Label[Any], shared_needs: list[Need]) -> str:
+def _format_row(label: Label[Any], shared_needs: list[Prerequisite]) -> str:
     facts = describe_label(label)
     meaning = [label.help]
     if needs := [need for need in label.needs if need not in shared_needs]:

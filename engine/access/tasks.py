@@ -26,7 +26,7 @@ from skep.api.access.fields.mounts import list_target_requirements
 from skep.api.access.fields.references import check_reference
 from skep.api.access.scopes import ScopeIndex, build_implied_scope
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.data_root import has_counterpart
+from skep.api.data_root import is_redirectable
 from skep.api.errors import NoSuchImage, PermissionDenied
 from skep.api.mount_targets import clean_target
 from skep.api.references import parse_normalized
@@ -88,7 +88,7 @@ class TaskAdmission:
     def _check_redirect(self, stack: str, requested_source: str, mount: MountRecord) -> None:
         """Check a bind source that `docker-paths` redirected; managers saw only the original."""
         scope = self.scopes.by_stack.get(stack)
-        is_redirected = has_counterpart(requested_source) and mount.source != requested_source
+        is_redirected = is_redirectable(requested_source) and mount.source != requested_source
         if scope and is_redirected and list_resolved_mount_requirements(mount, scope):
             raise PermissionDenied(
                 f"this node redirects {requested_source} to {mount.source}, and the host-paths of "

@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from skep.api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT, limit_ticks
+from skep.api.raft_timing import DEFAULT_ELECTION_TICK, ROUND_TRIPS_PER_TIMEOUT, clamp_ticks
 
 MAX_ENTRY_BYTES = 1536 << 10
 """Maximum size of an entry. The store rejects commands above 1.5 MiB before proposing them."""
@@ -72,7 +72,7 @@ def compute_timing(
     round_trips_s: Iterable[float] = (),
 ) -> RaftTiming:
     """Compute the timers from the spec's `ElectionTick` and `HeartbeatTick`, and the peer RTTs."""
-    election, heartbeat = limit_ticks(election_tick, heartbeat_tick)
+    election, heartbeat = clamp_ticks(election_tick, heartbeat_tick)
     automatic_s = ROUND_TRIPS_PER_TIMEOUT * max(round_trips_s, default=0)
     election_ticks = max(
         math.ceil(settings.election_ticks * election / DEFAULT_ELECTION_TICK),

@@ -210,8 +210,8 @@ class IngressMissing(FailedPrecondition):
 class NetworkUsed(FailedPrecondition):
     """A network that services or tasks (`noun`) use cannot be removed."""
 
-    def __init__(self, network_id: str, noun: str, user_id: str) -> None:
-        super().__init__(f"network {network_id} is in use by {noun} {user_id}")
+    def __init__(self, network_id: str, noun: str, consumer_id: str) -> None:
+        super().__init__(f"network {network_id} is in use by {noun} {consumer_id}")
 
 
 class IngressUsed(FailedPrecondition):

@@ -64,9 +64,8 @@ def get_level_of_release(version: str) -> CompatibilityLevel:
     return CompatibilityLevel.V0_2 if version in ("0.1.0", "0.2.0") else CompatibilityLevel.V0_3
 
 
-def _for_all_levels(
-    subject: str, before: str, after: str, *, needs_swarm: bool = True
-) -> BehaviorChange:
+def _ungated(subject: str, before: str, after: str, *, needs_swarm: bool = True) -> BehaviorChange:
+    """Return a change that applies at every compatibility level."""
     return BehaviorChange(subject, before, after, is_kept=False, needs_swarm=needs_swarm)
 
 
@@ -147,134 +146,134 @@ JOINS_BEHIND_NAT: Final = BehaviorChange(
     level=CompatibilityLevel.V0_4,
 )
 
-DRAIN_BUDGET: Final = _for_all_levels(
+DRAIN_BUDGET: Final = _ungated(
     "a drain",
     "moves all tasks at once",
     "moves a quarter of a service's tasks at a time, or `skep.max-unavailable`",
 )
-ROLLOUT_ENDPOINTS: Final = _for_all_levels(
+ROLLOUT_ENDPOINTS: Final = _ungated(
     "a rollout that changes or removes a published port, network or alias",
     "cuts the old tasks off",
     "is refused",
 )
-ROLLOUT_CONNECTIONS: Final = _for_all_levels(
+ROLLOUT_CONNECTIONS: Final = _ungated(
     "a rollout",
     "keeps connections to a side without a share, and the checks that it began with",
     "resets those connections, and follows changed labels of checks",
 )
-REMOVAL_IN_USE: Final = _for_all_levels(
+REMOVAL_IN_USE: Final = _ungated(
     "a secret, config or network that only old tasks or a rollout need",
     "can be removed",
     "cannot be removed",
 )
-NEW_LABELS: Final = _for_all_levels(
+NEW_LABELS: Final = _ungated(
     "a label of a feature of 0.3.0, such as `skep.stateful`",
     "has no effect",
     "takes effect, and a new invalid value is refused",
 )
-MOVED_TAGS: Final = _for_all_levels(
+MOVED_TAGS: Final = _ungated(
     "a task whose image has no digest", "uses the node's image", "pulls it if its tag has moved"
 )
-INGRESS_ADDRESSES: Final = _for_all_levels(
+INGRESS_ADDRESSES: Final = _ungated(
     "a service or task on `ingress`", "shows an IPv4 and an IPv6 address", "shows only the first"
 )
-SERVICE_LOGS: Final = _for_all_levels(
+SERVICE_LOGS: Final = _ungated(
     "`docker service logs`", "orders lines within each task", "orders all lines by time"
 )
-TASK_INSPECTION: Final = _for_all_levels(
+TASK_INSPECTION: Final = _ungated(
     "`docker inspect TASK_ID`", "shows the task's fields", "also shows the container's fields"
 )
-FAILURE_DETECTION: Final = _for_all_levels(
+FAILURE_DETECTION: Final = _ungated(
     "a lost node or manager",
     "is noticed after a fixed time",
     "is noticed some seconds later, and more than ten nodes are marked down gradually",
 )
-OLD_NODES: Final = _for_all_levels(
+OLD_NODES: Final = _ungated(
     "a half-upgraded cluster",
     "accepts features that its older nodes ignore",
     "refuses them with 409, and `docker node ls` marks the older nodes",
 )
-MANAGER_TLS: Final = _for_all_levels(
+MANAGER_TLS: Final = _ungated(
     "port 2377",
     "accepts TLS 1.2",
     "requires TLS 1.3, and a root CA with an RSA key below 2,048 bits gets a warning",
 )
-STANDALONE_MANAGERS: Final = _for_all_levels(
+STANDALONE_MANAGERS: Final = _ungated(
     "a standalone manager",
     "records `Skep-Author`, and with a TLS port ends at SIGHUP",
     "records its socket's peer, and reloads the TLS files",
 )
-SERVER_VERSION: Final = _for_all_levels(
+SERVER_VERSION: Final = _ungated(
     "the server's version in `docker version` and `docker info`",
     "is Skep's",
     "is Docker's; Skep's is in the component `Skep`",
     needs_swarm=False,
 )
-OLD_API_VERSIONS: Final = _for_all_levels(
+OLD_API_VERSIONS: Final = _ungated(
     "a request of an older API version",
     "gets the newest fields and defaults",
     "gets those of its version: 1.44 has no `FirewallBackend`, and no count of an image's "
     "`Containers`",
     needs_swarm=False,
 )
-COMMAND_OUTPUT: Final = _for_all_levels(
+COMMAND_OUTPUT: Final = _ungated(
     "`skep`",
     "exits with 2 without a command, and prints errors with `rpc error: code = …`",
     "prints its help and exits with 0, and omits that prefix",
     needs_swarm=False,
 )
-SECURITY_PROFILES: Final = _for_all_levels(
+SECURITY_PROFILES: Final = _ungated(
     "a container",
     "has no AppArmor profile or SELinux labels, and a cgroup in `/skep`",
     "gets the host's default profile, and a systemd scope on cgroup v2",
     needs_swarm=False,
 )
-DATA_ROOT_BINDS: Final = _for_all_levels(
+DATA_ROOT_BINDS: Final = _ungated(
     "a bind of the data root, its parents or its children",
     "is `rprivate`",
     "is `rslave`",
     needs_swarm=False,
 )
-DOCKER_SOCKET: Final = _for_all_levels(
+DOCKER_SOCKET: Final = _ungated(
     "a task that mounts `/var/run/docker.sock`", "gets that file", "gets Skep's socket"
 )
-PULLED_PLATFORMS: Final = _for_all_levels(
+PULLED_PLATFORMS: Final = _ungated(
     "`docker pull --platform`",
     "replaces the name's image",
     "adds a platform to the name",
     needs_swarm=False,
 )
-LAYER_DIGESTS: Final = _for_all_levels(
+LAYER_DIGESTS: Final = _ungated(
     "a layer that is compressed again",
     "has zlib's digest",
     "has another; image IDs stay",
     needs_swarm=False,
 )
-TAR_CONTEXTS: Final = _for_all_levels(
+TAR_CONTEXTS: Final = _ungated(
     "a build's tar context",
     "is used as it is",
     "follows Docker's rules for `.dockerignore`, owners and attributes",
     needs_swarm=False,
 )
-INPUT_LIMITS: Final = _for_all_levels(
+INPUT_LIMITS: Final = _ungated(
     "a very large JSON body, template, check, Dockerfile, ignore file or set of labels",
     "can stall the daemon",
     "is refused",
     needs_swarm=False,
 )
-LARGE_UPLOADS: Final = _for_all_levels(
+LARGE_UPLOADS: Final = _ungated(
     "the connection of a large `docker cp`",
     "stays open",
     "may be closed afterwards",
     needs_swarm=False,
 )
-DAEMON_SETTINGS: Final = _for_all_levels(
+DAEMON_SETTINGS: Final = _ungated(
     "the daemon",
     "does not start with an unknown `log-driver`, or `tlsverify` without `tlscacert`",
     "starts; containers with that driver fail, and the port admits only users who log in",
     needs_swarm=False,
 )
-HOST_SETTINGS: Final = _for_all_levels(
+HOST_SETTINGS: Final = _ungated(
     "the host",
     "keeps its packages and limits",
     "gets HAProxy, and higher limits for neighbour tables and a manager's open files",
@@ -284,15 +283,15 @@ HOST_SETTINGS: Final = _for_all_levels(
 CHANGES: Final = tuple(value for value in [*vars().values()] if isinstance(value, BehaviorChange))
 """All changes between 0.2.0 and 0.3.0, and later changes that are gated by a level."""
 
-FORCED_RUNS: Final = _for_all_levels(
+FORCED_RUNS: Final = _ungated(
     "`docker service update --force` on a scheduled job", "starts nothing", "runs the job"
 )
-VAULT_VALUES: Final = _for_all_levels(
+VAULT_VALUES: Final = _ungated(
     "a template of a secret from Vault",
     "prints a missing or empty nested field",
     "fails for a missing or empty field at any depth, and the secret keeps its value",
 )
-VAULT_EXPIRY: Final = _for_all_levels(
+VAULT_EXPIRY: Final = _ungated(
     "a credential from Vault that expires without a lease",
     "expires in the task, or changes a synced secret at every interval",
     "is fetched again in time, and is refused for a new synced secret",
@@ -301,176 +300,176 @@ CORRECTIONS: Final = (
     FORCED_RUNS,
     VAULT_VALUES,
     VAULT_EXPIRY,
-    _for_all_levels(
+    _ungated(
         "a swarm's `ElectionTick` or `HeartbeatTick` above the default",
         "is ignored",
         "applies once all managers are upgraded",
     ),
-    _for_all_levels(
+    _ungated(
         "an HTTPS certificate that clients cannot use",
         "replaces a working one",
         "is refused in place of a working one",
     ),
-    _for_all_levels(
+    _ungated(
         "a node that has lost its connection",
         "is `Ready`, and after 6 s `Down`",
         "is `Disconnected`, and after 12.5 s `Down`, or later with `--dispatcher-heartbeat`",
     ),
-    _for_all_levels(
+    _ungated(
         "a task whose data is on a down node",
         "gets the desired state `Shutdown`, and a new task waits for the node",
         "keeps the desired state `Running`, and goes on if the node returns",
     ),
-    _for_all_levels(
+    _ungated(
         "a command that would lock its sender out",
         "is refused only for `access apply` and `grant rm`",
         "needs `--force`",
     ),
-    _for_all_levels(
+    _ungated(
         "a user without `reveal` or `logs`",
         "sees command lines, images' variables, builds' arguments and health checks' output",
         "sees `(hidden)` for command lines, images' variables, builds' arguments and health "
         "checks' output",
     ),
-    _for_all_levels(
+    _ungated(
         "the details of a write in `skep audit`",
         "hold only the request's values",
         "continue with what has changed",
     ),
-    _for_all_levels(
+    _ungated(
         "the `Object` of an audit record",
         "is the id by which a request names a node or a plugin, and is empty for a refused "
         "list of one object",
         "is the name, with the id in `ObjectID`",
     ),
-    _for_all_levels(
+    _ungated(
         "a service's message in a stack's deploy or status",
         "says `revision 2` of a rollout, and does not count old tasks",
         "says `revision 2 of the service`, and counts the tasks that still run as before",
     ),
-    _for_all_levels(
+    _ungated(
         "`skep stack plan` during a deploy", "exits with 0", "exits with 1, as a deploy is refused"
     ),
-    _for_all_levels(
+    _ungated(
         "a service whose tasks keep crashing after more than 10 seconds",
         "counts as healthy between two crashes",
         "is an error of `skep status`, and fails a deploy that is still in progress",
     ),
-    _for_all_levels(
+    _ungated(
         "`skep.depends_on` for a release that has run",
         "holds back its restarts, moves and new replicas",
         "holds back nothing",
     ),
-    _for_all_levels(
+    _ungated(
         "a stack's deploy that changes a job which others depend on",
         "changes all services at once",
         "changes the other services once the job has completed",
     ),
-    _for_all_levels(
+    _ungated(
         "a job that has not completed, in a stack's rollback",
         "runs with its old spec",
         "gets its old spec, does not run, and counts as complete",
     ),
-    _for_all_levels(
+    _ungated(
         "the reason of a failed deploy",
         "is repeated in the progress, and for each task",
         "is printed once, above the failed tasks and their last output",
     ),
-    _for_all_levels(
+    _ungated(
         "a new task of a service that writes to a named volume",
         "goes to the least loaded node, and may be rebalanced",
         "prefers the node that has the volume, and stays there",
     ),
-    _for_all_levels(
+    _ungated(
         "a service that has left its data on another node",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _for_all_levels(
+    _ungated(
         "two stateful services that name one volume",
         "may claim it on two nodes",
         "run on one node, unless constraints keep them apart, and are moved together",
     ),
-    _for_all_levels(
+    _ungated(
         "the reason of a slot whose node restarts or has a full disk",
         "says that the node is down",
         "says that it takes no new tasks",
     ),
-    _for_all_levels(
+    _ungated(
         "a stop-first update, rollback, rotation or drain",
         "stops a task, and then looks for a node and pulls",
         "stops a task once its replacement can start",
     ),
-    _for_all_levels(
+    _ungated(
         "`skep node drain` for a service's last tasks, if the other nodes that meet its "
         "constraints cannot take them",
         "stops the service, and exits with 0",
         "keeps them until the deadline, and exits with 6, unless they have a claim",
     ),
-    _for_all_levels(
+    _ungated(
         "a canary that answers with 3xx or 4xx where the old tasks do not",
         "is promoted",
         "fails the new check `statuses`",
     ),
-    _for_all_levels(
+    _ungated(
         "a WebSocket or event stream of a task that is rolled back, without `skep.http.drain`",
         "delays the stop signal by 30 seconds",
         "does not delay it",
     ),
-    _for_all_levels(
+    _ungated(
         "a node whose disk is full, or whose daemon restarts",
         "is not reported",
         "is a warning of `skep status`",
     ),
-    _for_all_levels(
+    _ungated(
         "a node that cannot reach a peer or a manager",
         "passes `skep status`, `skep doctor` and `skep network doctor`",
         "is an error of `skep doctor`, and for a peer of all three",
     ),
-    _for_all_levels(
+    _ungated(
         "a node whose tunnels are blocked",
         "gets new tasks, and updates and drains onto it succeed",
         "gets only the tasks that are bound to it, and updates and drains onto it wait",
     ),
-    _for_all_levels(
+    _ungated(
         "a slow or broken link to the leader, a scarce disk, or a subnet that hides a node's "
         "network",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _for_all_levels(
+    _ungated(
         "a full disk, a stopped, paused or disconnected task, a hanging pull or gateway, or a "
         "firewall that stays flushed",
         "is at most a warning",
         "is an error of `skep status`",
     ),
-    _for_all_levels(
+    _ungated(
         "a new automatic subnet",
         "may overlap a node's own network",
         "avoids the networks of all nodes",
     ),
-    _for_all_levels(
+    _ungated(
         "the MTU of a container's routes on an overlay network without the MTU option",
         "stays as it was created",
         "follows the narrowest link between nodes",
     ),
-    _for_all_levels(
+    _ungated(
         "a wrong clock, a published port that is dropped or not yet open, or an overdue start",
         "is not reported",
         "is a warning of `skep status`, so `--strict` exits with 1",
     ),
-    _for_all_levels(
+    _ungated(
         "a change of autolock or of a node's role",
         "returns when it is stored",
         "returns when it has taken effect",
     ),
-    _for_all_levels(
+    _ungated(
         "an invalid `--link-local-ip` or `--device`, or an unknown attribute of an LLB source",
         "is ignored",
         "is refused",
         needs_swarm=False,
     ),
-    _for_all_levels(
+    _ungated(
         "the start of an exec whose container has stopped",
         "gets 409",
         "gets 404, as with Docker",

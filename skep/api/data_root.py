@@ -20,15 +20,15 @@ DOCKER_PATHS_VARIABLE: Final = "SKEP_DOCKER_PATHS"
 DOCKER_PATHS_PLUGIN: Final = ("Paths", "docker")
 """The type and name of the plugin entry by which a node advertises `docker-paths`."""
 
-_COUNTERPARTS: Final = ("containers", "image", "overlay2", "volumes")
+_REDIRECTED_DIRECTORIES: Final = ("containers", "image", "overlay2", "volumes")
 
 
-def has_counterpart(source: str) -> bool:
+def is_redirectable(source: str) -> bool:
     """Return whether a node with `docker-paths` redirects a bind mount of this path."""
     path = PurePosixPath(source)
     return ".." not in path.parts and (
         path == DOCKER_DATA_ROOT
-        or any(path.is_relative_to(DOCKER_DATA_ROOT / name) for name in _COUNTERPARTS)
+        or any(path.is_relative_to(DOCKER_DATA_ROOT / name) for name in _REDIRECTED_DIRECTORIES)
     )
 
 

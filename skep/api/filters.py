@@ -66,9 +66,6 @@ class Filters(Mapping[str, tuple[str, ...]]):
         raise InvalidFilter(f"{key}=[{' '.join(sorted(values))}]")
 
 
-_NO_FILTERS = Filters()
-
-
 def parse_filters(text: str) -> Filters:
     """Parse the filters of a query string: `{"k": {"v": true}}` or the older `{"k": ["v"]}`.
 
@@ -77,17 +74,15 @@ def parse_filters(text: str) -> Filters:
     Errors:  InvalidArgument for any other text.
     """
     if not text:
-        return _NO_FILTERS
+        return Filters()
     try:
         decoded = msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError, UnicodeError) as error:
-        msg = f"invalid filter: {error}"
-        raise InvalidArgument(msg) from error
+        raise InvalidArgument(f"invalid filter: {error}") from error
     if decoded is None:
         return Filters()
     if not isinstance(decoded, dict):
-        msg = "invalid filter: expected an object of lists"
-        raise InvalidArgument(msg)
+        raise InvalidArgument("invalid filter: expected an object of lists")
     flags = {key: _parse_values(key, values) for key, values in decoded.items()}
     disabled = [(key, value) for key in flags for value, is_on in flags[key].items() if not is_on]
     return Filters(flags, disabled)
@@ -111,7 +106,7 @@ def to_prune_filters(filters: Filters, level: CompatibilityLevel) -> Filters:
     """Return a prune's filters with the meaning that they have at a compatibility level."""
     if not PRUNE_EXCLUSIONS.is_disabled_at(level):
         return filters
-    return _AnyExclusionFilters(filters, filters._disabled)  # noqa: SLF001 - of this module
+    return _AnyExclusionFilters(filters, filters._disabled)  # noqa: SLF001 - same module
 
 
 def passes_label_filters(labels: Mapping[str, str], filters: Mapping[str, Collection[str]]) -> bool:
@@ -132,5 +127,4 @@ def _parse_values(key: str, values: Any) -> dict[str, bool]:
         case dict() if all(isinstance(flag, bool | None) for flag in values.values()):
             return {value: bool(flag) for value, flag in values.items()}
         case _:
-            msg = f"invalid filter: '{key}' must be a list of strings"
-            raise InvalidArgument(msg)
+            raise InvalidArgument(f"invalid filter: '{key}' must be a list of strings")

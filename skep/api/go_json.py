@@ -23,7 +23,6 @@ from msgspec.inspect import (
     CollectionType,
     CustomType,
     DictType,
-    Field,
     FloatType,
     IntType,
     Metadata,
@@ -124,12 +123,9 @@ class _NormalizerFactory:
 
         self._struct_normalizers[type_.cls] = normalize
         for field in type_.fields:
-            fields[field.encode_name] = self._for_field(field)
+            fields[field.encode_name] = _accepts_none(field.type), self.for_type(field.type)
             names_by_folded_key.setdefault(fold_key(field.encode_name), field.encode_name)
         return normalize
-
-    def _for_field(self, field: Field) -> tuple[bool, Normalizer]:
-        return _accepts_none(field.type), self.for_type(field.type)
 
     def _for_map(self, value_type: Type) -> Normalizer:
         normalize_value, zero = self.for_type(value_type), _zero_factory(value_type)

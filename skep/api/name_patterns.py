@@ -34,12 +34,12 @@ def _matches(pattern: str, text: str) -> bool:
 @lru_cache(_CACHE_SIZE)
 def compile_re2(pattern: str) -> re2._Regexp | None:
     """Return a compiled pattern; None if it is invalid or too large."""
-    import re2  # noqa: PLC0415 - it takes 3 MB with the C++ library
+    import re2  # noqa: PLC0415 - its C++ library uses 3 MB of memory
 
     options = re2.Options()
     options.log_errors = False
     options.max_mem = _MAX_PATTERN_BYTES
     try:
         return re2.compile(pattern, options)
-    except (re2.error, UnicodeEncodeError):  # the latter: a lone surrogate from JSON
+    except (re2.error, UnicodeEncodeError):  # JSON may contain a lone surrogate
         return None

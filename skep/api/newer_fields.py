@@ -57,9 +57,9 @@ def _reset(value: Any, path: Sequence[str]) -> Any:
     current = getattr(value, name)
     if not current:
         return value
-    return replace(value, **{name: _reset(current, rest) if rest else _default(value, name)})
+    return replace(value, **{name: _reset(current, rest) if rest else _get_default(value, name)})
 
 
-def _default(value: Struct, name: str) -> Any:
+def _get_default(value: Struct, name: str) -> Any:
     field = next(field for field in fields(value) if field.name == name)
     return field.default if field.default_factory is NODEFAULT else field.default_factory()

@@ -55,18 +55,18 @@ def progress_line(status: str, item_id: str, current: int, total: int) -> bytes:
 
 def stream_line(text: str) -> bytes:
     """Return a message with output that the client prints unchanged."""
-    return _encoder.encode({"stream": text}) + b"\r\n"
+    return _encode_line({"stream": text})
 
 
 def aux_line(value: object) -> bytes:
     """Return an `aux` message: machine-readable data that the Docker CLI does not print."""
-    return _encoder.encode({"progressDetail": {}, "aux": value}) + b"\r\n"
+    return _encode_line({"progressDetail": {}, "aux": value})
 
 
 def builder_aux_line(value: object, item_id: str = "") -> bytes:
     """Return a build's `aux` message; `item_id` is the id that names the kind of data."""
     id_field = {"id": item_id} if item_id else {}
-    return _encoder.encode({**id_field, "aux": value}) + b"\r\n"
+    return _encode_line({**id_field, "aux": value})
 
 
 def error_line(message: str, code: int = 0) -> bytes:
@@ -74,11 +74,11 @@ def error_line(message: str, code: int = 0) -> bytes:
 
     `code` is the exit code of the failed command.
     """
-    return _encoder.encode(_ErrorMessage(_ErrorDetail(code, message), message)) + b"\r\n"
+    return _encode_line(_ErrorMessage(_ErrorDetail(code, message), message))
 
 
-def _encode_line(line: _StatusMessage) -> bytes:
-    return _encoder.encode(line) + b"\r\n"
+def _encode_line(message: object) -> bytes:
+    return _encoder.encode(message) + b"\r\n"
 
 
 def render_bar(current: int, total: int) -> str:

@@ -1,7 +1,7 @@
-"""The meaning and the limits of `ElectionTick` and `HeartbeatTick` in a swarm's spec.
+"""Validate and clamp the Raft settings `ElectionTick` and `HeartbeatTick` of a swarm's spec.
 
-The defaults are Docker's numbers, but Docker's tick is a second. Earlier releases stored any
-value, so an out-of-range value is clamped, not rejected.
+The default tick counts match Docker's, but a tick is shorter than Docker's one second. Earlier
+releases stored any value, so an out-of-range value is clamped, not rejected.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _MAX_HEARTBEAT_TICK: Final = 10
 _ELECTION_TICKS_PER_HEARTBEAT: Final = 5
 
 
-def limit_ticks(election_tick: int, heartbeat_tick: int) -> tuple[int, int]:
+def clamp_ticks(election_tick: int, heartbeat_tick: int) -> tuple[int, int]:
     """Return the effective `ElectionTick` and `HeartbeatTick`; an argument of 0 means default."""
     election = min(max(election_tick, ELECTION_TICKS[0]), ELECTION_TICKS[-1])
     max_heartbeat = min(election // _ELECTION_TICKS_PER_HEARTBEAT, _MAX_HEARTBEAT_TICK)
@@ -28,7 +28,7 @@ def limit_ticks(election_tick: int, heartbeat_tick: int) -> tuple[int, int]:
 
 def list_tick_violations(election_tick: int, heartbeat_tick: int) -> list[tuple[str, int, str]]:
     """Return the name, effective value and violated rule of each out-of-range setting."""
-    election, heartbeat = limit_ticks(election_tick, heartbeat_tick)
+    election, heartbeat = clamp_ticks(election_tick, heartbeat_tick)
     violations = []
     if election_tick not in {0, election}:
         rule = f"it must be from {ELECTION_TICKS[0]} to {ELECTION_TICKS[-1]}"

@@ -1,4 +1,4 @@
-"""Signals by name or number, as in --signal and STOPSIGNAL."""
+"""Parse a signal's name or number, as in --signal and STOPSIGNAL."""
 
 from __future__ import annotations
 

@@ -158,7 +158,7 @@ class VaultClient:
         if self._session is None:
             # Each read may create a lease, so reads are never retried.
             self._session = OutboundSession(
-                ProxyUse.IF_NEEDED, repeats_reads=False, max_connections=_MAX_CONNECTIONS
+                ProxyUse.IF_NEEDED, retries_reads=False, max_connections=_MAX_CONNECTIONS
             )
         return self._session
 

@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from msgspec.structs import replace
 
 from engine.core.runtime.mount_record import MountRecord, with_data_root_propagation
-from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_DIRECTORY, has_counterpart
+from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_DIRECTORY, is_redirectable
 
 LIMITED_SOCKET_SUFFIX = ".sock"
 """The source path suffix that tells a task's restricted API socket from other hidden mounts."""
@@ -25,7 +25,7 @@ def redirect_mounts(
     containers = data_root / (JSON_LOGS_DIRECTORY if has_json_logs else "containers")
     by_destination = {mount.destination: mount for mount in mounts}
     for mount in mounts:
-        if mount.kind != "bind" or not has_counterpart(mount.source):
+        if mount.kind != "bind" or not is_redirectable(mount.source):
             continue
         parts = PurePosixPath(mount.source).relative_to(DOCKER_DATA_ROOT).parts
         is_containers = parts[:1] == ("containers",)

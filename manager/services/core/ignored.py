@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from skep.api.node_networks import is_node_local
-from skep.api.raft_timing import TIMING_SCHEMA, limit_ticks, list_tick_violations
+from skep.api.raft_timing import TIMING_SCHEMA, clamp_ticks, list_tick_violations
 from skep.api.types.cluster_networks import NetworkSpec
 from skep.api.types.networks import NetworkCreateRequest
 from skep.api.types.services import ServiceSpec
@@ -79,7 +79,7 @@ def _list_ignored_ticks(raft: RaftConfig, schema: int) -> list[tuple[str, object
             (f"Raft.{name}", True, f"{rule}, so {value} applies")
             for name, value, rule in list_tick_violations(raft.ElectionTick, raft.HeartbeatTick)
         ]
-    election, heartbeat = limit_ticks(0, 0)
+    election, heartbeat = clamp_ticks(0, 0)
     reason = "it applies once all managers run Skep 0.4.0"
     return [
         ("Raft.ElectionTick", raft.ElectionTick not in {0, election}, reason),

@@ -17,7 +17,7 @@ from manager.state.queries.mounts import list_mounts
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel
 from skep.api.container_templates import SAMPLE_CONTEXT
-from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, has_counterpart
+from skep.api.data_root import DOCKER_PATHS_PLUGIN, data_root_hint, is_redirectable
 from skep.api.errors import InvalidArgument
 from skep.api.references import InvalidReference, Reference, parse_normalized
 from skep.api.templates.limits import Budget
@@ -100,8 +100,8 @@ def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
     """
     mounts = list_mounts(spec.TaskTemplate)
     sources = [mount.Source or "" for mount in mounts if mount.Type == "bind"]
-    if any(map(has_counterpart, sources)) and _has_docker_paths_everywhere(nodes):
-        sources = [source for source in sources if not has_counterpart(source)]
+    if any(map(is_redirectable, sources)) and _has_docker_paths_everywhere(nodes):
+        sources = [source for source in sources if not is_redirectable(source)]
     return [hint for hint in map(data_root_hint, sources) if hint]
 
 

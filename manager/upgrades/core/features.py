@@ -21,7 +21,7 @@ from manager.rollouts.core import policy
 from skep.api.access.table import COMPATIBILITY_ROUTES, IDENTITY_ROUTES, OPERATIONS, find_operation
 from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
-from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, respell_new_values
+from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_new_syntax
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
 from skep.api.labels.table.rollouts import ROLLOUT_COMPARE, ROLLOUT_STRATEGY, ROLLOUTS, STATUSES
@@ -220,7 +220,7 @@ def find_missing_feature(
         # Reject newer spellings of label values: an older leader would not normalize them.
         if part.spec is not None and _NEWER_SPELLINGS in newer:
             stored = [] if part.stored is None else [part.stored]
-            for key, text in respell_new_values(part.spec, stored).items():
+            for key, text in convert_new_syntax(part.spec, stored).items():
                 return replace(_NEWER_SPELLINGS, label=key, alternative=f"write {key}={text}")
     return None
 

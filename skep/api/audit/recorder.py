@@ -1,22 +1,61 @@
-"""Enable the audit log while the cluster has an access policy. The log is opened on first use."""
+"""The audit log of one process: record requests while the cluster has an access policy."""
 
 from __future__ import annotations
 
+import secrets
+import socket
+import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+import structlog
+from msgspec.structs import replace
+
 from skep.api.access.authorize import FindOwner
-from skep.api.access.identity import AccessSource
-from skep.api.access.principal import Principal, PrincipalKind
-from skep.api.access.request import AccessRequest, AccessResult, ObjectState, OwnedObject
+from skep.api.access.identity import AccessSource, identify
+from skep.api.access.operation import Operation
+from skep.api.access.principal import SYSTEM, Principal, PrincipalKind
+from skep.api.access.request import (
+    AccessRequest,
+    AccessResult,
+    AuditAnnotations,
+    Exchange,
+    ObjectState,
+    OwnedObject,
+)
+from skep.api.access.table import find_operation
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.audit.core.change import compare_states
+from skep.api.audit.core.details import (
+    find_container_reference,
+    find_queried_path,
+    find_requested_name,
+)
+from skep.api.audit.core.record import (
+    Outcome,
+    build_loss_record,
+    build_record,
+    changes_settings,
+    classify_outcome,
+    find_created_reference,
+    get_start_result,
+    is_end_recorded,
+    is_recorded,
+    is_refusal,
+)
 from skep.api.audit.files import list_series
-from skep.api.audit.log import AuditLog
 from skep.api.audit.search import parse_query, search_files
+from skep.api.audit.writer import RecordWriter
+from skep.api.errors import SkepError, Unauthenticated, Unavailable
 from skep.api.http.query import Arguments
-from skep.api.types.access import AccessScope
-from skep.api.types.audit import MAX_RECORDS, AuditPage
+from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.audit import MAX_RECORDS, AuditPage, AuditRecord
+
+log = structlog.get_logger(__name__)
+
 
 DIRECTORY_NAME: Final = "audit"
 DAEMON: Final = "daemon"
@@ -57,12 +96,26 @@ class AuditEnv:
     unknown_errors: tuple[type[Exception], ...] = ()
 
 
+class AuditLogFull(Unavailable):
+    """A request is rejected because it cannot be recorded."""
+
+    def __init__(self, node: str) -> None:
+        super().__init__(
+            f"the audit log of {node} cannot be written, so only its local root may make changes "
+            "there; `skep audit` shows the reason"
+        )
+
+
 class AuditRecorder:
-    """The `AccessRecorder` of daemons and managers."""
+    """The `AccessRecorder` of daemons and managers. It passes records to the `RecordWriter`s."""
 
     def __init__(self, env: AuditEnv) -> None:
         self._env = env
-        self._log: AuditLog | None = None
+        self._node = socket.gethostname()
+        self._requests, self._refusals = (
+            RecordWriter(series, self._describe_loss)
+            for series in list_series(env.directory, env.process)
+        )
 
     def is_enabled(self, principal: Principal, path: str) -> bool:
         """Return whether auditing is enabled: a policy exists, or this request may create one."""
@@ -71,17 +124,44 @@ class AuditRecorder:
 
     def begin(self, request: AccessRequest) -> None:
         """Prepare the record of an allowed request, if it needs one. Errors: AuditLogFull."""
-        self._open().begin(request)
+        if not is_recorded(request):
+            return
+        if self._requests.is_full and not request.principal.is_local_root:
+            raise AuditLogFull(self._node)
+        # Look up the object now, since the request may remove or rename it.
+        audit = request.annotations = self._create_annotations(request)
+        audit.old_state = self._snapshot_object(request.operation, audit.owned)
 
     async def record_stream_start(self, request: AccessRequest) -> None:
         """Record the start of a streaming request, before any data is transferred."""
-        await self._open().record_stream_start(request)
+        audit, result = request.annotations, get_start_result(request.operation)
+        if audit is not None and result is not None and not audit.is_delegated:
+            audit.opening = result
+            await self._write(request, audit, Outcome(result, audit.exchange.status))
 
     async def record(
         self, request: AccessRequest, result: AccessResult, error: Exception | None
     ) -> None:
         """Record the end of a request."""
-        await self._open().record(request, result, error)
+        audit = request.annotations
+        if audit is None and result is not AccessResult.REFUSED:
+            return
+        if isinstance(error, self._env.retried_errors):
+            return
+        audit = audit or self._create_annotations(request)
+        if isinstance(error, self._env.unknown_errors):
+            result = AccessResult.UNKNOWN
+        outcome = classify_outcome(request.operation, audit.exchange, result, error)
+        if audit.error and outcome.result is AccessResult.SUCCEEDED:
+            outcome = Outcome(AccessResult.FAILED, outcome.status, audit.error)
+        if not audit.is_delegated and is_end_recorded(audit.opening, outcome.result):
+            audit.owned = audit.owned or self._find_created(request, audit)
+            if outcome.result is AccessResult.REFUSED:
+                audit.owned = audit.owned or self._find_queried(request, audit)
+            elif outcome.result is AccessResult.SUCCEEDED:
+                self._add_change(request.operation, audit)
+            self._add_container_name(request.operation, audit)
+            await self._write(request, audit, outcome)
 
     async def search(self, arguments: Arguments, *other_processes: str) -> AuditPage:
         """Search the logs of this process and of other local processes. Errors: InvalidArgument."""
@@ -92,15 +172,91 @@ class AuditRecorder:
         return page
 
     def list_problems(self) -> list[str]:
-        """Return the errors that currently prevent this process from writing records."""
-        return [] if self._log is None else self._log.list_problems()
+        """Return the errors that currently prevent records from being written."""
+        return [writer.problem for writer in (self._requests, self._refusals) if writer.problem]
 
     async def close(self) -> None:
         """Write the remaining records."""
-        if self._log is not None:
-            await self._log.close()
+        await self._requests.close()
+        await self._refusals.close()
 
-    def _open(self) -> AuditLog:
-        if self._log is None:
-            self._log = AuditLog(self._env)
-        return self._log
+    async def _write(
+        self, request: AccessRequest, audit: AuditAnnotations, outcome: Outcome
+    ) -> None:
+        record = build_record(request, audit, outcome, self._node, time.time_ns())
+        writer = self._refusals if is_refusal(request.operation, outcome.result) else self._requests
+        writer.add(record)
+        await writer.flush()
+
+    def _create_annotations(self, request: AccessRequest) -> AuditAnnotations:
+        exchange = Exchange(path=request.path, query=request.query)
+        audit = AuditAnnotations(request_id=_create_id(), owned=request.owned, exchange=exchange)
+        if audit.owned is None and request.target:
+            audit.owned = self._find_object(request.operation, request.target)
+        if not request.user:  # the policy does not apply to local root
+            with suppress(Unauthenticated):
+                audit.user = identify(request.principal, self._env.source, time.time()).user
+        return audit
+
+    def _find_created(self, request: AccessRequest, audit: AuditAnnotations) -> OwnedObject | None:
+        """Look up a newly created object through the route of its DELETE operation."""
+        collection, _, action = request.operation.path.rpartition("/")
+        reference = find_created_reference(audit.exchange) if action == "create" else ""
+        match = find_operation("DELETE", f"{collection}/{reference}") if reference else None
+        return None if match is None else self._find_object(*match)
+
+    def _find_queried(self, request: AccessRequest, audit: AuditAnnotations) -> OwnedObject | None:
+        """Look up the object that a request names in its query string rather than its path."""
+        path = find_queried_path(request.operation, audit.exchange)
+        match = find_operation("GET", path) if path else None
+        if match is None:
+            return None
+        audit.name = audit.name or find_requested_name(request.operation, audit.exchange)
+        owned = self._find_object(*match) or OwnedObject("")
+        return (
+            OwnedObject(owned.stack) if audit.name else replace(owned, name=owned.name or match[1])
+        )
+
+    def _add_container_name(self, operation: Operation, audit: AuditAnnotations) -> None:
+        """Add the name of a container that the details identify only by id."""
+        ref = find_container_reference(operation, audit.exchange)
+        match = find_operation("DELETE", f"/containers/{ref}") if ref else None
+        owned = None if match is None else self._find_object(*match)
+        if owned is None or owned.name in {"", ref}:
+            return
+        # The admins of one stack must not learn the container names of another stack.
+        if audit.owned is None or audit.owned.stack in {"", owned.stack}:
+            audit.details["container_name"] = owned.name
+
+    def _snapshot_object(
+        self, operation: Operation, owned: OwnedObject | None
+    ) -> ObjectState | None:
+        if owned is None or not changes_settings(operation):
+            return None
+        scopes = (self._env.source.get_policy() or AccessPolicy()).Scopes
+        scope = next((scope for scope in scopes if owned.stack in scope.stacks), None)
+        try:
+            return self._env.describe_object(operation.resource, owned, scope)
+        except Exception:  # the request must still run and be recorded
+            log.exception("audit.change_not_described", operation=operation.name)
+            return None
+
+    def _add_change(self, operation: Operation, audit: AuditAnnotations) -> None:
+        new_state = self._snapshot_object(operation, audit.owned)
+        if new_state is not None and (change := compare_states(audit.old_state, new_state)):
+            audit.changes.append(change)
+
+    def _find_object(self, operation: Operation, target: str) -> OwnedObject | None:
+        try:
+            return self._env.find_owner(
+                AccessRequest(operation, SYSTEM, target, granted=UNRESTRICTED)
+            )
+        except SkepError:
+            return None
+
+    def _describe_loss(self, count: int) -> AuditRecord:
+        return build_loss_record(_create_id(), count, self._node, time.time_ns())
+
+
+def _create_id() -> str:
+    return secrets.token_hex(8)

@@ -59,7 +59,7 @@ class AutoscalePolicy(Struct, frozen=True, kw_only=True):
 
 
 def get_policy(spec: ServiceSpec) -> AutoscalePolicy | None:
-    """Return a service's policy; None without one, or if an older release stored invalid labels."""
+    """Return a service's policy; None if unset, or if an older release stored invalid labels."""
     if not AUTOSCALE_MAX.is_set(spec.Labels) or spec.Mode.Replicated is None:
         return None
     try:

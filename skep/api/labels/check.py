@@ -14,7 +14,7 @@ from skep.api.cluster_errors import InvalidSpec
 from skep.api.compatibility import MISTYPED_LABELS, NEWEST_LEVEL, CompatibilityLevel
 from skep.api.errors import InvalidArgument
 from skep.api.labels.registry import GROUPS, LABELS, find_label, guess_labels
-from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Need
+from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Prerequisite
 from skep.api.labels.table.networks import OVERLAY_PORT
 from skep.api.labels.table.rollouts import ROLLOUT_CHECK
 from skep.api.labels.value_types import AUTO
@@ -60,9 +60,10 @@ class _LabelledObject(NamedTuple):
     labels: Labels
     service: ServiceSpec | None = None
 
-    def meets(self, need: Need) -> bool:
+    def meets(self, prerequisite: Prerequisite) -> bool:
         return bool(
-            need.is_met(self.labels) and (not self.service or need.is_met_by_service(self.service))
+            prerequisite.is_met(self.labels)
+            and (not self.service or prerequisite.is_met_by_service(self.service))
         )
 
 
@@ -71,7 +72,7 @@ def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
 
     A task label keeps its stored value if the new one is equivalent, to avoid replacing the tasks.
     """
-    labels = spec.Labels | respell_new_values(spec, stored)
+    labels = spec.Labels | convert_new_syntax(spec, stored)
     for key, old in stored[0].Labels.items() if stored and isinstance(spec, ServiceSpec) else ():
         label = find_label(key) if key.startswith(PREFIX) and key in labels else None
         if label and label.replaces_tasks and label.has_same_meaning(old, labels[key]):
@@ -79,7 +80,7 @@ def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
     return spec if labels == spec.Labels else replace(spec, Labels=labels)
 
 
-def respell_new_values(spec: Spec, stored: Sequence[Spec]) -> dict[str, str]:
+def convert_new_syntax(spec: Spec, stored: Sequence[Spec]) -> dict[str, str]:
     """Return the labels that use a newer value syntax, converted so that all releases parse them.
 
     Values that already appear in `stored` are omitted, so that their meaning does not change.
@@ -197,17 +198,19 @@ def _check_value(label: Label[Any], new: _LabelledObject, stored: Sequence[_Labe
         if not is_unchanged:
             raise
         return error.reason
-    for need in label.needs:
-        if new.meets(need):
+    for prerequisite in label.needs:
+        if new.meets(prerequisite):
             continue
-        if need.is_required:
-            need_error = label.error(f"it needs {need.text}")
-            was_unmet = any(label.is_set(old.labels) and not old.meets(need) for old in stored)
-            if not was_unmet and not (need.may_lapse and is_unchanged):
-                raise need_error
-            return need_error.reason
+        if prerequisite.is_required:
+            unmet_error = label.error(f"it needs {prerequisite.text}")
+            was_unmet = any(
+                label.is_set(old.labels) and not old.meets(prerequisite) for old in stored
+            )
+            if not was_unmet and not (prerequisite.may_lapse and is_unchanged):
+                raise unmet_error
+            return unmet_error.reason
         if value is not None and value is not False:  # a disabled label has no prerequisites
-            return _describe_no_effect(label.name, f"it needs {need.text}")
+            return _describe_no_effect(label.name, f"it needs {prerequisite.text}")
     return ""
 
 

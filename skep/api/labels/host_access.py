@@ -55,8 +55,8 @@ class HostAccess(Struct, frozen=True, kw_only=True):
 
     @property
     def privileges(self) -> dict[str, Privilege]:
-        """The privilege of each label that needs one."""
-        needs = (
+        """The privilege that each label in use requires, by label name."""
+        rows = (
             (HOST_PRIVILEGED, Privilege.PRIVILEGED, self.is_privileged),
             (HOST_DEVICES, Privilege.DEVICES, self.devices),
             (HOST_DEVICE_RULES, Privilege.DEVICES, self.device_rules),
@@ -68,7 +68,7 @@ class HostAccess(Struct, frozen=True, kw_only=True):
                 not _HARMLESS_OPTIONS.issuperset(self.security_options),
             ),
         )
-        return {label.name: privilege for label, privilege, is_used in needs if is_used}
+        return {label.name: privilege for label, privilege, is_used in rows if is_used}
 
 
 def parse_host_access(labels: Mapping[str, str]) -> HostAccess | None:

@@ -1,4 +1,4 @@
-"""The definition of one label, through which code reads and validates its value."""
+"""`Label`, the definition of one `skep.*` label, with methods to read and validate its value."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.value_types import ValueType
-from skep.api.labels.values import unquote
+from skep.api.labels.values import label_error, unquote
 from skep.api.types.services import ServiceSpec
 
 T = TypeVar("T")
@@ -60,7 +60,7 @@ class Topic(Struct, frozen=True):
     prefix: str = ""
 
 
-class Need(Struct, frozen=True):
+class Prerequisite(Struct, frozen=True):
     """A prerequisite for a label to take effect.
 
     A prerequisite without a predicate is only documented. The feature's own code checks it, since
@@ -87,6 +87,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     since:           the first release that reads the label. All managers must run it.
     default:         the value if the label is absent, as a user would write it.
     default_note:    describes a default that depends on something else.
+    needs:           the prerequisites for the label to take effect.
     replaces_tasks:  the label is part of the task template, so a change replaces tasks (tasks.py).
     may_be_empty:    an empty value is treated as unset.
     is_raw:          quotes and spaces around the value are part of it.
@@ -103,7 +104,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
     access: Access = Access.ADMIN
     default: str = ""
     default_note: str = ""
-    needs: tuple[Need, ...] = ()
+    needs: tuple[Prerequisite, ...] = ()
     max_length: int | None = None
     replaces_tasks: bool = False
     may_be_empty: bool = False
@@ -130,14 +131,14 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         An older release may have stored any value.
         """
         try:
-            return self._parse_value(labels) if self.is_set(labels) else self.default_value
+            return self.parse_text(labels[self.name]) if self.is_set(labels) else self.default_value
         except InvalidSpec:
             return self.default_value
 
     def find(self, labels: Labels) -> T | None:
         """Return the value on a stored object, or None if it is absent or invalid."""
         try:
-            return self._parse_value(labels) if self.is_set(labels) else None
+            return self.parse_text(labels[self.name]) if self.is_set(labels) else None
         except InvalidSpec:
             return None
 
@@ -148,18 +149,18 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         """
         if not self.is_set(labels):
             return self.default_value
-        value = self._parse_value(labels)
-        for need in self.needs:
-            if need.is_required and not need.is_met(labels):
-                raise self.error(f"it needs {need.text}")
+        value = self.parse_text(labels[self.name])
+        for prerequisite in self.needs:
+            if prerequisite.is_required and not prerequisite.is_met(labels):
+                raise self.error(f"it needs {prerequisite.text}")
         return value
 
     def parse_service(self, spec: ServiceSpec) -> T:
         """Like `parse`, but also check the label's requirements on a service's spec."""
         value = self.parse(spec.Labels)
-        for need in self.needs if self.is_set(spec.Labels) else ():
-            if need.is_required and not need.is_met_by_service(spec):
-                raise self.error(f"it needs {need.text}")
+        for prerequisite in self.needs if self.is_set(spec.Labels) else ():
+            if prerequisite.is_required and not prerequisite.is_met_by_service(spec):
+                raise self.error(f"it needs {prerequisite.text}")
         return value
 
     def parse_text(self, text: str) -> T:
@@ -207,10 +208,7 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
 
     def error(self, reason: str) -> InvalidSpec:
         """Return an error that names the label."""
-        return InvalidSpec(f"label {self.name}: {reason}")
-
-    def _parse_value(self, labels: Labels) -> T:
-        return self.parse_text(labels[self.name])
+        return label_error(self.name, reason)
 
     def _is_parsable(self, text: str) -> bool:
         try:
@@ -220,8 +218,8 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         return True
 
 
-def needs_label(label: Label[Any], reason: str = "", *, is_required: bool = True) -> Need:
+def needs_label(label: Label[Any], reason: str = "", *, is_required: bool = True) -> Prerequisite:
     """Return a prerequisite that another label is set on the same object."""
-    return Need(
+    return Prerequisite(
         f"{label}, {reason}" if reason else label.name, label.is_set, is_required=is_required
     )

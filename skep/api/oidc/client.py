@@ -78,16 +78,16 @@ class ProviderClient:
         content = self._send(build_discovery_url(self.provider.Issuer), None, {})
         return decode_metadata(self.provider.Name, self.provider.Issuer, content)
 
-    def get(self, url: str, kind: type[T], headers: Mapping[str, str]) -> T:
+    def get(self, url: str, response_type: type[T], headers: Mapping[str, str]) -> T:
         """GET a URL and decode the JSON response."""
-        return self._decode(url, self._send(url, None, headers), kind)
+        return self._decode(url, self._send(url, None, headers), response_type)
 
-    def post(self, url: str, kind: type[T], form: Mapping[str, str]) -> T:
+    def post(self, url: str, response_type: type[T], form: Mapping[str, str]) -> T:
         """POST a form with the client id added, and decode the JSON response."""
         fields = {"client_id": self.provider.ClientID, **form}
         if self.provider.PublicClientSecret:
             fields["client_secret"] = self.provider.PublicClientSecret
-        return self._decode(url, self._send(url, urlencode(fields).encode(), {}), kind)
+        return self._decode(url, self._send(url, urlencode(fields).encode(), {}), response_type)
 
     def request_tokens(self, metadata: ProviderMetadata, form: Mapping[str, str]) -> ProviderTokens:
         """Exchange a code for an ID token, and for an access token if the ID token lacks claims.
@@ -108,10 +108,10 @@ class ProviderClient:
                 tls=self._tls, timeout_s=self._timeout_s, max_bytes=_MAX_RESPONSE_BYTES,
             )  # fmt: skip
         except NoResponse as error:
-            raise self._fail(url, str(error)) from None
+            raise self._build_error(url, str(error)) from None
         status = response.status
         if is_foreign(response, has_own_format=not response.is_html):
-            raise self._fail(url, describe_foreign(response))
+            raise self._build_error(url, describe_foreign(response))
         if status == HTTPStatus.OK:
             return response.body
         try:
@@ -119,18 +119,18 @@ class ProviderClient:
         except ValueError:
             error_body = None
         if error_body is None or data is None or not _is_oauth_error(status, error_body.error):
-            raise self._fail(url, f"status {status}")
+            raise self._build_error(url, f"status {status}")
         raise ProviderRefused(
             self.provider.Name, error_body.error, error_body.error_description or ""
         )
 
-    def _decode(self, url: str, content: bytes, kind: type[T]) -> T:
+    def _decode(self, url: str, content: bytes, response_type: type[T]) -> T:
         try:  # some providers send numbers as strings
-            return msgspec.json.decode(content, type=kind, strict=False)
+            return msgspec.json.decode(content, type=response_type, strict=False)
         except ValueError as error:
-            raise self._fail(url, f"invalid response ({error})") from None
+            raise self._build_error(url, f"invalid response ({error})") from None
 
-    def _fail(self, url: str, reason: str) -> ProviderUnavailable:
+    def _build_error(self, url: str, reason: str) -> ProviderUnavailable:
         address = urlsplit(url)._replace(query="").geturl()
         return ProviderUnavailable(self.provider.Name, f"{address}: {reason}")
 

@@ -65,7 +65,7 @@ def describe_tunnel_refusal(reason: object) -> str:
 
 def _select_proxy(url: str) -> str:
     proxies = get_proxies()
-    if not proxies.http and not proxies.https:  # macOS and Windows have settings of their own
+    if not proxies.http and not proxies.https:  # use the macOS or Windows system settings
         system = urllib.request.getproxies()
         proxies = replace(proxies, http=system.get("http", ""), https=system.get("https", ""))
     return select_proxy(proxies, url)

@@ -54,9 +54,8 @@ def build_curl_environment(url: str) -> dict[str, str]:
     variables = {"https_proxy": proxies.https}
     with suppress(InvalidArgument, ValueError):  # curl also speaks SOCKS, and reports a bad URL
         if url.startswith(("http://", "https://")) and not proxies.applies_to(url):
-            no_proxy_hosts.append(
-                urlsplit(url).hostname or ""
-            )  # curl's no_proxy does not support ports
+            # curl's no_proxy does not support ports.
+            no_proxy_hosts.append(urlsplit(url).hostname or "")
         elif url.startswith("http://") and get_proxy_if_needed(url):
             variables["http_proxy"] = proxies.http  # curl ignores HTTP_PROXY in capitals
     variables["no_proxy"] = variables["NO_PROXY"] = (

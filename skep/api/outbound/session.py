@@ -1,4 +1,4 @@
-"""The asynchronous HTTP client. It imports aiohttp at its first request."""
+"""The asynchronous client for outbound HTTP requests. It imports aiohttp on first use."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class OutboundSession:
 
     It does not follow redirects, store cookies or read `.netrc`.
     is_transfer:     the session transfers large bodies, which are not decompressed.
-    repeats_reads:   a GET is retried if a keep-alive connection turns out to be closed.
+    retries_reads:   a GET is retried if a keep-alive connection turns out to be closed.
     max_connections: 0 for no limit.
     socket_path:     if set, all requests are sent to this unix socket.
     """
@@ -57,13 +57,13 @@ class OutboundSession:
         proxy_use: ProxyUse,
         *,
         is_transfer: bool = False,
-        repeats_reads: bool = True,
+        retries_reads: bool = True,
         max_connections: int = 0,
         socket_path: str = "",
     ) -> None:
         self._proxy_use = proxy_use
         self._is_transfer = is_transfer
-        self._repeats_reads = repeats_reads
+        self._retries_reads = retries_reads
         self._max_connections = max_connections
         self._socket_path = socket_path
         self._session: aiohttp.ClientSession | None = None
@@ -134,7 +134,7 @@ class OutboundSession:
             read_bufsize=_READ_BUFFER_BYTES,
             headers={"User-Agent": "skep"}
             | ({"Accept-Encoding": "identity"} if self._is_transfer else {}),
-            middlewares=() if self._repeats_reads else (_prevent_retry,),
+            middlewares=() if self._retries_reads else (_prevent_retry,),
         )
 
     async def _select_proxy(self, url: URL) -> str:

@@ -1,4 +1,4 @@
-"""The time-outs of outbound calls."""
+"""Timeouts for outbound HTTP requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The TLS context of every outbound client."""
+"""Create the TLS contexts of outbound HTTP clients."""
 
 from __future__ import annotations
 

@@ -46,11 +46,11 @@ _MAX_RESPONSE_BYTES: Final = 1 << 20
 
 
 class CallRefused(PluginError):
-    """The plugin has answered with `Err`."""
+    """The plugin's response contains `Err`."""
 
 
 class NoSuchMethod(PluginError):
-    """The plugin has answered with status 404 and no `Err`."""
+    """The plugin responded with status 404 and no `Err`."""
 
 
 class _Manifest(Struct, frozen=True):
@@ -80,7 +80,7 @@ class _Endpoint:
 class PluginClient:
     """A client for one plugin, which must implement `capability`.
 
-    After a failure the plugin is found and activated again: it may have restarted or moved.
+    After a failure, discovery and activation are repeated: the plugin may have restarted or moved.
     """
 
     def __init__(

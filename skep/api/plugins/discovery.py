@@ -1,7 +1,7 @@
 """Find a plugin by its socket or spec file, in the directories that Docker searches.
 
-A daemon's own plugins come first: the managed ones, which it lists in an index file for its
-manager process, and then sockets and spec files in `plugins` under its exec root.
+A daemon's own plugins take precedence: first managed plugins, which it lists in an index file for
+its manager process, and then sockets and spec files in `plugins` under its exec root.
 
 Source: Docker's documentation, "Docker Plugin API", section "Plugin discovery".
 """

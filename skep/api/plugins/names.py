@@ -1,4 +1,4 @@
-"""The names of plugins."""
+"""Validate the names of legacy and managed plugins."""
 
 from __future__ import annotations
 

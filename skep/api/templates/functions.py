@@ -14,7 +14,7 @@ from skep.api.templates.values import NO_VALUE, Byte, Function, Record, Value, t
 _COMPARED_BYTES_PER_STEP = 4096
 
 
-def _kind(value: Value) -> type:
+def _get_basic_type(value: Value) -> type:
     return int if isinstance(value, Byte) else type(value)
 
 
@@ -25,7 +25,7 @@ def _length(_: Budget, value: Value) -> int:
 
 
 def _check_index(index: Value, max_index: int) -> int:
-    if _kind(index) is not int:
+    if _get_basic_type(index) is not int:
         raise CallError(f"cannot index slice/array with type {type_name(index)}")
     if not 0 <= index <= max_index:
         raise CallError("index out of range")
@@ -65,7 +65,7 @@ def _slice(budget: Budget, value: Value, *indexes: Value) -> Value:
 
 
 def _check_same_kind(budget: Budget, left: Value, right: Value) -> None:
-    if _kind(left) is not _kind(right):
+    if _get_basic_type(left) is not _get_basic_type(right):
         raise CallError(
             f"incompatible types for comparison: {type_name(left)} and {type_name(right)}"
         )
@@ -96,7 +96,7 @@ def _equals_any(budget: Budget, left: Value, *others: Value) -> bool:
 
 def _is_less(budget: Budget, left: Value, right: Value) -> bool:
     _check_same_kind(budget, left, right)
-    if _kind(left) not in (int, float, bytes):
+    if _get_basic_type(left) not in (int, float, bytes):
         raise CallError("invalid type for comparison")
     return bool(left < right)
 

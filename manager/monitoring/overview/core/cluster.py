@@ -19,7 +19,7 @@ from skep.api.raft_timing import (
     ELECTION_TICK_S,
     ELECTION_TICKS,
     ROUND_TRIPS_PER_TIMEOUT,
-    limit_ticks,
+    clamp_ticks,
 )
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.overview import Finding
@@ -147,7 +147,7 @@ class ManagerLink(Struct, frozen=True):
 def check_manager_links(view: View, links: Sequence[ManagerLink]) -> Iterator[Finding]:
     """Report links with high latency or low bandwidth, and frequent elections."""
     stored_tick = next((cluster.spec.Raft.ElectionTick for cluster in view.clusters), 0)
-    election_tick, _ = limit_ticks(stored_tick, 0)
+    election_tick, _ = clamp_ticks(stored_tick, 0)
     yield from _check_round_trips(links, election_tick)
     yield from _check_elections(links, election_tick)
     if saturated := [link.name for link in links if link.is_saturated]:

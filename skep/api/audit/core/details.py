@@ -1,4 +1,4 @@
-"""Select the details of a request for its audit record; `change.py` adds its effect.
+"""Select the request details for an audit record; `change.py` adds what the request changed.
 
 Only the parameters and fields that are named here can reach the log, so none of them may hold a
 secret. The request's headers are never read.

@@ -63,10 +63,8 @@ def get_verb(request: AccessRequest) -> str:
     match request.operation.name:
         case "ServiceUpdate":
             return "update"
-        case "SwarmInspect" if (
-            request.granted is UNRESTRICTED
-        ):  # an administrator gets the join tokens
-            return "reveal"
+        case "SwarmInspect" if request.granted is UNRESTRICTED:
+            return "reveal"  # an administrator gets the join tokens
         case _:
             return request.operation.action
 
@@ -93,10 +91,10 @@ def get_start_result(operation: Operation) -> AccessResult | None:
     return AccessResult.SUCCEEDED if operation.method == "GET" else None
 
 
-def is_end_recorded(opening: AccessResult | None, result: AccessResult) -> bool:
+def is_end_recorded(start_result: AccessResult | None, result: AccessResult) -> bool:
     """Return whether to record a request's end. A read gets a second record only if it failed."""
     has_failed = result not in {AccessResult.SUCCEEDED, AccessResult.CANCELLED}
-    return opening is not AccessResult.SUCCEEDED or has_failed
+    return start_result is not AccessResult.SUCCEEDED or has_failed
 
 
 def is_refusal(operation: Operation, result: AccessResult) -> bool:
@@ -114,29 +112,28 @@ def format_time(time_ns: int) -> str:
 
 
 def build_record(
-    request: AccessRequest, known: AuditAnnotations, outcome: Outcome, node: str, time_ns: int
+    request: AccessRequest, audit: AuditAnnotations, outcome: Outcome, node: str, time_ns: int
 ) -> AuditRecord:
     """Build the audit record of a request from its annotations and outcome."""
     operation, principal = request.operation, request.principal
-    owned = known.owned or OwnedObject("")
-    name = known.name or owned.name or request.target
-    name = name or find_requested_name(operation, known.exchange)
-    stack = known.stack or _find_stack(request, known, name)
+    owned = audit.owned or OwnedObject("")
+    name = audit.name or owned.name or request.target
+    name = name or find_requested_name(operation, audit.exchange)
+    stack = audit.stack or _find_stack(request, audit, name)
     target_changes: list[ObjectChange] = []
     other_changes: list[ObjectChange] = []
-    for change in known.changes:
-        (
-            target_changes if _is_target_change(change, request, owned, name) else other_changes
-        ).append(change)
-    if target_changes and target_changes[0].name and not (known.name or owned.name):
+    for change in audit.changes:
+        is_target = _is_target_change(change, request, owned, name)
+        (target_changes if is_target else other_changes).append(change)
+    if target_changes and target_changes[0].name and not (audit.name or owned.name):
         name, owned = target_changes[0].name, OwnedObject(stack, target_changes[0].id)
     # The changes come last, because scripts match the start of the DETAILS column.
-    details = list_details(operation, known.exchange) | known.details
+    details = list_details(operation, audit.exchange) | audit.details
     details |= summarize_changes(target_changes, other_changes, stack)
     return AuditRecord(
-        ID=known.request_id,
+        ID=audit.request_id,
         Time=format_time(time_ns),
-        User=_truncate(known.user or request.user),
+        User=_truncate(audit.user or request.user),
         Credential=principal.kind.value,
         CredentialID=short_id(principal.credential_id),
         From=_truncate(_get_origin(principal)),
@@ -147,7 +144,7 @@ def build_record(
         Object=_truncate(name),
         ObjectID=_truncate(owned.id if owned.id != name else ""),
         Stack=_truncate(stack),
-        Details=_truncate_details(details | known.details),
+        Details=_truncate_details(details | audit.details),
         Result=outcome.result.value,
         Status=outcome.status,
         Error=_truncate(outcome.message, MAX_TEXT_LENGTH),
@@ -186,14 +183,14 @@ def _get_origin(principal: Principal) -> str:
     return principal.name.rpartition("@")[2] if is_local else principal.address
 
 
-def _find_stack(request: AccessRequest, known: AuditAnnotations, name: str) -> str:
+def _find_stack(request: AccessRequest, audit: AuditAnnotations, name: str) -> str:
     """Return the object's owner or, after a failed create, the owner that it would have had."""
     operation = request.operation
-    if known.owned is not None:
-        return known.owned.stack
+    if audit.owned is not None:
+        return audit.owned.stack
     if operation.resource == "stack":
         return request.target
-    stack = "" if request.target else find_labelled_stack(known.exchange)
+    stack = "" if request.target else find_labelled_stack(audit.exchange)
     is_create = operation.action == "create" and operation.resource in _OWNED_KINDS
     rights = request.granted
     if (

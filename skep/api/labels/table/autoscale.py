@@ -8,7 +8,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from skep.api.go_text import parse_size
-from skep.api.labels.row import Access, Label, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
 from skep.api.labels.value_types import (
     BOOLEAN,
     MAX_COUNT,
@@ -98,11 +98,11 @@ AUTOSCALE_MAX: Final = Label(
     since="0.3.0",
     access=Access.USER,
     needs=(
-        Need(
+        Prerequisite(
             "a target: skep.autoscale.cpu, .memory, .requests or .query",
             lambda labels: any(label.is_set(labels) for label in _TARGETS),
         ),
-        Need(
+        Prerequisite(
             "the mode replicated: global services and jobs have no replica count",
             is_met_by_service=lambda spec: (
                 not (spec.Mode.Global or spec.Mode.GlobalJob or spec.Mode.ReplicatedJob)
@@ -110,9 +110,9 @@ AUTOSCALE_MAX: Final = Label(
         ),
     ),
     max_length=_MAX_LENGTH,
-    help="The most replicas. This label turns autoscaling on.",
+    help="The maximum number of replicas. This label turns autoscaling on.",
 )
-_NEEDS_MAX: Final[Need] = needs_label(AUTOSCALE_MAX, "the most replicas")
+_NEEDS_MAX: Final[Prerequisite] = needs_label(AUTOSCALE_MAX, "the most replicas")
 AUTOSCALE_MIN: Final = Label(
     name="skep.autoscale.min",
     type=_REPLICAS,
@@ -120,9 +120,9 @@ AUTOSCALE_MIN: Final = Label(
     since="0.3.0",
     access=Access.USER,
     default="1",
-    needs=(_NEEDS_MAX, Need("skep.autoscale.requests or .query, if it is 0")),
+    needs=(_NEEDS_MAX, Prerequisite("skep.autoscale.requests or .query, if it is 0")),
     max_length=_MAX_LENGTH,
-    help="The fewest replicas. With 0, a request or the query starts the first task.",
+    help="The minimum number of replicas. With 0, a request or the query starts the first task.",
 )
 AUTOSCALE_CPU: Final = Label[ResourceTarget | None](
     name="skep.autoscale.cpu",
@@ -130,9 +130,9 @@ AUTOSCALE_CPU: Final = Label[ResourceTarget | None](
     topic=AUTOSCALING,
     since="0.3.0",
     access=Access.USER,
-    needs=(_NEEDS_MAX, Need("--reserve-cpu, if it is a percentage")),
+    needs=(_NEEDS_MAX, Prerequisite("--reserve-cpu, if it is a percentage")),
     max_length=_MAX_LENGTH,
-    help="The target for a task's CPU usage.",
+    help="The target CPU usage per task.",
 )
 AUTOSCALE_MEMORY: Final = Label[ResourceTarget | None](
     name="skep.autoscale.memory",
@@ -140,9 +140,9 @@ AUTOSCALE_MEMORY: Final = Label[ResourceTarget | None](
     topic=AUTOSCALING,
     since="0.3.0",
     access=Access.USER,
-    needs=(_NEEDS_MAX, Need("--reserve-memory, if it is a percentage")),
+    needs=(_NEEDS_MAX, Prerequisite("--reserve-memory, if it is a percentage")),
     max_length=_MAX_LENGTH,
-    help="The target for a task's memory usage.",
+    help="The target memory usage per task.",
 )
 AUTOSCALE_REQUESTS: Final = Label(
     name="skep.autoscale.requests",
@@ -152,12 +152,12 @@ AUTOSCALE_REQUESTS: Final = Label(
     access=Access.USER,
     needs=(
         _NEEDS_MAX,
-        Need("skep.http.port, and a host name, published port or network that leads to it"),
+        Prerequisite("skep.http.port, and a host name, published port or network that leads to it"),
     ),
     max_length=_MAX_LENGTH,
-    help="The target for a task's rate of requests through the gateway.",
+    help="The target rate of gateway requests per task.",
 )
-_NEEDS_QUERY: Final[Need] = Need(
+_NEEDS_QUERY: Final[Prerequisite] = Prerequisite(
     "skep.autoscale.query, a PromQL query for the total load",
     lambda labels: AUTOSCALE_QUERY.is_set(labels),  # noqa: PLW0108 - defined below
 )
@@ -224,7 +224,7 @@ AUTOSCALE_TOLERANCE: Final = Label(
     default="10%",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
-    help="The deviation from the target that causes no change.",
+    help="The deviation from the target that is tolerated without scaling.",
 )
 AUTOSCALE_UP_WINDOW: Final = Label(
     name="skep.autoscale.up-window",
@@ -235,7 +235,7 @@ AUTOSCALE_UP_WINDOW: Final = Label(
     default="0",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
-    help="The replica count rises only to the lowest recommendation of this period.",
+    help="The stabilization window for scaling up: its lowest recommendation applies.",
 )
 AUTOSCALE_DOWN_WINDOW: Final = Label(
     name="skep.autoscale.down-window",
@@ -246,7 +246,7 @@ AUTOSCALE_DOWN_WINDOW: Final = Label(
     default="5m",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
-    help="The replica count falls only to the highest recommendation of this period.",
+    help="The stabilization window for scaling down: its highest recommendation applies.",
 )
 AUTOSCALE_WARM_UP: Final = Label(
     name="skep.autoscale.warm-up",
@@ -257,14 +257,14 @@ AUTOSCALE_WARM_UP: Final = Label(
     default="10s",
     needs=(
         _NEEDS_MAX,
-        Need(
+        Prerequisite(
             f"{AUTOSCALE_CPU} or {AUTOSCALE_MEMORY}",
             lambda labels: AUTOSCALE_CPU.is_set(labels) or AUTOSCALE_MEMORY.is_set(labels),
             is_required=False,
         ),
     ),
     max_length=_MAX_LENGTH,
-    help="How long after its start a task's CPU and memory are ignored.",
+    help="How long the CPU and memory usage of a newly started task is ignored.",
 )
 AUTOSCALE_FALLBACK: Final = Label(
     name="skep.autoscale.fallback",
@@ -275,7 +275,7 @@ AUTOSCALE_FALLBACK: Final = Label(
     default="1",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
-    help="The fewest replicas while a metric cannot be read.",
+    help="The minimum number of replicas while a metric is unavailable.",
 )
 AUTOSCALE_PAUSED: Final = Label(
     name="skep.autoscale.paused",
@@ -286,5 +286,5 @@ AUTOSCALE_PAUSED: Final = Label(
     default="false",
     needs=(_NEEDS_MAX,),
     max_length=_MAX_LENGTH,
-    help="Keeps the policy, but lets it change nothing.",
+    help="Suspends scaling without removing the policy.",
 )

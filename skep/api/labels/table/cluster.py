@@ -26,7 +26,7 @@ ACME_DIRECTORY: Final = Label(
     default="https://acme-v02.api.letsencrypt.org/directory",
     may_be_empty=True,
     is_sensitive=True,
-    help="The directory of the ACME CA. After a change, all certificates are ordered again.",
+    help="The directory URL of the ACME CA. Changing it reissues all certificates.",
 )
 ACME_EMAIL: Final = Label(
     name="skep.acme.email",
@@ -38,7 +38,7 @@ ACME_EMAIL: Final = Label(
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
     is_sensitive=True,
-    help="The contact of the ACME account.",
+    help="The contact address for the ACME account.",
 )
 ACME_CA: Final = Label(
     name="skep.acme.ca",
@@ -48,7 +48,7 @@ ACME_CA: Final = Label(
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
     is_sensitive=True,
-    help="A secret or config with further roots in PEM, for a directory with a private CA.",
+    help="A secret or config with additional root certificates in PEM, for a private ACME CA.",
 )
 IDENTITY_ISSUER: Final = Label(
     name="skep.identity.issuer",
@@ -63,7 +63,7 @@ IDENTITY_ISSUER: Final = Label(
     default_note="`urn:skep:` and the cluster's id",
     may_be_empty=True,
     is_sensitive=True,
-    help="The claim `iss` of the cluster's tokens.",
+    help="The `iss` claim of the cluster's identity tokens.",
 )
 IDENTITY_KEY_ROTATION: Final = Label(
     name="skep.identity.key-rotation",
@@ -93,5 +93,5 @@ REPLACED_AT: Final = Label(
     scopes=(LabelScope.NODE,),
     is_raw=True,
     is_internal=True,
-    help="On a standalone manager that another has replaced: the address that it had.",
+    help="The former address of a standalone manager that has been replaced.",
 )

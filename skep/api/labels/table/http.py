@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
 from skep.api.labels.value_types import (
     MAX_PORT,
     SECRET_OR_CONFIG,
@@ -100,7 +100,7 @@ HTTP_TARGET_PORT: Final = Label(
     topic=HTTP,
     since="0.3.0",
     access=Access.USER,
-    needs=(Need("an overlay network, if the service has networks"),),
+    needs=(Prerequisite("an overlay network, if the service has networks"),),
     max_length=_MAX_LENGTH,
     help="The port on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
 )
@@ -123,7 +123,7 @@ HTTP_PREVIEW_HOST: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
-    help="Host names that lead to the new tasks during a rollout, and otherwise to the service.",
+    help="Host names that route to the new tasks during a rollout, and otherwise to the service.",
 )
 HTTP_CERTIFICATE: Final = Label(
     name="skep.http.certificate",
@@ -140,7 +140,7 @@ HTTP_CERTIFICATE: Final = Label(
     default_note="no HTTPS",
     needs=(
         _NEEDS_PORT,
-        Need(
+        Prerequisite(
             f"{HTTP_HOST}, the names that the certificate is for",
             lambda labels: HTTP_HOST.is_set(labels) or HTTP_PREVIEW_HOST.is_set(labels),
         ),
@@ -168,7 +168,7 @@ HTTP_TRUSTED_PROXIES: Final = Label(
     access=Access.USER,
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
-    help="The load balancers whose forwarding headers the gateway keeps.",
+    help="The load balancers whose forwarding headers the gateway trusts.",
 )
 HTTP_DRAIN: Final = Label(
     name="skep.http.drain",
@@ -190,5 +190,5 @@ HTTP_RETRY: Final = Label(
     default_note="`idempotent` from the compatibility level 0.4.0, and `never` below it",
     needs=(_NEEDS_PORT,),
     max_length=_MAX_LENGTH,
-    help="Whether the gateway sends an idempotent request again if its task is lost.",
+    help="Whether the gateway retries an idempotent request if its task is lost.",
 )

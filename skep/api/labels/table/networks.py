@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from skep.api.addresses import parse_cidr
-from skep.api.labels.row import Access, Label, LabelScope, Need, Topic
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
 from skep.api.labels.table.http import HTTP_HOST, HTTP_PREVIEW_HOST
 from skep.api.labels.value_types import AUTO, MAX_PORT, choice, duration, integer, match, sequence
 from skep.api.labels.values import parse_duration
@@ -76,7 +76,7 @@ def _may_use_ingress(spec: ServiceSpec) -> bool:
     return has_hosts or any(port.PublishMode != PublishMode.HOST for port in ports)
 
 
-_NEEDS_INGRESS: Final = Need(
+_NEEDS_INGRESS: Final = Prerequisite(
     f"a port that is published through the routing mesh (--publish), or {HTTP_HOST}",
     is_met_by_service=_may_use_ingress,
     is_required=False,
@@ -103,7 +103,7 @@ INGRESS_HEALTH_PORT: Final = Label(
     needs=(_NEEDS_INGRESS,),
     may_be_empty=True,
     is_raw=True,
-    help="A port on which every node tells load balancers over HTTP whether it can take the "
+    help="An HTTP health check port on which each node tells load balancers whether it accepts the "
     "service's connections.",
 )
 PUBLISH_ADDRESS: Final = Label(
@@ -114,7 +114,7 @@ PUBLISH_ADDRESS: Final = Label(
     access=Access.USER,
     default_note="all addresses",
     needs=(
-        Need(
+        Prerequisite(
             "a published port (--publish)",
             is_met_by_service=lambda spec: spec.EndpointSpec and spec.EndpointSpec.Ports,
             is_required=False,
@@ -132,7 +132,7 @@ DNS_EARLY: Final = Label(
     access=Access.USER,
     default="off",
     is_raw=True,
-    help="The service's names reach its tasks before they are healthy, as under Compose.",
+    help="The service's DNS names resolve to its tasks before they are healthy, as in Compose.",
 )
 OVERLAY_KEY_ROTATION: Final = Label(
     name="skep.overlay.key-rotation",
@@ -147,7 +147,7 @@ OVERLAY_KEY_ROTATION: Final = Label(
     default="12h",
     may_be_empty=True,
     is_raw=True,
-    help="The time between new keys for encrypted overlay networks.",
+    help="The key rotation interval for encrypted overlay networks.",
 )
 OVERLAY_PORT: Final = Label(
     name="skep.overlay.port",

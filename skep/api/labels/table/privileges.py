@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
 from skep.api.labels.value_types import BOOLEAN, ValueType, duration, sequence, text
 
 PRIVILEGES: Final = Topic("privileges of services", "privileges.md", "skep.host.")
@@ -18,12 +18,12 @@ RESERVED_DEVICES: Final = "reserved"
 """An entry of `HOST_DEVICES`: the devices named by the task's generic resource reservations."""
 TOKEN_DIR: Final = "/run/identity"  # noqa: S105 - not a password
 SYNC_AUDIENCE: Final = "skep-sync"
-"""The audience with which the leader logs in to Vault. No task gets it."""
+"""The audience with which the leader logs in to Vault. Tasks may not use it."""
 
 _CDI_NAME: Final = r"[A-Za-z][\w.-]*/[A-Za-z][\w.-]*=[\w.:-]+"
 _PATH: Final = r"/[!-+\--9;-~]*"  # printable ASCII without commas and colons
 DEVICE: Final = re.compile(rf"{_CDI_NAME}|{_PATH}(?::{_PATH})?(?::[rwm]{{1,3}})?", re.ASCII)
-"""A device as `docker run --device` takes it."""
+"""A device in the syntax of `docker run --device`."""
 
 _MAX_LIST_LENGTH: Final = 4096
 _NAME: Final = r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}"
@@ -74,9 +74,9 @@ HOST_DEVICES: Final = Label(
     topic=PRIVILEGES,
     since="0.3.0",
     access=Access.PRIVILEGE,
-    needs=(Need(f"--generic-resource, if it lists {RESERVED_DEVICES}"),),
+    needs=(Prerequisite(f"--generic-resource, if it lists {RESERVED_DEVICES}"),),
     replaces_tasks=True,
-    help="The node's devices that the tasks get, as with `docker run --device`.",
+    help="The host devices to add to the tasks, as with `docker run --device`.",
 )
 HOST_DEVICE_RULES: Final = Label(
     name="skep.host.device-cgroup-rules",
@@ -101,7 +101,7 @@ HOST_GPUS: Final = Label(
     access=Access.PRIVILEGE,
     replaces_tasks=True,
     may_be_empty=True,
-    help="The node's GPUs that the tasks get, as with `docker run --gpus`.",
+    help="The GPUs to add to the tasks, as with `docker run --gpus`.",
 )
 HOST_NAMESPACES: Final = Label(
     name="skep.host.namespaces",
@@ -140,7 +140,7 @@ SOCKET_ROLE: Final = Label(
     access=Access.PRIVILEGE,
     replaces_tasks=True,
     may_be_empty=True,
-    help="Gives the tasks an API socket with this role: a built-in one, or one of the policy.",
+    help="Mounts an API socket that is limited to this role, either built in or from the policy.",
 )
 SOCKET_SCOPE: Final = Label(
     name="skep.socket.scope",
@@ -152,7 +152,7 @@ SOCKET_SCOPE: Final = Label(
     needs=(needs_label(SOCKET_ROLE),),
     replaces_tasks=True,
     may_be_empty=True,
-    help="The scope in which the socket has its role.",
+    help="The scope in which the socket's role applies.",
 )
 SOCKET_PATH: Final = Label(
     name="skep.socket.path",
@@ -179,7 +179,7 @@ IDENTITY_AUDIENCE: Final = Label(
     access=Access.USER,
     replaces_tasks=True,
     may_be_empty=True,
-    help="Gives each task a JWT whose claim `aud` names the one party that should accept it.",
+    help="Gives each task a JWT with this `aud` claim, which names its only intended recipient.",
 )
 IDENTITY_FILE: Final = Label(
     name="skep.identity.file",

@@ -15,7 +15,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, needs_label
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.value_types import (
     MAX_COUNT,
@@ -48,8 +48,8 @@ _METRICS: Final = frozenset({ERRORS, LATENCY, STATUSES})
 _MIN_CONNECTIONS: Final = 20
 _MAX_PERCENTILES: Final = 100
 _FIELD_NAME: Final = r"[A-Za-z0-9_.-]{1,100}"
-_SEPARATORS: Final = "-_/ "
-_STORED_OFF_WORDS: Final = "off false no none"
+IGNORED_SEPARATORS: Final = "-_/ "
+STORED_OFF_WORDS: Final = "off false no none"  # stored as written; see `or_off`
 
 
 class Strategy(StrEnum):
@@ -154,7 +154,7 @@ def _parse_latency_limit(value: str) -> LatencyLimit:
 
 
 _FIELD_HINT: Final = "NAME or NAME=VALUE, with a value of up to 200 ASCII characters on one line"
-_RESUME: Final = choice(("manual", "auto"), ignores=_SEPARATORS)
+_RESUME: Final = choice(("manual", "auto"), ignores=IGNORED_SEPARATORS)
 _METRIC_LIST: Final = ValueType(
     "list",
     "errors, latency, statuses, or several with commas",
@@ -165,24 +165,24 @@ _METRIC_LIST: Final = ValueType(
 
 ROLLOUT_STRATEGY: Final = Label(
     name="skep.rollout.strategy",
-    type=choice(Strategy, ignores=_SEPARATORS),
+    type=choice(Strategy, ignores=IGNORED_SEPARATORS),
     topic=ROLLOUTS,
     since="0.2.0",
     access=Access.USER,
     default="rolling",
-    needs=(Need("a service that is not a job, for canary and blue-green"),),
+    needs=(Prerequisite("a service that is not a job, for canary and blue-green"),),
     help="How an update replaces the tasks. `rolling` is Docker's rolling update; setting it "
-    "switches the other labels of rollouts off.",
+    "disables the other rollout labels.",
 )
 NEEDS_STRATEGY: Final = needs_label(ROLLOUT_STRATEGY, "canary or blue-green")
 
 
-def _unless_rolling(need: Need) -> Need:
+def _unless_rolling(prerequisite: Prerequisite) -> Prerequisite:
     """Waive a prerequisite if the strategy is set to `rolling`, which disables the other labels."""
     return replace(
-        need,
+        prerequisite,
         is_met=lambda labels: (
-            need.is_met(labels) or ROLLOUT_STRATEGY.find(labels) is Strategy.ROLLING
+            prerequisite.is_met(labels) or ROLLOUT_STRATEGY.find(labels) is Strategy.ROLLING
         ),
     )
 
@@ -201,7 +201,7 @@ ROLLOUT_STEPS: Final = Label(
     default="10:5m,50:5m,100",
     default_note="for blue-green `100`",
     needs=(NEEDS_STRATEGY,),
-    help="The new version's percentages of the traffic, each with its duration, or with `pause` "
+    help="The percentages of traffic for the new version, each with a duration, or with `pause` "
     "to wait for a promotion.",
 )
 ROLLOUT_REPLICAS: Final = Label(
@@ -226,7 +226,7 @@ ROLLOUT_BAKE: Final = Label(
     default="10m",
     default_note="for blue-green `30m`",
     needs=(NEEDS_STRATEGY,),
-    help="How long the old tasks are kept after the new ones have all traffic.",
+    help="How long the old tasks are kept after all traffic has moved to the new ones.",
 )
 ROLLOUT_DEADLINE: Final = Label(
     name="skep.rollout.deadline",
@@ -240,13 +240,13 @@ ROLLOUT_DEADLINE: Final = Label(
 )
 ROLLOUT_ON_FAIL: Final = Label(
     name="skep.rollout.on-fail",
-    type=choice(("abort", "pause"), ignores=_SEPARATORS),
+    type=choice(("abort", "pause"), ignores=IGNORED_SEPARATORS),
     topic=ROLLOUTS,
     since="0.2.0",
     access=Access.USER,
     default="abort",
     needs=(NEEDS_STRATEGY,),
-    help="The response to a failure. `pause` keeps the new tasks, without traffic, for inspection.",
+    help="The action on failure. `pause` keeps the new tasks, without traffic, for inspection.",
 )
 ROLLOUT_HEADER: Final = Label[RequestField | None](
     name="skep.rollout.header",
@@ -281,12 +281,12 @@ ROLLOUT_STICKY: Final = Label(
     access=Access.USER,
     default="false",
     needs=_NEEDS_HTTP_ROLLOUT,
-    help="Keeps each user on one version, by a cookie of Skep or by your own cookie or header.",
+    help="Keeps each user on one version, using Skep's cookie or your own cookie or header.",
 )
 ROLLOUT_COMPARE: Final = Label(
     name="skep.rollout.compare",
     type=replace(
-        or_off(_METRIC_LIST, frozenset[str](), _STORED_OFF_WORDS),
+        or_off(_METRIC_LIST, frozenset[str](), STORED_OFF_WORDS),
         respell=respell_switch("on", "off"),
     ),
     topic=ROLLOUTS,
@@ -301,7 +301,7 @@ ROLLOUT_MAX_ERRORS: Final = Label(
     type=or_off(
         ValueType("percentage", "a percentage such as 1% or 0.5%", _parse_percent, 0.0),
         None,
-        _STORED_OFF_WORDS,
+        STORED_OFF_WORDS,
     ),
     topic=ROLLOUTS,
     since="0.3.0",
@@ -314,7 +314,7 @@ ROLLOUT_MAX_LATENCY: Final = Label[tuple[LatencyLimit, ...]](
     type=or_off(
         sequence("a percentile and up to 30s, such as p99:500ms", _parse_latency_limits),
         (),
-        _STORED_OFF_WORDS,
+        STORED_OFF_WORDS,
     ),
     topic=ROLLOUTS,
     since="0.3.0",
@@ -324,24 +324,24 @@ ROLLOUT_MAX_LATENCY: Final = Label[tuple[LatencyLimit, ...]](
 )
 ROLLOUT_MIN_REQUESTS: Final = Label(
     name="skep.rollout.min-requests",
-    type=or_off(integer(0, MAX_COUNT, "a number such as 100"), 0, _STORED_OFF_WORDS),
+    type=or_off(integer(0, MAX_COUNT, "a number such as 100"), 0, STORED_OFF_WORDS),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
     default="20",
     needs=_NEEDS_HTTP_ROLLOUT,
-    help="How many requests the new tasks need before a timed step or the bake time ends.",
+    help="How many requests the new tasks must receive before a timed step or the bake time ends.",
 )
 ROLLOUT_WARM_UP: Final = Label(
     name="skep.rollout.warm-up",
-    type=or_off(duration(), 0, _STORED_OFF_WORDS),
+    type=or_off(duration(), 0, STORED_OFF_WORDS),
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.USER,
     default="10s",
     needs=(
         *_NEEDS_HTTP_ROLLOUT,
-        Need(
+        Prerequisite(
             f"{ROLLOUT_MAX_LATENCY}, or {LATENCY} in {ROLLOUT_COMPARE}",
             lambda labels: (
                 ROLLOUT_MAX_LATENCY.read(labels) or LATENCY in ROLLOUT_COMPARE.read(labels)
@@ -349,7 +349,7 @@ ROLLOUT_WARM_UP: Final = Label(
             is_required=False,
         ),
     ),
-    help="How long after a step's first request the latency is not judged.",
+    help="How long latency is ignored after a step's first request.",
 )
 ROLLOUT_MAX_FAILED_CONNECTIONS: Final = Label(
     name="skep.rollout.max-failed-connections",
@@ -365,7 +365,7 @@ ROLLOUT_MAX_FAILED_CONNECTIONS: Final = Label(
     default="5%:20",
     needs=(NEEDS_STRATEGY,),
     help="The percentage of connections to the new tasks that may fail, and after a colon the "
-    "number of connections from which the limit applies.",
+    "minimum number of connections for the limit to apply.",
 )
 ROLLOUT_PROMETHEUS: Final = Label(
     name="skep.rollout.prometheus",
@@ -375,7 +375,7 @@ ROLLOUT_PROMETHEUS: Final = Label(
     access=Access.REQUESTS,
     needs=(
         NEEDS_STRATEGY,
-        Need(
+        Prerequisite(
             "skep.rollout.check.NAME, a comparison in PromQL",
             lambda labels: ROLLOUT_CHECK.select(labels),  # noqa: PLW0108 - defined below
             is_required=False,
@@ -384,7 +384,7 @@ ROLLOUT_PROMETHEUS: Final = Label(
     is_sensitive=True,
     help="The address of a Prometheus server that the managers can reach.",
 )
-_NEEDS_PROMETHEUS: Final[Need] = _unless_rolling(
+_NEEDS_PROMETHEUS: Final[Prerequisite] = _unless_rolling(
     needs_label(ROLLOUT_PROMETHEUS, "the server's address")
 )
 ROLLOUT_PROMETHEUS_SECRET: Final = Label(
@@ -413,7 +413,7 @@ ROLLOUT_WEBHOOK: Final = Label(
     access=Access.REQUESTS,
     needs=(NEEDS_STRATEGY,),
     is_sensitive=True,
-    help="An address that approves or refuses the rollout.",
+    help="The URL of a webhook that approves or rejects the rollout.",
 )
 ROLLOUT_WEBHOOK_SECRET: Final = Label(
     name="skep.rollout.webhook.secret",
@@ -433,13 +433,13 @@ ROLLOUT_MAX_FAILED_CHECKS: Final = Label(
     default="0",
     needs=(
         NEEDS_STRATEGY,
-        Need(
+        Prerequisite(
             f"{ROLLOUT_CHECK} or {ROLLOUT_WEBHOOK}",
             lambda labels: ROLLOUT_CHECK.select(labels) or ROLLOUT_WEBHOOK.is_set(labels),
             is_required=False,
         ),
     ),
-    help="How often each Prometheus check, and the webhook, may fail in one step.",
+    help="How many times each Prometheus check, and the webhook, may fail in one step.",
 )
 ROLLOUT_INTERVAL: Final = Label(
     name="skep.rollout.interval",
@@ -474,7 +474,7 @@ ROLLOUT_SMOKE: Final = Label(
 # An empty value counts as no label, because `skep cluster label` cannot remove labels.
 NOTIFY: Final = Label(
     name="skep.rollout.notify",
-    type=or_off(replace(URL, hint="an address such as https://host/path"), "", _STORED_OFF_WORDS),
+    type=or_off(replace(URL, hint="an address such as https://host/path"), "", STORED_OFF_WORDS),
     topic=NOTIFICATIONS,
     since="0.3.0",
     scopes=(LabelScope.SERVICE, LabelScope.SWARM),
@@ -505,7 +505,7 @@ NOTIFY_FORMAT: Final = Label(
     default="json",
     default_note="for Slack's host `slack`",
     needs=(
-        Need(
+        Prerequisite(
             f"{NOTIFY} or {NOTIFY_SECRET}",
             lambda labels: NOTIFY.is_set(labels) or NOTIFY_SECRET.is_set(labels),
         ),

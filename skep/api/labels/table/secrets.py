@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
-from skep.api.labels.row import Access, Label, LabelScope, Need, Topic
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
 from skep.api.labels.value_types import AUTO, ValueType, choice, integer, or_off, sequence, text
 from skep.api.labels.values import parse_duration
 from skep.api.signals import parse_signal
@@ -143,7 +143,7 @@ VERSION_OF: Final = Label(
     scopes=(LabelScope.SECRET,),
     is_raw=True,
     is_internal=True,
-    help="On an older version: the name of its secret or config.",
+    help="The name of the secret or config that an older version belongs to.",
 )
 EXPIRES: Final = Label(
     name="skep.expires",
@@ -165,7 +165,7 @@ EXPIRES: Final = Label(
     help="When a version expires: at a date, or some time after its creation.",
 )
 
-_NEEDS_GENERATOR: Final = Need("--driver generate")
+_NEEDS_GENERATOR: Final = Prerequisite("--driver generate")
 GENERATE_FORMAT: Final = Label(
     name="skep.generate",
     type=choice(ValueFormat),
@@ -187,9 +187,9 @@ GENERATE_LENGTH: Final = Label(
     access=Access.USER,
     default="32",
     needs=(_NEEDS_GENERATOR,),
-    help="The characters of a password, or the random bytes of another format. A UUID has none.",
+    help="The length in characters for a password, else in random bytes. A UUID has no length.",
 )
-# The managers check cron expressions and time zones, with libraries that the client lacks.
+# Only managers validate cron expressions and time zones, since the client lacks the libraries.
 GENERATE_RENEW: Final = Label[int | str](
     name="skep.generate.renew",
     type=or_off(
@@ -218,7 +218,7 @@ GENERATE_TIMEZONE: Final = Label(
     scopes=(LabelScope.SECRET,),
     access=Access.USER,
     default="UTC",
-    needs=(_NEEDS_GENERATOR, Need(f"a cron expression in {GENERATE_RENEW}")),
+    needs=(_NEEDS_GENERATOR, Prerequisite(f"a cron expression in {GENERATE_RENEW}")),
     help=f"The time zone of a cron expression in `{GENERATE_RENEW}`.",
 )
 
@@ -230,7 +230,9 @@ CHANGE_MODE: Final = Label(
     access=Access.USER,
     default="restart",
     needs=(
-        Need("a secret or a config", is_met_by_service=_has_secret_or_config, is_required=False),
+        Prerequisite(
+            "a secret or a config", is_met_by_service=_has_secret_or_config, is_required=False
+        ),
     ),
     replaces_tasks=True,
     help="How tasks get a new version of a secret or config: they are replaced, or their files "
@@ -250,14 +252,14 @@ CHANGE_SIGNAL: Final = Label(
     access=Access.USER,
     default="SIGHUP",
     needs=(
-        Need(
+        Prerequisite(
             f"{CHANGE_MODE}=signal",
             lambda labels: CHANGE_MODE.read(labels) is ChangeMode.SIGNAL,
             may_lapse=True,
         ),
     ),
     replaces_tasks=True,
-    help="The signal that a task gets after its files have changed.",
+    help="The signal that is sent to a task after its files have changed.",
 )
 SECRET_VARIABLE: Final = Label(
     name="skep.secrets.env.NAME",
@@ -266,7 +268,7 @@ SECRET_VARIABLE: Final = Label(
     since="0.3.0",
     access=Access.USER,
     replaces_tasks=True,
-    is_sensitive=True,  # a user may write the value there
+    is_sensitive=True,  # a user may paste the secret itself by mistake
     help="Sets the environment variable NAME to the content of a secret or config.",
 )
 SECRET_ENV_FILES: Final = Label(

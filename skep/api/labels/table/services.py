@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, needs_label
 from skep.api.labels.value_types import (
     AUTO,
     BOOLEAN,
@@ -101,15 +101,15 @@ def _parse_budget(value: str) -> tuple[int, bool]:
     return int(budget[1] or budget[2]), budget[1] is None
 
 
-def _needs_replicated(reason: str, *, is_required: bool = True) -> Need:
-    return Need(
+def _needs_replicated(reason: str, *, is_required: bool = True) -> Prerequisite:
+    return Prerequisite(
         f"the mode replicated: {reason}",
         is_met_by_service=lambda spec: spec.Mode.Replicated is not None,
         is_required=is_required,
     )
 
 
-# The managers check cron expressions and time zones, with libraries that the client lacks.
+# Only managers validate cron expressions and time zones, since the client lacks the libraries.
 SCHEDULE: Final = Label(
     name="skep.schedule",
     type=text("minute, hour, day, month and weekday, such as 0 3 * * *", kind="cron"),
@@ -117,7 +117,7 @@ SCHEDULE: Final = Label(
     since="0.2.0",
     access=Access.USER,
     needs=(
-        Need(
+        Prerequisite(
             "a job: only jobs have one (--mode replicated-job)",
             is_met_by_service=lambda spec: spec.Mode.ReplicatedJob or spec.Mode.GlobalJob,
         ),
@@ -152,7 +152,7 @@ SCHEDULE_MISSED: Final = Label(
     access=Access.USER,
     default="run",
     needs=(needs_label(SCHEDULE),),
-    help="Whether one run starts late if runs were due while the cluster had no leader.",
+    help="Whether to start one catch-up run if runs were missed while the cluster had no leader.",
 )
 DEPENDS_ON: Final = Label(
     name="skep.depends_on",
@@ -173,7 +173,7 @@ MAY_EXIT: Final = Label(
     access=Access.USER,
     default="off",
     needs=(
-        Need(
+        Prerequisite(
             "the restart condition none or on-failure",
             is_met_by_service=lambda spec: (
                 (policy := spec.TaskTemplate.RestartPolicy)
@@ -183,8 +183,7 @@ MAY_EXIT: Final = Label(
         ),
     ),
     is_raw=True,
-    help="A task that exits with 0, and that its restart policy does not restart, has done its "
-    "work, as under Compose.",
+    help="Treats a task that exits with 0 and is not restarted as complete, as Compose does.",
 )
 STOP_DELAY: Final = Label(
     name="skep.stop-delay",
@@ -228,12 +227,12 @@ STATEFUL: Final[Label[bool]] = Label(
     access=Access.USER,
     default_note="by the service's mounts",
     needs=(
-        Need(
+        Prerequisite(
             "the mode replicated: only a replicated service has slots that can be bound to nodes",
             is_met_by_service=lambda spec: spec.Mode.Replicated or not STATEFUL.read(spec.Labels),
         ),
-        Need("a named, writable volume for each replica"),
-        Need("rolling updates and rollbacks in the order stop-first"),
+        Prerequisite("a named, writable volume for each replica"),
+        Prerequisite("rolling updates and rollbacks in the order stop-first"),
     ),
     help="`true` binds each replica to its node and its volumes. With `false`, the service runs "
     "anywhere, whatever it mounts.",
@@ -248,15 +247,15 @@ VOLUME_USE: Final = Label(
     access=Access.USER,
     default_note="the volume stays on one node, and has one writer",
     needs=(
-        Need(
+        Prerequisite(
             "a place in a service's mount: volume-label in --mount, or a volume of a stack file",
             lambda _: False,  # always unmet: only `docker volume create` evaluates this
             is_required=False,
         ),
     ),
     is_raw=True,
-    help="On a volume that a service mounts: every node may have its own (`cache`), all nodes "
-    "reach the same data (`remote`), or two tasks may write to it in an update (`shared`).",
+    help="How a service uses the volume: each node may have its own copy (`cache`), all nodes "
+    "see the same data (`remote`), or two tasks may write to it during an update (`shared`).",
 )
 VOLUME_CLAIM: Final = Label(
     name="skep.claim",
@@ -266,7 +265,7 @@ VOLUME_CLAIM: Final = Label(
     scopes=(LabelScope.VOLUME,),
     is_raw=True,
     is_internal=True,
-    help="The volume's claim. `docker volume prune` keeps a volume that has one.",
+    help="The claim that pins the volume to its node. `docker volume prune` keeps such volumes.",
 )
 REBALANCE: Final = Label(
     name="skep.rebalance",
@@ -279,7 +278,7 @@ REBALANCE: Final = Label(
     default_note="on a service, the swarm's",
     needs=(
         _needs_replicated("only the tasks of replicated services move", is_required=False),
-        Need(
+        Prerequisite(
             f"tasks that may move, and {STATEFUL} binds them to their nodes",
             is_met_by_service=lambda spec: not STATEFUL.read(spec.Labels),
             is_required=False,

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, LabelScope, Need, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, needs_label
 from skep.api.labels.value_types import SECRET_OR_CONFIG, choice, duration, text
 
 VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
@@ -44,7 +44,7 @@ VAULT_ADDRESS: Final = Label(
     scopes=(LabelScope.SWARM,),
     may_be_empty=True,
     is_sensitive=True,
-    help="Vault's URL. With `http://`, secrets travel unencrypted.",
+    help="Vault's URL. With `http://`, secrets are sent unencrypted.",
 )
 _NEEDS_ADDRESS: Final = needs_label(VAULT_ADDRESS, is_required=False)
 VAULT_CA: Final = Label(
@@ -57,7 +57,7 @@ VAULT_CA: Final = Label(
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
     is_sensitive=True,
-    help="A config or secret with the CAs of Vault's certificate, in PEM.",
+    help="A config or secret with the CA certificates that verify Vault, in PEM.",
 )
 VAULT_NAMESPACE: Final = Label(
     name="skep.vault.namespace",
@@ -80,7 +80,7 @@ VAULT_AUTH_PATH: Final = Label(
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
     is_sensitive=True,
-    help="The path at which Vault's JWT method is enabled.",
+    help="The mount path of Vault's JWT auth method.",
 )
 VAULT_SYNC_ROLE: Final = Label(
     name="skep.vault.sync-role",
@@ -92,9 +92,9 @@ VAULT_SYNC_ROLE: Final = Label(
     needs=(_NEEDS_ADDRESS,),
     may_be_empty=True,
     is_sensitive=True,
-    help="The role in which the leader logs in, for synced secrets.",
+    help="The Vault role that the leader logs in with to read synced secrets.",
 )
-_NEEDS_DRIVER: Final = Need("--driver vault")
+_NEEDS_DRIVER: Final = Prerequisite("--driver vault")
 VAULT_ROLE: Final = Label(
     name="skep.vault.role",
     type=_ROLE,
@@ -103,10 +103,11 @@ VAULT_ROLE: Final = Label(
     scopes=(LabelScope.SECRET, LabelScope.SWARM),
     access=Access.USER,
     default_note="on the swarm `skep-task`; on a secret, the swarm's",
-    needs=(Need("--driver vault, if it is on a secret"),),
+    needs=(Prerequisite("--driver vault, if it is on a secret"),),
     may_be_empty=True,
     is_sensitive=True,
-    help="On the swarm, the role in which tasks log in for leased secrets. On a secret, its own.",
+    help="On the swarm, the Vault role that tasks log in with for leased secrets. On a secret, the "
+    "role for that secret.",
 )
 VAULT_PATH: Final = Label(
     name="skep.vault.path",
@@ -118,7 +119,7 @@ VAULT_PATH: Final = Label(
     needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
     is_sensitive=True,
-    help="The value's path in Vault's API. `?version=3` at its end pins a version of KV.",
+    help="The value's path in Vault's API. The suffix `?version=3` pins a KV version.",
 )
 VAULT_MODE: Final = Label(
     name="skep.vault.mode",
@@ -157,7 +158,7 @@ VAULT_TEMPLATE: Final = Label(
     max_length=_MAX_VALUE_LENGTH,
     may_be_empty=True,
     is_raw=True,
-    help="A template that makes the secret's content from Vault's response, instead of a field.",
+    help="A template that renders the secret's content from Vault's response, instead of a field.",
 )
 VAULT_INTERVAL: Final = Label(
     name="skep.vault.interval",
@@ -170,9 +171,9 @@ VAULT_INTERVAL: Final = Label(
     default_note="for a leased secret none",
     needs=(_NEEDS_DRIVER,),
     may_be_empty=True,
-    help="The time after which the value is read again at the latest.",
+    help="The maximum interval between two reads of the value.",
 )
-_NEEDS_LEASE: Final = Need(f"{VAULT_MODE}=leased")
+_NEEDS_LEASE: Final = Prerequisite(f"{VAULT_MODE}=leased")
 VAULT_GRACE: Final = Label(
     name="skep.vault.grace",
     type=duration("0s", "30d"),
@@ -196,5 +197,5 @@ VAULT_PARAM: Final = Label(
     max_length=_MAX_VALUE_LENGTH,
     is_raw=True,
     is_sensitive=True,
-    help="A field of the request for a leased secret, which makes the request a write.",
+    help="A request parameter for a leased secret. With parameters, the request is a write.",
 )

@@ -55,7 +55,7 @@ def is_from_proxy(response: OutboundResponse) -> bool:
 
 
 def is_foreign(response: OutboundResponse, *, has_own_format: bool | None = None) -> bool:
-    """Return whether something other than the server wrote a response.
+    """Return whether a response came from an intermediary instead of the origin server.
 
     has_own_format: whether the body has the format that the server's protocol requires. Pass None
     if no format is expected, as for a webhook; only a proxy's typical error pages are then foreign.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from skep.api.raft_timing import limit_ticks, list_tick_violations
+from skep.api.raft_timing import clamp_ticks, list_tick_violations
 
 
 @pytest.mark.parametrize(
@@ -21,5 +21,5 @@ from skep.api.raft_timing import limit_ticks, list_tick_violations
 def test_nearest_limit_applies(
     stored: tuple[int, int], applied: tuple[int, int], violated: list[str]
 ) -> None:
-    assert limit_ticks(*stored) == applied
+    assert clamp_ticks(*stored) == applied
     assert [name for name, _, _ in list_tick_violations(*stored)] == violated
