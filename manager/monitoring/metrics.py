@@ -31,13 +31,15 @@ from skep.pki.errors import BadCertificate
 _FAILED_STATES = (TaskState.FAILED, TaskState.REJECTED)
 _SERVICE_LABELS = ("service",)
 _SERVICE_GAUGES = {
-    "skep_service_tasks_wanted": "Desired tasks of a service.",
-    "skep_service_tasks_running": "Tasks that run, on nodes that are not down.",
-    "skep_service_tasks_failed": "Failed tasks in the history.",
-    "skep_service_restarts": "Restarts since the service was last changed.",
-    "skep_service_tasks_missing": "Desired tasks that neither run nor start in an update.",
+    "skep_service_tasks_wanted": "Number of desired tasks of the service.",
+    "skep_service_tasks_running": "Number of running tasks, excluding tasks on down nodes.",
+    "skep_service_tasks_failed": "Number of failed or rejected tasks in the task history.",
+    "skep_service_restarts": "Number of task restarts since the service was last updated.",
+    "skep_service_tasks_missing": (
+        "Number of desired tasks that are not running, excluding tasks that an update is starting."
+    ),
     "skep_service_tasks_waiting_since_timestamp_seconds": (
-        "Since when the oldest task that has not started is due; 0 without such a task."
+        "Unix time at which the longest-waiting task was due to start; 0 if no task is waiting."
     ),
 }
 
@@ -69,11 +71,11 @@ def build_certificate_gauges(view: View) -> list[Gauge]:
     return [
         Gauge(
             f"skep_gateway_certificate_{name}_timestamp_seconds",
-            f"{event} of a host name's certificate, in seconds since the epoch.",
+            f"Unix time at which the gateway's certificate for the host {event}.",
             values,
             ("host", "source"),
         )
-        for name, event, values in (("end", "Expiry", ends), ("start", "Start", starts))
+        for name, event, values in (("end", "expires", ends), ("start", "became valid", starts))
     ]
 
 
@@ -86,12 +88,7 @@ def build_service_gauges(view: View) -> list[Gauge]:
         if not service.is_removed
     ]
     return [
-        Gauge(
-            name,
-            text,
-            [(labels, float(counts[column])) for labels, counts in rows],
-            _SERVICE_LABELS,
-        )
+        Gauge(name, text, [(labels, float(row[column])) for labels, row in rows], _SERVICE_LABELS)
         for column, (name, text) in enumerate(_SERVICE_GAUGES.items())
     ]
 
@@ -146,9 +143,9 @@ class _ValidityPeriod(NamedTuple):
 def build_quorum_gauges(members: Sequence[RaftMember]) -> list[Gauge]:
     """Return gauges for the number of voters and, on the leader, of reachable voters."""
     reachable = [member.is_reachable for member in members if not member.is_learner]
-    gauges = [Gauge("skep_raft_voters", "Managers that vote.", [((), len(reachable))])]
+    gauges = [Gauge("skep_raft_voters", "Number of voting managers.", [((), len(reachable))])]
     if reachable and None not in reachable:
-        help_text = "Voters that the leader has heard from recently, itself included."
+        help_text = "Number of voting managers that the leader can reach, including itself."
         gauges.append(Gauge("skep_raft_reachable_voters", help_text, [((), reachable.count(True))]))
     return gauges
 
@@ -161,11 +158,11 @@ def build_down_node_gauge(view: View) -> Gauge:
         if not is_up(node)
     ]
     labels = ("node", "node_id", "availability")
-    return Gauge("skep_node_down", "1 for a node that is down.", values, labels)
+    return Gauge("skep_node_down", "1 if the node is down; absent otherwise.", values, labels)
 
 
 def build_ca_gauges(view: View, now_ns: int) -> list[Gauge]:
-    """Return gauges for root CA expiry and the highest elapsed lifetime ratio of a node cert."""
+    """Return gauges for the root CA's expiry, and for the age of node certificates."""
     roots = [
         ((), period.end_s)
         for cluster in view.clusters
@@ -177,10 +174,10 @@ def build_ca_gauges(view: View, now_ns: int) -> list[Gauge]:
         if is_up(node) and (period := _read_validity(node.certificate.certificate))
     ]
     return [
-        Gauge("skep_root_certificate_end_timestamp_seconds", "Expiry of the root CA.", roots),
+        Gauge("skep_root_certificate_end_timestamp_seconds", "Root CA expiry in Unix time.", roots),
         Gauge(
             "skep_oldest_node_certificate_used_ratio",
-            "The largest part of its lifetime that the certificate of a live node has used.",
+            "Highest elapsed fraction of certificate lifetime among the nodes that are up.",
             [max(nodes, key=lambda sample: (sample[1], sample[0]))] if nodes else [],
             ("node",),
         ),

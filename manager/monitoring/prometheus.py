@@ -14,21 +14,7 @@ from prometheus_client.registry import Collector, CollectorRegistry
 
 from manager.reporting.metrics import Gauge
 
-_BUCKETS_S = (
-    0.0005,
-    0.001,
-    0.002,
-    0.004,
-    0.008,
-    0.016,
-    0.032,
-    0.064,
-    0.128,
-    0.256,
-    0.512,
-    1.0,
-    4.0,
-)
+_BUCKETS_S = (*(0.0005 * 2**power for power in range(11)), 1.0, 4.0)
 
 
 class PrometheusMetrics:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from msgspec import UNSET
 from msgspec.structs import replace
 
 from manager.allocator.core.host_networks import iter_shadowed_networks, list_avoided_subnets
@@ -72,7 +71,7 @@ async def create_network(env: ClusterEnv, request: NetworkCreateRequest) -> Netw
 def parse_network_request(
     request: NetworkCreateRequest, level: CompatibilityLevel
 ) -> tuple[NetworkSpec, str]:
-    """Validate a create request; return its spec and a warning. Errors: as `create_network`."""
+    """Validate a create request; return its spec and a warning. See `create_network` for errors."""
     spec = request_to_spec(request)
     check_network_spec(replace(spec, Scope=request.Scope))
     pools = request.IPAM.Config if request.IPAM is not None else None
@@ -87,7 +86,7 @@ def parse_network_request(
 
 
 def add_network(tx: Transaction, network: Network) -> list[str]:
-    """Create a network in a transaction; return its warnings. Errors: as `create_network`."""
+    """Create a network in a transaction; return its warnings. See `create_network` for errors."""
     spec = network.spec
     if is_node_local(spec) and tx.schema < NODE_LOCAL_DRIVERS.schema:
         raise FeatureUnavailable(NODE_LOCAL_DRIVERS)
@@ -103,8 +102,8 @@ def add_network(tx: Transaction, network: Network) -> list[str]:
         allocate_network(network, list(tx.networks.scan()), cluster, list_avoided_subnets(nodes))
     )
     tx.clusters.update(record_last_allocated(cluster, created))
-    hidden = iter_shadowed_networks([created], nodes, cluster.address_pools)
-    warnings = [hidden_network.describe() for hidden_network in hidden]
+    overlaps = iter_shadowed_networks([created], nodes, cluster.address_pools)
+    warnings = [overlap.describe() for overlap in overlaps]
     port = OVERLAY_PORT.find(spec.DriverConfiguration.Options if spec.DriverConfiguration else {})
     if port is not None and port != OVERLAY_PORT.find(created.driver_state.Options):
         warnings.append(f'label "{OVERLAY_PORT}" has no effect: the swarm has a --data-path-port')
@@ -145,13 +144,9 @@ def request_to_spec(request: NetworkCreateRequest) -> NetworkSpec:
 
 
 def _to_ipam_config(config: IPAMConfig) -> ClusterIPAMConfig:
-    pool = ClusterIPAMConfig()
-    for name, value in (
-        ("Subnet", config.Subnet), ("Range", config.IPRange), ("Gateway", config.Gateway)
-    ):  # fmt: skip
-        if value is not UNSET:
-            pool = replace(pool, **{name: str(value)})
-    return pool
+    return ClusterIPAMConfig(
+        Subnet=config.Subnet or "", Range=config.IPRange or "", Gateway=config.Gateway or ""
+    )
 
 
 async def remove_network(env: ClusterEnv, ref: str) -> None:

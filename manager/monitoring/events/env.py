@@ -1,4 +1,4 @@
-"""The dependencies of the event stream."""
+"""The dependencies of the cluster's event stream (`skep events`)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,11 @@ from skep.process.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class EventsEnv:
-    """The local store, `Leadership.read_barrier`, and `Tunnels.open`."""
+    """The sources of events: the local store, and the tunnels to the nodes.
+
+    read_barrier:  waits until the store is current; raises if the leader is unreachable.
+    open_stream:   sends a request to a node's daemon through its tunnel.
+    """
 
     store: ReplicatedStore
     read_barrier: Callable[[], Awaitable[None]]

@@ -1,4 +1,4 @@
-"""The source of the event stream for cluster objects and tasks: changes in the Raft log.
+"""Produce the events of cluster objects and tasks from the changes in the Raft log.
 
 The store keeps the changes of the latest log entries in memory, as its *history*. A reader's
 position is the index of a log entry. If the history no longer reaches back to it, the reader gets a

@@ -1,4 +1,7 @@
-"""Read one node's container events through its tunnel, and reconnect after a failure."""
+"""Read one node's container events through its tunnel, and reconnect after a failure.
+
+An outage is reported as a *gap*: a synthetic event which says that events may be missing.
+"""
 
 from __future__ import annotations
 
@@ -66,13 +69,13 @@ async def _read_batches(stream: TunnelStream) -> AsyncGenerator[ContainerEventBa
             status = (await stream.read_response()).status
         if status != HTTPStatus.OK:
             raise Unavailable(f"it responded with the status {status}")
-        unfinished = b""
-        while len(unfinished) <= _MAX_BATCH_BYTES:
+        partial_line = b""
+        while len(partial_line) <= _MAX_BATCH_BYTES:
             async with asyncio.timeout(_IDLE_TIMEOUT_S):
                 chunk = await stream.read()
             if not chunk:
                 raise Unavailable("it ended the stream")
-            *lines, unfinished = (unfinished + chunk).split(b"\n")
+            *lines, partial_line = (partial_line + chunk).split(b"\n")
             for line in lines:
                 yield msgspec.json.decode(line, type=ContainerEventBatch)
         raise Unavailable(f"it sent more than {_MAX_BATCH_BYTES >> 20} MiB of events at once")

@@ -1,4 +1,7 @@
-"""Merge the events from the Raft log and from the nodes into one reader's stream."""
+"""Merge the events from the Raft log and from the nodes into one reader's stream.
+
+The stream also has synthetic events: a *bookmark* carries a cursor, and a *gap* reports a loss.
+"""
 
 from __future__ import annotations
 
@@ -93,16 +96,16 @@ class ClusterEventStream:
 
     async def _deliver(self, leader_check: asyncio.Task[None]) -> AsyncGenerator[bytes, None]:
         clock, follow = self._env.clock, self._query.follow
-        awaited = set(self._sources)
+        pending_sources = set(self._sources)
         tick_due_s, bookmark_due_s = clock.now_s() + _TICK_S, clock.now_s() + KEEPALIVE_S
-        while follow or awaited:
-            updates = await self._collect(awaited)
+        while follow or pending_sources:
+            updates = await self._collect(pending_sources)
             events = map(self._query.event_filter.render, apply_updates(self._tracker, updates))
             while chunk := _ENCODER.encode_lines(islice(events, _EVENTS_PER_CHUNK)):
                 yield chunk
                 await asyncio.sleep(0)
             if follow:
-                awaited.clear()
+                pending_sources.clear()
             if clock.now_s() >= tick_due_s:
                 tick_due_s = clock.now_s() + _TICK_S
                 _raise_failure(leader_check, *self._sources.values())
@@ -112,18 +115,18 @@ class ClusterEventStream:
                 bookmark_due_s = clock.now_s() + KEEPALIVE_S - _TICK_S
                 yield self._encode_bookmark("progress")
 
-    async def _collect(self, awaited: set[str]) -> list[list[Update]]:
-        """Return the next updates by source. Wait briefly for all sources in `awaited`."""
+    async def _collect(self, pending_sources: set[str]) -> list[list[Update]]:
+        """Return the next updates by source. Wait briefly for all sources in `pending_sources`."""
         updates: defaultdict[str, list[Update]] = defaultdict(list)
         count = 0
         with suppress(TimeoutError):
-            async with asyncio.timeout(_HISTORY_TIMEOUT_S if awaited else _TICK_S):
+            async with asyncio.timeout(_HISTORY_TIMEOUT_S if pending_sources else _TICK_S):
                 while count < _MAX_MERGED_UPDATES:
                     name, batch = await self._batches.get()
                     updates[name] += batch
                     count += len(batch)
-                    awaited.discard(name)
-                    if not awaited and self._batches.empty():
+                    pending_sources.discard(name)
+                    if not pending_sources and self._batches.empty():
                         break
         return list(updates.values())
 

@@ -1,4 +1,4 @@
-"""Collect the data for the cluster overview."""
+"""Collect the runtime state of the managers and the leader for the overview (`skep status`)."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, Sta
 from skep.process.time_slice import TimeSlice, iter_batches
 
 _HISTORY_BATCH_SIZE = 10
-_TASKS_PER_STEP = 250
+_TASKS_PER_BATCH = 250
 
 
 async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeStats]:
@@ -97,7 +97,7 @@ async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> Task
     """Return the totals of the running tasks that match the index `keys` (see `Rows.by`)."""
     rows, total = view.cluster.tasks, TaskSum()
     tasks = map(rows.require, rows.list_ids(**keys))
-    while task_batch := list(islice(tasks, _TASKS_PER_STEP)):
+    while task_batch := list(islice(tasks, _TASKS_PER_BATCH)):
         for task, sample in sample_running_tasks(view.stats, task_batch, view.now_s):
             total.add(task, sample)
         await time_slice.yield_if_over()

@@ -70,7 +70,7 @@ def _describe_list(page: Any, filters: str) -> dict[str, Any]:
         "filters": (str, f"JSON, as in Docker's lists: {filters}."),
         "sort": (SortKey, "By name (the default), or the highest usage first."),
         "offset": (int, "How many objects to skip."),
-        "limit": (int, "The page size: at most 1000, or 250 with history, which is the default."),
+        "limit": (int, "The page size. The default and maximum is 1000, or 250 with history."),
         "history": (int, "Add the history of this many seconds, at most 3600."),
     }
     return describe(page, query=query)

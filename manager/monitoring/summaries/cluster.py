@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 from manager.monitoring.env import MonitoringEnv
-from manager.monitoring.summaries.core.certificates import list_first_expiries
+from manager.monitoring.summaries.core.certificates import list_earliest_expiries
 from manager.reporting.stats_store import StatsStore
 from manager.state.core.query import View
 from manager.state.core.tables import NODES
@@ -50,7 +50,7 @@ async def summarize_cluster(
         Capacity=ready.capacity,
         Reservation=reservation,
         Usage=_sum_usage(env.stats(), ready.ids, now_s),
-        Certificates=await asyncio.to_thread(list_first_expiries, view, secrets),
+        Certificates=await asyncio.to_thread(list_earliest_expiries, view, secrets),
     )
 
 

@@ -1,4 +1,4 @@
-"""List the summaries of nodes."""
+"""List nodes as compact summary rows, with search and pagination."""
 
 from __future__ import annotations
 

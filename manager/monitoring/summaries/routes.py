@@ -1,4 +1,4 @@
-"""Routes under /cluster/summary."""
+"""Routes under /cluster/summary: cluster totals, and paginated lists for the dashboard."""
 
 from __future__ import annotations
 

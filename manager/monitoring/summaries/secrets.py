@@ -1,4 +1,4 @@
-"""List the summaries of secrets."""
+"""List secrets as compact summary rows, with search and pagination."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from skep.process.times import to_api_time
 
 
 async def summarize_secrets(env: ClusterEnv, query: SummaryQuery) -> SummaryPage[SecretSummary]:
-    """Return a page of current versions. Errors: NoSuchSecret, AmbiguousRef."""
+    """Return a page of secrets, each in its current version. Errors: NoSuchSecret, AmbiguousRef."""
 
     def matches(secret: Secret) -> bool:
         is_listed = not (secret.is_internal or is_older_version(secret))

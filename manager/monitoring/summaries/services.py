@@ -1,4 +1,4 @@
-"""List the summaries of services and stacks."""
+"""List services and stacks as compact summary rows, with search and pagination."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ async def summarize_services(
 
     def matches(service: Service) -> bool:
         spec = service.spec
-        is_found = query.matches(spec.Name, get_image_name(spec.TaskTemplate))
-        return is_found and not service.is_removed
+        matches_search = query.matches(spec.Name, get_image_name(spec.TaskTemplate))
+        return matches_search and not service.is_removed
 
     async with cache.open(env.store) as (view, index):
         candidates = find_services(view, query.ref, stack)
@@ -51,8 +51,8 @@ async def summarize_stacks(
             require_revisions(view, query.ref)
             names.add(query.ref)
         else:
-            async for step in iter_timed_batches(view.services.by(label=NAMESPACE_LABEL)):
-                names.update(s.spec.Labels[NAMESPACE_LABEL] for s in step if not s.is_removed)
+            async for batch in iter_timed_batches(view.services.by(label=NAMESPACE_LABEL)):
+                names.update(s.spec.Labels[NAMESPACE_LABEL] for s in batch if not s.is_removed)
         stacks = await select_by_name(sorted(names), query.matches, str)
         render = partial(_render_stack, view, index)
         return await render_page(query.select_page(stacks), len(stacks), render)

@@ -1,4 +1,4 @@
-"""List the summaries of tasks."""
+"""List tasks as compact summary rows, with search and pagination."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ def _render(
     status, node = get_displayed_status(task, view), view.nodes.get(task.node_id)
     classifier = get_classifier(task.service_id)
     # During a reload the spec already names the new version, so check the delivered ids first.
-    content_ids = (
+    mounted_ids = (
         (*list_notified_ids(task), *list_secret_and_config_ids(task.spec)) if versions else ()
     )
     return TaskSummary(
@@ -137,5 +137,5 @@ def _render(
         Since=to_api_time(task.meta.created_ns)
         if status.Timestamp == ZERO_TIME
         else status.Timestamp,
-        SecretVersion=next((versions[id_] for id_ in content_ids if id_ in versions), 0),
+        SecretVersion=next((versions[id_] for id_ in mounted_ids if id_ in versions), 0),
     )

@@ -51,7 +51,6 @@ def check_network_spec(spec: NetworkSpec) -> None:
     if spec.IPAMOptions is not None:
         for config in spec.IPAMOptions.Configs:
             _check_pool(config)
-            _check_usable_addresses(config)
     check_storable(spec)
 
 
@@ -134,6 +133,7 @@ def _check_pool(config: ClusterIPAMConfig) -> None:
             )
     if config.Gateway:
         _check_gateway(subnet, config)
+    _check_usable_addresses(subnet, config)
 
 
 def _check_gateway(subnet: Subnet, config: ClusterIPAMConfig) -> None:
@@ -147,11 +147,8 @@ def _check_gateway(subnet: Subnet, config: ClusterIPAMConfig) -> None:
         )
 
 
-def _check_usable_addresses(config: ClusterIPAMConfig) -> None:
+def _check_usable_addresses(subnet: Subnet, config: ClusterIPAMConfig) -> None:
     """Reject a subnet without addresses for containers."""
-    subnet = _parse_subnet(config.Subnet)
-    if subnet is None:
-        return
     if subnet.is_multicast or subnet.is_loopback or subnet.num_addresses <= _RESERVED_ADDRESSES:
         raise InvalidSpec(f"ipam configuration: no available addresses in {config.Subnet}")
     reserved = {str(subnet[0]), str(subnet[-1])} if subnet.version == _IPV4 else {str(subnet[0])}

@@ -72,7 +72,10 @@ def convert_entry(
 
 
 def to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | None]:
-    """Return a change's events, with None as a placeholder. Rollouts emit service events."""
+    """Return a change's events. None stands for an absent event, to keep the numbering stable.
+
+    subject:  the changed object or, for a rollout, its service.
+    """
     match change.object:
         case Task() as task:
             return [_to_task_event(task, change.old), to_reload_event(task, change.old)]
@@ -88,10 +91,7 @@ def to_object_events(change: StoreEvent, subject: object) -> list[ObjectEvent | 
 def _to_task_event(task: Task, old: Task | None) -> ObjectEvent | None:
     """Return the event for a task's new state or error, with the state as its action."""
     status = task.status
-    is_unchanged = old is not None and (old.status.State, old.status.Err) == (
-        status.State,
-        status.Err,
-    )
+    is_unchanged = old and old.status.State == status.State and old.status.Err == status.Err
     if is_unchanged or not task.service_id:
         return None
     spec, container = task.spec.ContainerSpec, status.ContainerStatus

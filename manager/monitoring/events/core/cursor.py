@@ -22,7 +22,7 @@ _CURSOR = re.compile(rf"(\w+)-({_NUMBER})-({_NUMBER})-({_NUMBER})((?:\.\w+-{_NUM
 
 
 class EventPosition(NamedTuple):
-    """The next event to deliver: the index of a log entry, and a number within the entry."""
+    """The next event to deliver: the index of a log entry, and the event's number within it."""
 
     entry: int
     number: int = 0

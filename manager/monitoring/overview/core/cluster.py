@@ -135,13 +135,13 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
 class ManagerLink(Struct, frozen=True):
     """The state of a manager's link to the leader.
 
-    deposition_ages_s:  the seconds elapsed since each of the manager's leadership losses.
+    step_down_ages_s:  the seconds elapsed since each of the manager's leadership losses.
     """
 
     name: str
     round_trip_s: float = 0.0
     is_saturated: bool = False
-    deposition_ages_s: Sequence[float] = ()
+    step_down_ages_s: Sequence[float] = ()
 
 
 def check_manager_links(view: View, links: Sequence[ManagerLink]) -> Iterator[Finding]:
@@ -174,7 +174,7 @@ def _check_round_trips(links: Sequence[ManagerLink], election_tick: int) -> Iter
 
 
 def _check_elections(links: Sequence[ManagerLink], election_tick: int) -> Iterator[Finding]:
-    ages_s = [age_s for link in links for age_s in link.deposition_ages_s]
+    ages_s = [age_s for link in links for age_s in link.step_down_ages_s]
     count = sum(age_s < _ELECTION_WINDOW_S for age_s in ages_s)
     if count >= _MIN_ELECTIONS and min(ages_s) < _STABLE_AFTER_S:
         message = (

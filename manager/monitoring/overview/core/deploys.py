@@ -1,4 +1,4 @@
-"""Findings about updates, rollouts and stack deploys."""
+"""Report service updates, rollouts and stack deploys as findings of `skep status`."""
 
 from __future__ import annotations
 
@@ -39,20 +39,20 @@ def check_update(view: View, service: Service, now_ns: int) -> Iterator[Finding]
 
 def _check_update_status(service: Service, status: UpdateStatus, now_ns: int) -> Iterator[Finding]:
     subject = FindingSubject("service", service.spec.Name)
-    list_tasks = suggest_ps_command(service.spec)
+    ps_command = suggest_ps_command(service.spec)
     if blocked := get_blocked_reason(status):
         message = f"the update is blocked: {blocked}"
         command = f"docker service update --update-order stop-first {subject.name}"
-        command = list_tasks if blocked == STRANDED_REASON else command
+        command = ps_command if blocked == STRANDED_REASON else command
         yield subject.report(Level.ERROR, "update-blocked", message, command)
     elif get_wait_reason(status):
-        yield subject.report(Level.WARNING, "update-waiting", status.Message, list_tasks)
+        yield subject.report(Level.WARNING, "update-waiting", status.Message, ps_command)
     elif status.State == UpdateState.UPDATING:
-        yield subject.report(Level.PROGRESS, "updating", status.Message, list_tasks)
+        yield subject.report(Level.PROGRESS, "updating", status.Message, ps_command)
     elif status.State == UpdateState.ROLLBACK_STARTED:
-        yield subject.report(Level.PROGRESS, "rolling-back", status.Message, list_tasks)
+        yield subject.report(Level.PROGRESS, "rolling-back", status.Message, ps_command)
     elif status.State in PAUSED_STATES and not status.CompletedAt:
-        yield subject.report(Level.ERROR, "update-paused", status.Message, list_tasks)
+        yield subject.report(Level.ERROR, "update-paused", status.Message, ps_command)
     elif (
         status.State == UpdateState.ROLLBACK_COMPLETED
         and status.Message != ROLLBACK_COMPLETED_MESSAGE

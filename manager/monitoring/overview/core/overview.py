@@ -1,4 +1,4 @@
-"""Collect the findings of all checks, and sort and limit them."""
+"""Build the overview that `skep status` shows: run all checks, and sort and limit the findings."""
 
 from __future__ import annotations
 
@@ -139,8 +139,11 @@ def _iter_checks(
     summaries = TaskSummaries(view)
     for service in view.services.scan():
         if not service.is_removed:
-            known = observed.slot_counts.get(service.id)
-            yield "a service", partial(_check_service, view, summaries, service, known, now_ns)
+            slot_counts = observed.slot_counts.get(service.id)
+            yield (
+                "a service",
+                partial(_check_service, view, summaries, service, slot_counts, now_ns),
+            )
     yield "volumes", partial(check_stranded_data, view)
     yield from observed.secret_checks(view, now_ns)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
@@ -153,10 +156,14 @@ def _check_scopes(view: View) -> Iterator[Finding]:
 
 
 def _check_service(
-    view: View, summaries: TaskSummaries, service: Service, known: SlotCounts | None, now_ns: int
+    view: View,
+    summaries: TaskSummaries,
+    service: Service,
+    slot_counts: SlotCounts | None,
+    now_ns: int,
 ) -> Iterator[Finding]:
-    yield from check_tasks(view, summaries, service, now_ns, known)
-    if known is None or known.has_running_errors:
+    yield from check_tasks(view, summaries, service, now_ns, slot_counts)
+    if slot_counts is None or slot_counts.has_running_errors:
         yield from summaries.compute("credentials", service, check_credentials)
     yield from check_socket(view, service)
     yield from check_update(view, service, now_ns)

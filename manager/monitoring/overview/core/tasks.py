@@ -1,4 +1,7 @@
-"""Findings about a service's tasks: missing replicas, failing jobs and slow crash loops."""
+"""Findings about a service's tasks: missing replicas, failing jobs and slow crash loops.
+
+In a *slow* crash loop, a task crashes repeatedly, but runs for a while between the crashes.
+"""
 
 from __future__ import annotations
 
@@ -74,28 +77,43 @@ _DEPENDENCY_EXITED: Final = _Cause(
 
 
 def check_tasks(
-    view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
+    view: View,
+    summaries: TaskSummaries,
+    service: Service,
+    now_ns: int,
+    slot_counts: SlotCounts | None,
 ) -> Iterator[Finding]:
-    """Report missing tasks or a failing job, with the worst cause, and slow crash loops."""
-    if known is not None and known.steady_count >= get_replicas(service.spec):
+    """Report missing tasks or a failing job, with the worst cause, and slow crash loops.
+
+    slot_counts:  the task index's counts, if available; they let the check skip healthy slots.
+    """
+    if slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec):
         return
     is_complete = summaries.get("is_complete", service)
-    slot_findings = [] if is_complete else [*_check_slots(view, summaries, service, now_ns, known)]
+    slot_findings = (
+        [] if is_complete else [*_check_slots(view, summaries, service, now_ns, slot_counts)]
+    )
     yield from slot_findings
     if all(finding.Reason != "crash-loop" for finding in slot_findings):
         tasks = (
             summaries.compute("looping", service, list_crash_looping_tasks)
-            if known is None
-            else _list_slot_tasks(view, service, known.other_slots)
+            if slot_counts is None
+            else _list_slot_tasks(view, service, slot_counts.other_slots)
         )
         yield from check_crash_loop(view, service, tasks, now_ns)
 
 
 def _check_slots(
-    view: View, summaries: TaskSummaries, service: Service, now_ns: int, known: SlotCounts | None
+    view: View,
+    summaries: TaskSummaries,
+    service: Service,
+    now_ns: int,
+    slot_counts: SlotCounts | None,
 ) -> Iterator[Finding]:
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
-    unsteady_tasks = None if known is None else _list_slot_tasks(view, service, known.other_slots)
+    unsteady_tasks = (
+        None if slot_counts is None else _list_slot_tasks(view, service, slot_counts.other_slots)
+    )
     slots = group_slot_histories(view, service, node_ids, unsteady_tasks).values()
     unfilled = [
         tasks
@@ -105,7 +123,7 @@ def _check_slots(
             view, service, max(tasks, key=lambda task: task.meta.created_ns)
         )
     ]
-    running = len(slots) - len(unfilled) + (0 if known is None else known.steady_count)
+    running = len(slots) - len(unfilled) + (0 if slot_counts is None else slot_counts.steady_count)
     desired = len(slots)
     if service.job is None:
         desired = get_replicas(service.spec) if node_ids is None else len(node_ids)

@@ -12,20 +12,20 @@ from skep.api.types.cluster_stats import NodeStats, ResourceAmount, ServiceStats
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 # Help texts, keyed by metric name suffix. Names that end in `_total` are counters.
 _HELP = {
-    "cpu_seconds_total": "CPU time that the {} has used.",
-    "cpu_cores": "CPU cores that the {} is using.",
-    "memory_working_set_bytes": "Memory that the {} is using, without reclaimable caches.",
-    "network_receive_bytes_total": "Bytes that the {} has received.",
-    "network_transmit_bytes_total": "Bytes that the {} has sent.",
-    "network_receive_bytes_per_second": "Rate at which the {} is receiving.",
-    "network_transmit_bytes_per_second": "Rate at which the {} is sending.",
-    "cpu_capacity_cores": "CPU cores of the {}.",
-    "memory_capacity_bytes": "Memory of the {}.",
-    "cpu_reservation_cores": "CPU cores that the running tasks of the {} reserve.",
-    "memory_reservation_bytes": "Memory that the running tasks of the {} reserve.",
+    "cpu_seconds_total": "Total CPU time consumed by the {}, in seconds.",
+    "cpu_cores": "Current CPU usage of the {}, in cores.",
+    "memory_working_set_bytes": "Current memory usage of the {}, excluding reclaimable caches.",
+    "network_receive_bytes_total": "Total bytes received by the {}.",
+    "network_transmit_bytes_total": "Total bytes transmitted by the {}.",
+    "network_receive_bytes_per_second": "Network receive rate of the {}.",
+    "network_transmit_bytes_per_second": "Network transmit rate of the {}.",
+    "cpu_capacity_cores": "CPU capacity of the {}, in cores.",
+    "memory_capacity_bytes": "Memory capacity of the {}.",
+    "cpu_reservation_cores": "CPU cores reserved by the running tasks of the {}.",
+    "memory_reservation_bytes": "Memory reserved by the running tasks of the {}.",
     "cpu_limit_cores": "CPU limit of the {}.",
     "memory_limit_bytes": "Memory limit of the {}.",
-    "stats_available": "1 if the leader has current samples of the whole {}.",
+    "stats_available": "1 if the leader has complete and current samples for the {}.",
 }
 
 
@@ -39,9 +39,9 @@ class Exposition:
         """Add a node's metrics."""
         values = {
             "stats_available": int(not node.Reason),
-            **_list_counters(node, totals),
-            **_list_amounts("capacity", node.Capacity),
-            **_list_amounts("reservation", node.Reservation),
+            **_get_counters(node, totals),
+            **_get_amounts("capacity", node.Capacity),
+            **_get_amounts("reservation", node.Reservation),
         }
         self._add("node", values, node=node.Name, node_id=node.ID)
 
@@ -49,8 +49,8 @@ class Exposition:
         """Add a service's metrics. They are gauges, since a sum of counters falls as tasks end."""
         values = {
             "stats_available": int(not service.Reason),
-            **_list_amounts("reservation", service.Reservation),
-            **_list_amounts("limit", service.Limit),
+            **_get_amounts("reservation", service.Reservation),
+            **_get_amounts("limit", service.Limit),
         }
         if (usage := service.Usage) is not None:
             values["cpu_cores"] = usage.NanoCPUs / 1e9
@@ -63,7 +63,7 @@ class Exposition:
         """Add a task's metrics."""
         self._add(
             "task",
-            {**_list_counters(task, totals), **_list_amounts("limit", task.Limit)},
+            {**_get_counters(task, totals), **_get_amounts("limit", task.Limit)},
             service=task.Service,
             stack=task.Stack,
             slot=str(task.Slot or ""),
@@ -92,7 +92,7 @@ def _format_header(kind: str, suffix: str) -> bytes:
     return f"# HELP {name} {_HELP[suffix].format(kind)}\n# TYPE {name} {metric_type}\n".encode()
 
 
-def _list_counters(item: NodeStats | TaskStats, totals: Totals | None) -> dict[str, float]:
+def _get_counters(item: NodeStats | TaskStats, totals: Totals | None) -> dict[str, float]:
     if item.Usage is None or totals is None:
         return {}
     return {
@@ -103,7 +103,7 @@ def _list_counters(item: NodeStats | TaskStats, totals: Totals | None) -> dict[s
     }
 
 
-def _list_amounts(name: str, amount: ResourceAmount) -> dict[str, float]:
+def _get_amounts(name: str, amount: ResourceAmount) -> dict[str, float]:
     """Return the non-zero values of a reservation, limit or capacity."""
     values: dict[str, float] = {}
     if amount.NanoCPUs:

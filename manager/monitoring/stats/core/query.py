@@ -1,4 +1,4 @@
-"""Filters, order and paging of a list of statistics."""
+"""Filtering, sorting and pagination of resource usage statistics."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ class UsageSum:
     def __init__(self, stats: StatsStore, now_s: float) -> None:
         self._series = stats.tasks
         self._not_before_s = now_s - stats.max_age_s
-        self._parts: list[tuple[float, ...]] = []
+        self._partial_sums: list[tuple[float, ...]] = []
         self._has_tasks = False
 
     def add(self, tasks: Iterable[Task]) -> None:
@@ -48,15 +48,15 @@ class UsageSum:
         running = [task for task in tasks if task.status.State in _RUNNING_STATES]
         part = self._series.sum_latest([task.id for task in running], self._not_before_s)
         if part is not None:
-            self._parts.append(astuple(part))
+            self._partial_sums.append(astuple(part))
         self._has_tasks |= any(task.desired_state < TaskState.SHUTDOWN for task in running)
 
     @property
     def usage(self) -> Usage | None:
         """The usage of the tasks that have a sample; None if tasks run, but none has a sample."""
-        if self._has_tasks and not self._parts:
+        if self._has_tasks and not self._partial_sums:
             return None
-        return Usage(*map(sum, zip(*self._parts, strict=True)))
+        return Usage(*map(sum, zip(*self._partial_sums, strict=True)))
 
 
 class TaskSum:

@@ -1,4 +1,4 @@
-"""Find the certificates that expire first."""
+"""Find the cluster's certificates that are nearest to expiry, for the cluster summary."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from manager.state.queries.secret_versions import is_older_version
 from skep.api.types.summaries import CertificateExpiry
 from skep.process.times import to_api_time
 
-_COUNT: Final = 5
+_MAX_LISTED: Final = 5
 
 _Expiry: TypeAlias = tuple[int, str, str]
 """A certificate's expiry time in nanoseconds, its kind and its name."""
@@ -25,11 +25,11 @@ _Expiry: TypeAlias = tuple[int, str, str]
 _find_validity: Final = lru_cache(maxsize=16_384)(find_earliest_validity)
 
 
-def list_first_expiries(view: View, secrets: Iterable[Secret]) -> list[CertificateExpiry]:
+def list_earliest_expiries(view: View, secrets: Iterable[Secret]) -> list[CertificateExpiry]:
     """Return the certificates that expire first; `secrets` are the user's visible secrets."""
     return [
         CertificateExpiry(Kind=kind, Name=name, ExpiresAt=to_api_time(end_ns))
-        for end_ns, kind, name in heapq.nsmallest(_COUNT, _iter_expiries(view, secrets))
+        for end_ns, kind, name in heapq.nsmallest(_MAX_LISTED, _iter_expiries(view, secrets))
     ]
 
 

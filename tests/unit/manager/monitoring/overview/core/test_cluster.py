@@ -24,9 +24,9 @@ RAISE = "skep cluster update --election-tick 50"
             10,
             [("manager-link-saturated", "skep cluster status")],
         ),
-        (ManagerLink("m2", deposition_ages_s=[200, 90, 5]), 10, [("frequent-elections", RAISE)]),
-        (ManagerLink("m2", deposition_ages_s=[400, 90, 5]), 10, []),
-        (ManagerLink("m2", deposition_ages_s=[200, 90, 31]), 10, []),
+        (ManagerLink("m2", step_down_ages_s=[200, 90, 5]), 10, [("frequent-elections", RAISE)]),
+        (ManagerLink("m2", step_down_ages_s=[400, 90, 5]), 10, []),
+        (ManagerLink("m2", step_down_ages_s=[200, 90, 31]), 10, []),
     ],
 )
 async def test_finding_lasts_until_the_link_heals_or_the_time_out_fits(
