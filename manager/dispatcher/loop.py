@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.core.assign import AssignmentChange, NodeAssignments, must_notify_node
+from manager.dispatcher.core.driver_values import DriverValues
 from manager.dispatcher.core.node_queue import NodeQueue, is_urgent
-from manager.dispatcher.core.plugin_values import DriverValues
 from manager.dispatcher.core.statuses import apply_report, check_report
 from manager.loops.controller import run_controller
 from manager.orchestrator.claims.core.binding import record_status

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.orchestrator.claims.core.homes import list_claim_services
+from manager.orchestrator.claims.core.consumers import list_claim_services
 from manager.orchestrator.core.actions import Action
 from manager.orchestrator.core.apply_actions import apply_actions
 from manager.orchestrator.core.dependencies import Dependents

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from manager.orchestrator.claims.core.homes import has_claims
+from manager.orchestrator.claims.core.consumers import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.anchors import find_anchors

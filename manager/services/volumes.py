@@ -7,7 +7,11 @@ from typing import Final
 
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
-from manager.orchestrator.claims.core.homes import get_service_user, has_home, list_followed_claims
+from manager.orchestrator.claims.core.consumers import (
+    get_service_user,
+    has_home,
+    list_followed_claims,
+)
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.data_loss.core.exposure import get_node_name

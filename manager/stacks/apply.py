@@ -10,13 +10,13 @@ from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
+from manager.stacks.claims import check_new_services, prepare_volume_claims
 from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
 from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
 from manager.stacks.core.members import list_contents, list_networks
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
-from manager.stacks.homes import check_new_services, prepare_volume_claims
 from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.config import Config

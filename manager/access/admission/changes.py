@@ -12,7 +12,7 @@ from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.secrets_and_configs import admit_secret_or_config
 from manager.access.admission.core.services import admit_one_off, admit_service, choose_confinement
-from manager.orchestrator.claims.core.homes import list_claim_services
+from manager.orchestrator.claims.core.consumers import list_claim_services
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim

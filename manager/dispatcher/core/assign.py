@@ -14,7 +14,7 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from manager.allocator.core.tasks import has_addresses
-from manager.dispatcher.core.plugin_values import DriverValues
+from manager.dispatcher.core.driver_values import DriverValues
 from manager.orchestrator.claims.core.mounts import rewrite_claimed_mounts
 from manager.orchestrator.core.reload_progress import get_reload_number
 from manager.state.core.command import Action

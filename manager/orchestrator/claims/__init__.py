@@ -7,7 +7,7 @@
     core/placement.py    pins a pending task to its home, and explains a wait
     core/admission.py    checks the labels, refuses a database's second replica, and warns
     core/hazards.py      predicts data left behind, for plans
-    core/adoption.py     finds existing data, for adopt.py and for manager/stacks/homes.py
+    core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
     scheduler_hooks.py   plugs placement.py and binding.py into the scheduler
     operations.py        lists, moves and releases claims
 

@@ -10,7 +10,7 @@ from manager.orchestrator.claims.core.adoption import (
     list_running_node_ids,
 )
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     VolumeUser,
     find_mount_claims,
     get_service_user,

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.binding import has_container, store_claim
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     State,
     get_service_user,
     get_task_user,

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from manager.orchestrator.claims.core.homes import has_claims
+from manager.orchestrator.claims.core.consumers import has_claims
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.immediate import is_rolling_back_immediately

@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.allocator.core.vips import get_network_attachments
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     State,
     VolumeUser,
     find_mount_claims,

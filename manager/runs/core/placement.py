@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
-from manager.orchestrator.claims.core.homes import get_service_user
+from manager.orchestrator.claims.core.consumers import get_service_user
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import Home, explain_split, find_home
 from manager.orchestrator.core.global_ import meets_constraints

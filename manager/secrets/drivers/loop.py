@@ -10,7 +10,7 @@ from typing import Final
 
 import structlog
 
-from manager.dispatcher.core.plugin_values import ReuseScope, is_plugin_secret
+from manager.dispatcher.core.driver_values import ReuseScope, is_plugin_secret
 from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import NEVER, run_controller
 from manager.secrets.core.validate import SECRET_LIMIT_BYTES

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from manager.orchestrator.claims.core.hazards import iter_hazards
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     State,
     get_service_user,
     iter_services_sharing_mount,
     may_have_claims,
 )
+from manager.orchestrator.claims.core.hazards import iter_hazards
 from manager.orchestrator.claims.core.labels import list_slot_volumes
 from manager.orchestrator.claims.core.mounts import DataKind, describe_data
 from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies

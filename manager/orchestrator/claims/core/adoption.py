@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from manager.inventory.core.locations import locate_volume
 from manager.orchestrator.claims.core.binding import has_container
-from manager.orchestrator.claims.core.homes import State, VolumeUser, get_task_user
+from manager.orchestrator.claims.core.consumers import State, VolumeUser, get_task_user
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import may_use_volume

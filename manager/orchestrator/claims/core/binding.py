@@ -24,8 +24,7 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.choice import choose_home, count_tasks
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     State,
     VolumeUser,
     find_mount_claims,
@@ -45,6 +44,7 @@ from manager.orchestrator.claims.core.labels import (
     list_slot_volumes,
 )
 from manager.orchestrator.claims.core.mounts import list_data_mounts
+from manager.orchestrator.claims.core.node_choice import choose_home, count_tasks
 from manager.orchestrator.claims.core.placement import find_home
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.overlap import get_repository, has_several_replicas

@@ -7,8 +7,7 @@ from typing import Final
 
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
-from manager.orchestrator.claims.core.choice import list_suitable_nodes
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     Planned,
     State,
     VolumeUser,
@@ -23,6 +22,7 @@ from manager.orchestrator.claims.core.mounts import (
     describe_data,
     list_data_mounts,
 )
+from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.objects.claim import Claim
 from manager.state.objects.service import Service

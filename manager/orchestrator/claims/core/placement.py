@@ -8,8 +8,7 @@ from typing import Final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.choice import list_suitable_nodes
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     State,
     VolumeUser,
     get_task_user,
@@ -20,6 +19,7 @@ from manager.orchestrator.claims.core.homes import (
     may_have_claims,
 )
 from manager.orchestrator.claims.core.mounts import describe_data
+from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node

@@ -7,7 +7,7 @@ from itertools import islice
 
 from manager.inventory.core.locations import VolumeCopy, locate_slot_copies
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
-from manager.orchestrator.claims.core.homes import has_home
+from manager.orchestrator.claims.core.consumers import has_home
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas

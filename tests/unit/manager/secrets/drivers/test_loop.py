@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from manager.dispatcher.core.plugin_values import DriverValues
+from manager.dispatcher.core.driver_values import DriverValues
 from manager.secrets.drivers.loop import DriverLoop
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object

@@ -19,17 +19,7 @@ from manager.orchestrator.claims.core.adoption import (
     predates_claim_release,
 )
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
-from manager.orchestrator.claims.core.choice import (
-    count_tasks,
-    iter_nodes_with_capacity,
-    list_suitable_nodes,
-)
-from manager.orchestrator.claims.core.hazards import (
-    iter_global_hazards,
-    iter_hazards,
-    iter_old_node_hazards,
-)
-from manager.orchestrator.claims.core.homes import (
+from manager.orchestrator.claims.core.consumers import (
     State,
     VolumeUser,
     build_volume_user,
@@ -40,7 +30,17 @@ from manager.orchestrator.claims.core.homes import (
     list_slots,
     needs_home,
 )
+from manager.orchestrator.claims.core.hazards import (
+    iter_global_hazards,
+    iter_hazards,
+    iter_old_node_hazards,
+)
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
+from manager.orchestrator.claims.core.node_choice import (
+    count_tasks,
+    iter_nodes_with_capacity,
+    list_suitable_nodes,
+)
 from manager.orchestrator.claims.core.placement import (
     advise,
     explain_no_common_node,

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.homes import State, VolumeUser
+from manager.orchestrator.claims.core.consumers import State, VolumeUser
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.view import ServiceView
 from manager.scheduler.core.node_info import NodeInfo
