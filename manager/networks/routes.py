@@ -63,9 +63,9 @@ def _authorize(request: Request, ref: str) -> str:
     The check cannot be declared in the operations table, because daemons use the same table, and
     they do not know who owns a swarm network.
     """
-    checked = get_access_request(request.scope)
-    if checked is None or checked.rights is UNRESTRICTED:
+    access = get_access_request(request.scope)
+    if access is None or access.rights is UNRESTRICTED:
         return ref
-    owned: OwnedObject = request.app.state.enforcer.source.find_owner(checked)
-    checked.rights.require(checked.operation.action, "network", owned.stack, ref)
+    owned: OwnedObject = request.app.state.enforcer.source.find_owner(access)
+    access.rights.require(access.operation.action, "network", owned.stack, ref)
     return owned.id

@@ -23,6 +23,11 @@ from skep.process.times import to_api_time
 
 _SUPPORTED_FILTERS = frozenset({"id", "label", "membership", "name", "node.label", "role"})
 _MEMBERSHIPS = frozenset({"accepted", "pending"})
+_REACHABILITIES = {
+    True: Reachability.REACHABLE,
+    False: Reachability.UNREACHABLE,
+    None: Reachability.UNKNOWN,
+}
 
 
 def members_by_node_id(members: Iterable[RaftMember]) -> dict[str, RaftMember]:
@@ -59,13 +64,7 @@ def _with_version_hint(description: NodeDescription) -> NodeDescription:
 
 
 def _to_manager_status(member: RaftMember) -> ManagerStatus:
-    match member.is_reachable:
-        case True:
-            reachability = Reachability.REACHABLE
-        case False:
-            reachability = Reachability.UNREACHABLE
-        case None:
-            reachability = Reachability.UNKNOWN
+    reachability = _REACHABILITIES[member.is_reachable]
     return ManagerStatus(Leader=member.is_leader, Reachability=reachability, Addr=member.address)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 import structlog
@@ -76,29 +76,20 @@ class RoleLoop:
     async def _apply(self, action: UpdateNode | RemoveMember | TransferLeadership) -> None:
         match action:
             case UpdateNode(node_id=node_id):
-                await self._update_node(node_id)
+                member = {m.node_id: m for m in self._members.list_local()}.get(node_id)
+                await self._update_node(node_id, lambda node: reconcile_role(node, member))
             case RemoveMember(raft_id=raft_id, node_id=node_id):
                 log.info("roles.removing_member", node_id=node_id)
                 await self._members.remove(raft_id)
-                await self._mark_demoted(node_id)
+                await self._update_node(node_id, demote)
             case TransferLeadership():
                 log.info("roles.handing_over")
                 await self._members.transfer_leadership()
 
-    async def _mark_demoted(self, node_id: str) -> None:
+    async def _update_node(self, node_id: str, edit: Callable[[Node], Node]) -> None:
         def change(tx: Transaction) -> None:
             node = tx.nodes.get(node_id)
-            if node is not None and (updated := demote(node)) != node:
-                tx.nodes.update(updated)
-
-        await self._store.update(change)
-
-    async def _update_node(self, node_id: str) -> None:
-        members = {member.node_id: member for member in self._members.list_local()}
-
-        def change(tx: Transaction) -> None:
-            node = tx.nodes.get(node_id)
-            if node is not None and (updated := reconcile_role(node, members.get(node_id))) != node:
+            if node is not None and (updated := edit(node)) != node:
                 tx.nodes.update(updated)
 
         await self._store.update(change)

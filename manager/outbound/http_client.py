@@ -1,4 +1,4 @@
-"""HTTP client for external servers."""
+"""Send one HTTP request to a server outside the cluster, with a timeout and a size limit."""
 
 from __future__ import annotations
 

@@ -9,8 +9,8 @@ Each part breaks one feedback loop, in which a delay causes more work:
     many lost nodes restart many tasks      core/evictions.py      nodes go down at a limited rate
 
 `monitor.py` owns the queues, and measures how far the manager is behind (`core/lag.py`).
-`middleware.py` applies the queues to HTTP requests, by lane (`core/lanes.py`). An event and
-findings make overload visible, and `stop.py` bounds the time of a shutdown.
+`middleware.py` queues each HTTP request in its lane, or priority class (`core/lanes.py`). An event
+and findings make overload visible, and `stop.py` limits how long a shutdown takes.
 
 Invariants:
 - A queue rejects work before starting it, and tells the caller when to retry.

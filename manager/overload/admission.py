@@ -54,9 +54,11 @@ class AdmissionQueue:
     def refuse(self) -> Overloaded:
         """Count a rejection, and return the error to raise."""
         self.refusal_count += 1
-        return Overloaded(f"too many {self.name}", self._hints.reserve_turn_s(self._clock.now_s()))
+        return Overloaded(
+            f"too many {self.name}", self._hints.reserve_retry_delay_s(self._clock.now_s())
+        )
 
-    def is_open(self) -> bool:
+    def can_admit_now(self) -> bool:
         """Return whether the queue is empty and the current time slice has not run out."""
         if self._arrivals_s:
             return False
@@ -69,7 +71,7 @@ class AdmissionQueue:
 
         max_wait_s:  overrides the queue's timeout for this caller.
         """
-        if self.is_open() and not self._slots.locked():
+        if self.can_admit_now() and not self._slots.locked():
             await self._slots.acquire()
         else:
             await self._wait_in_queue(max_wait_s or self._limits.max_wait_s)

@@ -1,6 +1,6 @@
 """Repeat Raft's heartbeats from a thread, while the event loop is too busy to send them.
 
-A busy leader and a dead one are equally silent, but replacing a busy leader only adds work: every
+Followers cannot tell a busy leader from a dead one, but replacing a busy leader adds work: every
 agent registers again. A thread acquires the GIL within a millisecond, even during a long
 computation, so it can tell the peers that this manager is alive. A frozen process stays silent.
 
@@ -89,7 +89,7 @@ class HeartbeatRepeater:
         await wait_first(self._transport.run(events), self._run_thread())
 
     def list_overdue(self) -> list[Message]:
-        """Return the messages to repeat now: those between this member and the current leader."""
+        """Return the overdue heartbeats (on the leader) or the overdue reply (on a follower)."""
         now_s, leader = self._now_s(), self._get_leader()
         overdue_s = _OVERDUE_HEARTBEATS * self._get_heartbeat_interval_s()
         return [

@@ -1,4 +1,7 @@
-"""Admit HTTP requests: bound the number in flight, and pace those that this manager serves."""
+"""Admission control for HTTP requests: limit the number in flight, and pace their handlers.
+
+Each request belongs to a *lane*, a request class with its own queue (see core/lanes.py).
+"""
 
 from __future__ import annotations
 
@@ -57,7 +60,7 @@ class RequestPacer:
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: Overloaded."""
         lane = scope["state"][_LANE_KEY]
-        if lane is not Lane.LIST and self._queues[lane].is_open():
+        if lane is not Lane.LIST and self._queues[lane].can_admit_now():
             return self._app(scope, receive, send)
         return self._serve_when_admitted(lane, scope, receive, send)
 

@@ -55,11 +55,8 @@ class LoadMonitor:
             while not self.meter.is_overloaded:
                 await self._sample()
             log.warning("manager.overloaded", lag_s=round(self.meter.lag_s, 1))
-            started_s, initial_refusals, max_lag_s = (
-                self._clock.now_s(),
-                self._count_refusals(),
-                0.0,
-            )
+            started_s, initial_refusals = self._clock.now_s(), self._count_refusals()
+            max_lag_s = 0.0
             while self.meter.is_overloaded:
                 max_lag_s = max(max_lag_s, self.meter.lag_s)
                 await self._sample()
@@ -77,21 +74,21 @@ class LoadMonitor:
     def collect_gauges(self) -> Iterator[Gauge]:
         """Yield gauges for the lag, the overload state and the admission queues."""
         meter = self.meter
-        yield Gauge("skep_manager_lag_seconds", "How long work waits.", [((), meter.lag_s)])
+        yield Gauge("skep_manager_lag_seconds", "Median queueing delay.", [((), meter.lag_s)])
         yield Gauge(
             "skep_manager_overloaded",
-            "1 during an episode of overload.",
+            "1 if the manager is overloaded, otherwise 0.",
             [((), float(meter.is_overloaded))],
         )
         yield Gauge(
             "skep_manager_queue_length",
-            "Callers that wait for admission.",
+            "Number of callers waiting in the admission queue.",
             [((queue.name,), queue.waiting_count) for queue in self._queues],
             ("queue",),
         )
         yield Gauge(
             "skep_manager_queue_refusals",
-            "Callers refused since the start.",
+            "Number of callers rejected by the admission queue since the manager started.",
             [((queue.name,), queue.refusal_count) for queue in self._queues],
             ("queue",),
         )

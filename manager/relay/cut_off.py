@@ -61,14 +61,14 @@ async def explain_cut_off(env: ManagerEnv) -> str:
     }
     leader_by_peer: dict[int, int] = {}
 
-    async def ask(member: RaftMember) -> None:
+    async def query_peer(member: RaftMember) -> None:
         with suppress(Unavailable, TimeoutError):
             async with asyncio.timeout(_STATUS_TIMEOUT_S):
                 status = await env.statuses.remote_status(member.address)
             if status.term >= local.term:
                 leader_by_peer[member.raft_id] = status.leader
 
-    await asyncio.gather(*map(ask, peers.values()))
+    await asyncio.gather(*map(query_peer, peers.values()))
     for follower_id, leader_id in leader_by_peer.items():
         if leader_id in peers and follower_id != leader_id:
             leader = peers[leader_id]

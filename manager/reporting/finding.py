@@ -45,9 +45,8 @@ def is_recent(time_ns: int, now_ns: int) -> bool:
 def join_names(names: Sequence[str]) -> str:
     """Join the first few names, followed by a count of the rest."""
     omitted_count = len(names) - _MAX_NAMES
-    return ", ".join(sorted(names)[:_MAX_NAMES]) + (
-        f" and {omitted_count} more" if omitted_count > 0 else ""
-    )
+    suffix = f" and {omitted_count} more" if omitted_count > 0 else ""
+    return ", ".join(sorted(names)[:_MAX_NAMES]) + suffix
 
 
 def suggest_ps_command(spec: ServiceSpec) -> str:

@@ -1,4 +1,4 @@
-"""The manager's Prometheus metrics."""
+"""The interface through which the manager's components report Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Gauge:
 
 
 class Metrics(Protocol):
-    """Collects metrics."""
+    """Records Raft latencies, and renders all metrics for a scrape."""
 
     def observe_write(self, seconds: float) -> None:
         """Record the duration of a durable write to the Raft log."""

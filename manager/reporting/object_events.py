@@ -91,12 +91,12 @@ def _get_service_attributes(service: Service) -> dict[str, str]:
     container = service.spec.TaskTemplate.ContainerSpec
     return {
         "image": container.Image if container is not None else "",
-        "replicas": _replicas(service.spec),
+        "replicas": _format_replicas(service.spec),
         "updatestate": service.update_status.State if service.update_status is not None else "",
     }
 
 
-def _replicas(spec: ServiceSpec) -> str:
+def _format_replicas(spec: ServiceSpec) -> str:
     replicated = spec.Mode.Replicated
     if replicated is None:
         return ""

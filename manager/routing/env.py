@@ -1,4 +1,4 @@
-"""The dependencies of the operations on cluster objects."""
+"""The environments of the manager's routes: the components that their operations depend on."""
 
 from __future__ import annotations
 

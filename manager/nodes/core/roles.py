@@ -33,8 +33,8 @@ class TransferLeadership(Struct, frozen=True):
 Action: TypeAlias = UpdateNode | RemoveMember | TransferLeadership
 
 
-def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> list[Action]:
-    """Return the steps that the leader, node `own_id`, must take; [] if all roles match.
+def plan(nodes: Iterable[Node], members: Sequence[RaftMember], leader_id: str) -> list[Action]:
+    """Return the steps that the leader must take; [] if all roles match.
 
     Removes at most one member at a time, and only if the quorum survives. A member has no node
     object if the node was removed while it was joining.
@@ -47,12 +47,12 @@ def plan(nodes: Iterable[Node], members: Sequence[RaftMember], own_id: str) -> l
         if reconcile_role(node, members_by_node.get(node.id)) != node
     ]
     members_to_remove = [
-        member for member in members if _should_be_removed(member, nodes_by_id, own_id)
+        member for member in members if _should_be_removed(member, nodes_by_id, leader_id)
     ]
-    if members_to_remove and all(member.node_id == own_id for member in members_to_remove):
+    if members_to_remove and all(member.node_id == leader_id for member in members_to_remove):
         return [*actions, TransferLeadership()]
     for member in members_to_remove:
-        if member.node_id != own_id and can_remove_member(members, member.raft_id):
+        if member.node_id != leader_id and can_remove_member(members, member.raft_id):
             return [*actions, RemoveMember(member.raft_id, member.node_id)]
     return actions
 
@@ -83,8 +83,8 @@ def demote(node: Node) -> Node:
     return replace(node, manager=None, role=NodeRole.WORKER)
 
 
-def _should_be_removed(member: RaftMember, nodes: dict[str, Node], own_id: str) -> bool:
+def _should_be_removed(member: RaftMember, nodes: dict[str, Node], leader_id: str) -> bool:
     node = nodes.get(member.node_id)
     if node is None:
-        return bool(nodes) and member.node_id != own_id
+        return bool(nodes) and member.node_id != leader_id
     return node.spec.Role == NodeRole.WORKER

@@ -33,7 +33,7 @@ class RetryHints:
         self._interval_s += (interval_s - self._interval_s) * _SMOOTHING
         self._last_admission_s = now_s
 
-    def reserve_turn_s(self, now_s: float) -> int:
+    def reserve_retry_delay_s(self, now_s: float) -> int:
         """Return the seconds until the caller should retry, at least 1."""
         retry_at_s = max(self._last_retry_at_s, now_s) + self._interval_s
         self._last_retry_at_s = min(retry_at_s, now_s + MAX_RETRY_AFTER_S)

@@ -32,17 +32,17 @@ class NodeClock:
     """
 
     def __init__(self) -> None:
-        self._earlier_sleeps_s = 0.0
+        self._elapsed_s = 0.0
         self._started_s = 0.0
         self._sleep_s = 0.0
 
     def read_s(self, now_s: float) -> float:
         """Return the seconds counted so far."""
-        return self._earlier_sleeps_s + min(now_s - self._started_s, self._sleep_s)
+        return self._elapsed_s + min(now_s - self._started_s, self._sleep_s)
 
     def run_for(self, sleep_s: float, now_s: float) -> None:
         """Let the clock run for the length of a sleep that starts now."""
-        self._earlier_sleeps_s = self.read_s(now_s)
+        self._elapsed_s = self.read_s(now_s)
         self._started_s, self._sleep_s = now_s, sleep_s
 
 

@@ -62,8 +62,8 @@ def describe_run(view: View, service: Service, iteration: int | None, now_ns: in
     state = _compute_run_state(service, tasks, now_ns, is_current=iteration == current)
     if iteration != current and state in (JobRunState.RUNNING, JobRunState.RETRYING):
         state = JobRunState.REPLACED
-    described = [describe_task(view, task) for task in tasks]
-    return JobRunStatus(Iteration=iteration, State=state, Tasks=described)
+    statuses = [describe_task(view, task) for task in tasks]
+    return JobRunStatus(Iteration=iteration, State=state, Tasks=statuses)
 
 
 def _is_active(run: JobRun, tasks: Iterable[Task], now_ns: int) -> bool:
@@ -84,20 +84,20 @@ def _list_run_tasks(tasks: Iterable[Task], iteration: int) -> list[Task]:
 def _compute_run_state(
     service: Service, tasks: list[Task], now_ns: int, *, is_current: bool
 ) -> JobRunState:
-    newest = [*{get_slot_key(task): task for task in tasks}.values()]
-    mode, total = service.spec.Mode.ReplicatedJob, 1
+    latest_tasks = [*{get_slot_key(task): task for task in tasks}.values()]
+    mode, completions = service.spec.Mode.ReplicatedJob, 1
     if mode is not None:
-        total = (
+        completions = (
             (mode.MaxConcurrent or 1) if mode.TotalCompletions is None else mode.TotalCompletions
         )
     elif is_current:  # a global job gives up on a node that is drained or lost
-        newest = [
+        latest_tasks = [
             task
-            for task in newest
+            for task in latest_tasks
             if task.desired_state <= TaskState.COMPLETE or task.status.State in _EXITED_STATES
         ]
-    if len(newest) >= total and all(is_finished(task, now_ns) for task in newest):
-        is_complete = all(task.status.State is TaskState.COMPLETE for task in newest)
+    if len(latest_tasks) >= completions and all(is_finished(task, now_ns) for task in latest_tasks):
+        is_complete = all(task.status.State is TaskState.COMPLETE for task in latest_tasks)
         return JobRunState.COMPLETE if is_complete else JobRunState.FAILED
     retries_forever = any(
         task.status.State in _FAILED_STATES

@@ -88,4 +88,4 @@ async def test_idle_queue_admits_a_caller_without_a_wait(monkeypatch: pytest.Mon
     clock.advance(2)
     await asyncio.sleep(0)
 
-    assert queue.is_open()
+    assert queue.can_admit_now()
