@@ -113,14 +113,13 @@ class DatagramPort:
         if not self._budget.acquire(1):
             raise OSError(errno.EMFILE, "too many clients")
         family = socket.AF_INET6 if ":" in self._target[0] else socket.AF_INET
-        upstream = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-        try:
+        with contextlib.ExitStack() as on_failure:
+            on_failure.callback(self._budget.release, 1)
+            upstream = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+            on_failure.callback(upstream.close)
             upstream.connect(self._target)
             self._selector.register(upstream, EVENT_READ, partial(self._on_reply, address))
-        except OSError:
-            self._budget.release(1)
-            upstream.close()
-            raise
+            on_failure.pop_all()
         return DatagramClient(
             upstream,
             [
