@@ -35,7 +35,6 @@ from engine.system.env import SystemEnv
 from engine.system.info import publish_reload
 from engine.wiring import Engine, start
 from skep.api.access.control import AccessControl
-from skep.api.access.request import AccessRequest, ObjectState, OwnedObject
 from skep.api.errors import SkepError
 from skep.api.http.app import Api, build_default_headers
 from skep.api.http.enforcer import PolicyEnforcer
@@ -44,7 +43,6 @@ from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import ServerTls
 from skep.api.plugins.authorization.gate import PluginGate
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
-from skep.api.types.access import AccessScope
 from skep.dashboard.hosted.app import HostedDashboard
 from skep.process.logs import configure_logging
 from skep.process.malloc import limit_malloc_arenas
@@ -128,10 +126,7 @@ async def _serve(
     await swarm.access.load(engine.records)
     engine.containers.scopes.set_source(swarm.access)
     audit = NodeAudit(
-        config.settings,
-        swarm.access,
-        partial(_find_owner, engine),
-        partial(_describe_object, engine),
+        config.settings, swarm.access, partial(find_owner, engine), partial(describe_object, engine)
     )
     app = _create_app(swarm, engine, audit)
     swarm_wiring.install_networks(swarm, app, engine)
@@ -188,7 +183,7 @@ def _sync_node_description(swarm: swarm_wiring.SwarmWiring) -> None:
 
 def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudit) -> Api:
     """Create the API application with access control and auditing, but no routes yet."""
-    enforcer = PolicyEnforcer(swarm.access, partial(_find_owner, engine))
+    enforcer = PolicyEnforcer(swarm.access, partial(find_owner, engine))
     swarm.access.on_change.append(enforcer.end_revoked_streams)
     app = Api(AccessControl(enforcer, audit.recorder))
     app.state.audit = audit
@@ -212,16 +207,6 @@ def _add_dashboard(app: Api, swarm: swarm_wiring.SwarmWiring) -> ASGIApp:
         is_locked=lambda: swarm.membership.status.manager is ManagerPhase.LOCKED,
         is_manager=is_manager,
     )
-
-
-def _find_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
-    return find_owner(engine, request)
-
-
-def _describe_object(
-    engine: Engine, kind: str, owned: OwnedObject, scope: AccessScope | None
-) -> ObjectState | None:
-    return describe_object(engine, kind, owned, scope)
 
 
 async def _stop_engine(engine: Engine, live_settings: LiveSettings) -> None:

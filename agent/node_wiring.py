@@ -29,12 +29,12 @@ from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
-from agent.health.disks import DiskWatch
+from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
 from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
 from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.gateway import check_gateway
-from agent.overlay.mtu import MtuFollower
+from agent.overlay.mtu import MtuTracker
 from agent.overlay.sync import OverlaySync
 from agent.plugins import controller as plugin_controller
 from agent.ports.manager import LocalManagerClient, ManagerLauncher
@@ -96,12 +96,12 @@ def new_node(
         random,
     )
     health = _create_health_monitor(engine, clock, random)
-    nodes: list[SwarmNode] = []  # filled below: the node and its overlays refer to each other
-    mtu = MtuFollower(
+    # The callbacks below refer to `node`, which is created last.
+    mtu = MtuTracker(
         engine.overlay,
         clock,
         list_interfaces,
-        lambda: (nodes[0].data_path_address, nodes[0].state.local),  # the data path may be NATed
+        lambda: (node.data_path_address, node.state.local),  # the data path may be NATed
     )
     health.set_path_source(mtu.list_broken_paths, partial(probe_paths, engine.overlay))
     health.add_problem_source("the MTU", mtu.list_problems)
@@ -110,7 +110,7 @@ def new_node(
         EngineOverlay(engine.overlay, list_interfaces),
         clock,
         lambda: certificates.node_id,
-        lambda: nodes[0].data_path_address,
+        lambda: node.data_path_address,
         OverlayJournal(engine.containers.settings.current.exec_root),
     )
     health.add_problem_source("the overlay networks", overlays.list_problems)
@@ -119,11 +119,11 @@ def new_node(
     volumes = create_volumes(engine, clock)
     executor = EngineExecutor(engine.containers, engine.overlay.state)
     health.add_problem_source("the networks' start", overlays.list_startup_problems)
-    health.add_problem_source("the pulls", executor.pull_watch.list_problems)
-    disks = DiskWatch(
+    health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
+    disks = DiskSpaceMonitor(
         settings.current.data_root,
         settings.current.exec_root,
-        lambda: nodes[0].status.is_manager,
+        lambda: node.status.is_manager,
         clock,
     )
     health.add_problem_source("the disks", disks.list_problems)
@@ -140,12 +140,12 @@ def new_node(
     reporter = VolumeReporter(partial(list_named_volumes, store), store.changed, clock, random)
     bridges = BridgeSubnets(engine.containers.networks)
     health.add_problem_source("the bridges' subnets", bridges.list_problems)
-    node = SwarmNode(
+    node: SwarmNode = SwarmNode(
         NodeEnv(
             file=file,
             certificates=certificates,
             launcher=launcher,
-            dispatchers=_create_dispatchers(lambda: nodes[0]),
+            dispatchers=_create_dispatchers(lambda: node),
             relays=GrpcRelays(),
             clock=clock,
             random=random,
@@ -170,7 +170,6 @@ def new_node(
         ),
         state,
     )
-    nodes.append(node)
     return node
 
 

@@ -86,7 +86,7 @@ class NodeAudit:
         await cancel(*self._tasks)
 
 
-# Send the audit records of this node's daemon and manager to the server of a log driver.
+# Ship the audit records of this node's daemon and manager to a remote log driver.
 #
 # The shipper tails the files, and checkpoints its offsets. No request waits for the server, and a
 # restarted daemon resumes where it stopped. Records in flight may be delivered twice.

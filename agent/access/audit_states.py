@@ -20,7 +20,7 @@ from skep.api.types.access import AccessScope, Entitlement
 def describe_object(
     engine: Engine, kind: str, owned: OwnedObject, scope: AccessScope | None
 ) -> ObjectState | None:
-    """Return the present state of an object in a scope; None if the node has no such object."""
+    """Return an object's current state, or None if the node has no such object."""
     env, ref = engine.containers, owned.id or owned.name
     plugins = engine.plugins.loaded_env
     match kind:

@@ -1,6 +1,6 @@
 """A node's copy of the cluster's policy, users and credentials, and the loop that updates it.
 
-The node keeps it on disk, and enforces it while no manager answers. A document that this release
+The node keeps it on disk, and enforces it while no manager responds. A document that this release
 cannot read grants no rights.
 """
 

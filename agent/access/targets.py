@@ -1,4 +1,4 @@
-"""Find the owner of the object that a daemon API request targets."""
+"""Find the stack that owns the target of a daemon API request, for authorization."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _find_owner_for_redaction(engine: Engine, request: AccessRequest) -> OwnedOb
 
 
 def _find_image_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
-    """Return a stack where the user has `reveal` permission on an image, which scopes may share."""
+    """Return a stack in which the user may reveal an image. An image can have several owners."""
     images, rights = engine.containers.images, request.rights
     assert rights is not UNRESTRICTED
     # The same name can refer to a different image in each scope, so compare by ID.

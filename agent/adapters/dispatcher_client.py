@@ -206,26 +206,17 @@ class _GrpcDispatcher:
 
     async def assignments(self, session_id: str) -> AsyncIterator[AssignmentsMessage]:
         """Yield the node's assignments."""
-        call = self._stub.Assignments(
-            wire.AssignmentsRequest(session_id=session_id, version=VERSION)
-        )
-        try:
-            with translate_rpc_errors():
-                async for message in call:
-                    yield assignments_from_wire(message)
-        finally:
-            call.cancel()
+        request = wire.AssignmentsRequest(session_id=session_id, version=VERSION)
+        with _streaming(self._stub.Assignments(request)) as call:
+            async for message in call:
+                yield assignments_from_wire(message)
 
     async def overlays(self, session_id: str) -> AsyncIterator[OverlayUpdate]:
         """Yield the updates to the overlay networks of this node."""
         request = overlay_wire.OverlayRequest(session_id=session_id, takes_targets=True)
-        call = self._overlay.Watch(request)
-        try:
-            with translate_rpc_errors():
-                async for update in reassemble_updates(call):
-                    yield update
-        finally:
-            call.cancel()
+        with _streaming(self._overlay.Watch(request)) as call:
+            async for update in reassemble_updates(call):
+                yield update
 
     async def confirm_overlays(
         self, session_id: str, sequence: int, draining: Collection[str] = ()
@@ -302,17 +293,13 @@ class _GrpcDispatcher:
 
     async def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
         """Yield access policy updates, reassembling any that span several messages."""
-        call = self._access.Watch(AccessWatchRequest(session_id=session_id))
         documents: dict[str, bytes] = {}
-        try:
-            with translate_rpc_errors():
-                async for message in call:
-                    documents.update(message.documents)
-                    if not message.has_more:
-                        yield AccessUpdate(message.sequence, message.is_complete, documents)
-                        documents = {}
-        finally:
-            call.cancel()
+        with _streaming(self._access.Watch(AccessWatchRequest(session_id=session_id))) as call:
+            async for message in call:
+                documents.update(message.documents)
+                if not message.has_more:
+                    yield AccessUpdate(message.sequence, message.is_complete, documents)
+                    documents = {}
 
     async def confirm_access(self, session_id: str, sequence: int) -> None:
         """Acknowledge the access policy updates up to this sequence number."""
@@ -346,13 +333,10 @@ class _GrpcDispatcher:
 
     async def watch_volumes(self) -> AsyncIterator[list[AssignedVolume]]:
         """Yield the full list of this node's cluster volumes, initially and after each change."""
-        call = AnyStub(self._channel, "skep.v1.Volumes").Watch(wire.VolumesWatchRequest())
-        try:
-            with translate_rpc_errors():
-                async for value in call:
-                    yield msgspec.msgpack.decode(value.msgpack, type=list[AssignedVolume])
-        finally:
-            call.cancel()
+        stub = AnyStub(self._channel, "skep.v1.Volumes")
+        with _streaming(stub.Watch(wire.VolumesWatchRequest())) as call:
+            async for value in call:
+                yield msgspec.msgpack.decode(value.msgpack, type=list[AssignedVolume])
 
     async def report_volume(self, report: VolumeReport) -> None:
         """Report the status of one of this node's cluster volumes."""
@@ -363,9 +347,8 @@ class _GrpcDispatcher:
     async def report_inventory(self, report: InventoryReport) -> InventoryReply:
         """Report this node's named volumes."""
         stub = AnyStub(self._channel, "skep.v1.Volumes")
-        request = wire.ApiValue(version=1, msgpack=msgspec.msgpack.encode(report))
         with _translate_unary_errors():
-            reply = await stub.ReportInventory(request, timeout=_SESSION_CALL_TIMEOUT_S)
+            reply = await stub.ReportInventory(to_wire(report), timeout=_SESSION_CALL_TIMEOUT_S)
         return msgspec.msgpack.decode(reply.msgpack, type=InventoryReply)
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
@@ -381,13 +364,9 @@ class _GrpcDispatcher:
     ) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
         """Yield log subscriptions, and requests to open a tunnel."""
         request = LogsListenRequest(session_id=session_id, can_dial=True)
-        call = AnyStub(self._channel, "skep.v1.Logs").Listen(request)
-        try:
-            with translate_rpc_errors():
-                async for order in call:
-                    yield _order_from_wire(order)
-        finally:
-            call.cancel()
+        with _streaming(AnyStub(self._channel, "skep.v1.Logs").Listen(request)) as call:
+            async for order in call:
+                yield _order_from_wire(order)
 
     async def publish_logs(
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
@@ -402,6 +381,16 @@ class _GrpcDispatcher:
     async def close(self) -> None:
         """Close the connection."""
         await self._channel.close(None)
+
+
+@contextmanager
+def _streaming(call: Any) -> Iterator[Any]:
+    """Convert the errors of a streaming call, and cancel the call on exit."""
+    try:
+        with translate_rpc_errors():
+            yield call
+    finally:
+        call.cancel()
 
 
 @contextmanager

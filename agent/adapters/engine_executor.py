@@ -17,7 +17,7 @@ from agent.core.connections import count_inbound, parse_exposed_tcp_ports, parse
 from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
-from agent.health.tasks import PullWatch
+from agent.health.tasks import PullMonitor
 from agent.ports.executor import ExitStatus, RunningContainer
 from engine.access.tasks import create_admission
 from engine.containers.api_socket import remount_limited_socket
@@ -68,7 +68,7 @@ class EngineExecutor:
         self._env = env
         self._overlay = overlay
         self._pulls: dict[str, tuple[asyncio.Task[None], RegistryActivity]] = {}
-        self.pull_watch = PullWatch(SystemClock())
+        self.pull_monitor = PullMonitor(SystemClock())
         self._start_queues = StartQueues(env)
 
     async def ensure_image(
@@ -84,10 +84,9 @@ class EngineExecutor:
         Concurrent tasks share one pull. If the registry fails, the local image with that name is
         used. The image's signature is verified here, where the credentials are known.
         """
-        admission = self._get_admission(owner, confinement)
-        images = self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
-        home = "" if images.access is UNRESTRICTED else images.access.home
-        pull_key = f"{reference} {auth} {home}"
+        images = self._select_images(owner, confinement)
+        scope = "" if images.access is UNRESTRICTED else images.access.home
+        pull_key = f"{reference} {auth} {scope}"
         if pull_key not in self._pulls:
             activity = RegistryActivity()
             pull_task = asyncio.create_task(
@@ -97,7 +96,9 @@ class EngineExecutor:
             pull_task.add_done_callback(lambda _: self._pulls.pop(pull_key, None))
         pull_task, activity = self._pulls[pull_key]
         try:
-            await wait_first(asyncio.shield(pull_task), self.pull_watch.watch(activity, set_notice))
+            await wait_first(
+                asyncio.shield(pull_task), self.pull_monitor.watch(activity, set_notice)
+            )
         except SkepError as error:
             raise NotFound(error.message) from error
         if self._env.trust.is_enabled:
@@ -107,12 +108,11 @@ class EngineExecutor:
                 self._env.trust.check(images, reference, image, parse_credentials(auth)),
                 context=activity.create_context(),
             )
-            await wait_first(check, self.pull_watch.watch(activity, set_notice))
+            await wait_first(check, self.pull_monitor.watch(activity, set_notice))
 
     def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
         """Return the paths of the volumes that an image declares."""
-        admission = self._get_admission(owner, confinement)
-        images = self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
+        images = self._select_images(owner, confinement)
         return [*(images.store.resolve(reference).config.Volumes or ())]
 
     async def has_path(self, path: str) -> bool:
@@ -168,13 +168,10 @@ class EngineExecutor:
 
     def _may_add_init(self, container: TaskContainer) -> bool:
         """Return whether the node has an init program, and the container runs no other init."""
-        admission = self._get_admission(container.owner, container.confinement)
         env, request = self._env, container.request
-        images = (
-            env.images if admission is UNRESTRICTED else admission.select_images(container.owner)
-        )
+        images = self._select_images(container.owner, container.confinement)
         entrypoint = request.Entrypoint or images.store.resolve(request.Image).config.Entrypoint
-        if entrypoint and entrypoint[0].endswith(("init", "tini")):  # s6 must be process 1
+        if entrypoint and entrypoint[0].endswith(("init", "tini")):  # e.g. s6 must be PID 1
             return False
         return bool(env.settings.current.init_path or env.files.find_init_binary())
 
@@ -188,7 +185,7 @@ class EngineExecutor:
                 await start(self._env, container_id)
 
     async def remount_socket(self, container_id: str) -> None:
-        """Mount the current limited socket in the container, if it is running."""
+        """Remount the task's restricted API socket in the container, if it is running."""
         record = self._get_record(container_id)
         if record.state.has_process:
             await remount_limited_socket(self._env, record)
@@ -307,6 +304,10 @@ class EngineExecutor:
             return UNRESTRICTED
         return create_admission(self._env, owner, confinement)
 
+    def _select_images(self, owner: str, confinement: Confinement) -> ImagesEnv:
+        admission = self._get_admission(owner, confinement)
+        return self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
+
     async def _pull_or_refresh(self, images: ImagesEnv, reference: str, auth: str) -> None:
         try:
             images.store.resolve(reference)
@@ -322,14 +323,9 @@ class EngineExecutor:
         parsed_reference = parse_normalized(reference)
         if not parsed_reference.tag and not parsed_reference.digest:
             parsed_reference = parsed_reference.with_tag("latest")
+        digest = parsed_reference.digest or ""
         try:
-            await pull(
-                images,
-                str(parsed_reference),
-                parsed_reference.digest or "",
-                "",
-                parse_credentials(auth),
-            )
+            await pull(images, str(parsed_reference), digest, "", parse_credentials(auth))
         except SkepError as error:
             raise Internal(error.message) from error
 

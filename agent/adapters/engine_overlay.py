@@ -57,8 +57,8 @@ class EngineOverlay:
         """Return the ids of the swarm networks known to the engine."""
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
-    def is_adopted(self) -> bool:
-        """Return whether sandboxes on overlay networks have outlived the previous daemon."""
+    def has_restored_sandboxes(self) -> bool:
+        """Return whether live restore kept any sandbox that is attached to an overlay network."""
         sandboxes = filter(None, map(self._env.store.sandbox, self._env.state.restored))
         return any(list_overlay_networks(self._env, sandbox) for sandbox in sandboxes)
 

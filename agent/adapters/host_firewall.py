@@ -1,4 +1,4 @@
-"""Read the host's own firewall, and report rules that block published ports."""
+"""Report third-party nftables rules on the host that block published ports."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Serve each task's limited (restricted API) socket, in a directory that only root can enter.
+"""Serve limited sockets: per-task Unix sockets that expose a restricted part of the Engine API.
 
-Each socket is world-writable, so that any user in the container that mounts it can connect.
+Only root can enter their directory. Each socket is world-writable, so that any user in the
+container that mounts it can connect.
 """
 
 from __future__ import annotations

@@ -54,7 +54,7 @@ class SubprocessLauncher:
         audit_dir: Path | None = None,
     ) -> None:
         self._has_auto_unlock = auto_unlock is not None
-        self._early: dict[ManagerArguments, _ManagerSubprocess] = {}
+        self._prestarted: dict[ManagerArguments, _ManagerSubprocess] = {}
         self._common_flags = (
             "--wait-for-stdin",
             *("--socket", str(socket)),
@@ -67,16 +67,16 @@ class SubprocessLauncher:
     @asynccontextmanager
     async def launch_early(self, arguments: ManagerArguments) -> AsyncIterator[None]:
         """Prestart a manager process for `launch`; stop it if the block exits without using it."""
-        self._early[arguments] = await self._spawn(arguments)
+        self._prestarted[arguments] = await self._spawn(arguments)
         try:
             yield
         finally:
-            if unclaimed := self._early.pop(arguments, None):
+            if unclaimed := self._prestarted.pop(arguments, None):
                 await unclaimed.stop()
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
         """Start a manager, reusing the process from `launch_early` if the arguments match."""
-        manager = self._early.pop(arguments, None) or await self._spawn(arguments)
+        manager = self._prestarted.pop(arguments, None) or await self._spawn(arguments)
         await manager.start(arguments.init)
         return manager
 

@@ -134,8 +134,7 @@ class DiskNodeFile:
 
     def _clear_manager(self) -> None:
         for name in _MANAGER_FILES:
-            with suppress(FileNotFoundError):
-                (self.directory / name).unlink()
+            (self.directory / name).unlink(missing_ok=True)
         if self.directory.exists():
             fsync_paths(self.directory)
 

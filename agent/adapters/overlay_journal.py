@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 FILE: Final = "overlay.journal"
 VERSION: Final = 1
 _LENGTH_BYTES: Final = 4
-_MIN_REWRITE_BYTES: Final = 64 * 1024
+_MIN_COMPACTION_BYTES: Final = 64 * 1024
 
 
 class JournalHeader(Struct, frozen=True, kw_only=True):
@@ -45,7 +45,7 @@ class OverlayJournal:
         self._path = exec_root / FILE
         self._temporary = exec_root / (FILE + TEMPORARY_SUFFIX)
         self._applied = AppliedUpdates()
-        self._room_bytes = 0  # how much may be appended before the file is rewritten
+        self._bytes_until_compaction = 0
         self._has_failed = False
 
     async def load(self, node_id: str) -> OverlayUpdate | None:
@@ -63,7 +63,7 @@ class OverlayJournal:
         update = remove_secrets(update)
         self._applied.add(update)
         try:
-            if update.is_complete or self._room_bytes <= 0:
+            if update.is_complete or self._bytes_until_compaction <= 0:
                 await finish_in_thread(self._rewrite, self._applied.to_update(), node_id)
             elif update.networks:
                 await finish_in_thread(self._append, update)
@@ -98,7 +98,7 @@ class OverlayJournal:
         except OSError:
             self._remove()
             raise
-        self._room_bytes = max(len(content), _MIN_REWRITE_BYTES)
+        self._bytes_until_compaction = max(len(content), _MIN_COMPACTION_BYTES)
 
     def _append(self, update: OverlayUpdate) -> None:
         record = _pack(update)
@@ -109,10 +109,10 @@ class OverlayJournal:
         except OSError:
             self._remove()
             raise
-        self._room_bytes -= len(record)
+        self._bytes_until_compaction -= len(record)
 
     def _remove(self) -> None:
-        self._room_bytes = 0
+        self._bytes_until_compaction = 0
         for path in (self._path, self._temporary):
             with suppress(OSError):
                 path.unlink()

@@ -1,4 +1,4 @@
-"""gRPC client of a follower's relay.
+"""gRPC client of the relay through which a node reaches the leader via a follower.
 
 grpcio can only dial sockets, so the relay is exposed on an abstract unix socket, which leaves no
 file behind. Each connection to that socket gets its own channel to the follower, so that a large
@@ -31,10 +31,10 @@ from skep.transport.any_stub import AnyStub
 log = structlog.get_logger(__name__)
 
 _CHUNK_BYTES: Final = 16 << 10
-# The relay sends a message every second. The timeout counts checks instead of elapsed time, so a
-# stall of this process counts as one missed check at most.
+# The relay sends a keepalive every second. The timeout counts checks instead of elapsed time, so a
+# stall of this process counts as one missed keepalive at most.
 _CHECK_INTERVAL_S: Final = 1.0
-_MAX_SILENT_CHECKS: Final = 5
+_MAX_MISSED_KEEPALIVES: Final = 5
 _PEER_CREDENTIALS: Final = struct.Struct("i8x")  # the pid of `struct ucred`
 
 
@@ -119,7 +119,7 @@ class _RelayStream:
     def __init__(self, relay_address: str, credentials: Credentials) -> None:
         self._channel = open_channel(relay_address, credentials)
         self._call: Any = AnyStub(self._channel, "skep.v1.Relay").Connect()
-        self._silent_checks = 0
+        self._missed_keepalives = 0
         self.first_response = RelayResponse()
 
     @classmethod
@@ -137,7 +137,7 @@ class _RelayStream:
     async def copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Copy data in both directions until either side closes. Errors: SkepError."""
         with suppress(OSError), translate_rpc_errors():
-            await wait_first(self._download(writer), self._upload(reader), self._watch_silence())
+            await wait_first(self._download(writer), self._upload(reader), self._watch_keepalives())
 
     async def close(self) -> None:
         """Close the channel."""
@@ -156,7 +156,7 @@ class _RelayStream:
 
     async def _download(self, writer: asyncio.StreamWriter) -> None:
         while isinstance(response := await self._call.read(), RelayResponse):
-            self._silent_checks = 0
+            self._missed_keepalives = 0
             writer.write(response.data)
             await writer.drain()
 
@@ -165,9 +165,9 @@ class _RelayStream:
             while data := await reader.read(_CHUNK_BYTES):
                 await self._call.write(RelayRequest(data=data))
 
-    async def _watch_silence(self) -> None:
+    async def _watch_keepalives(self) -> None:
         """Fail if the follower hangs, even if its kernel still acknowledges packets."""
-        while self._silent_checks < _MAX_SILENT_CHECKS:
+        while self._missed_keepalives < _MAX_MISSED_KEEPALIVES:
             await asyncio.sleep(_CHECK_INTERVAL_S)
-            self._silent_checks += 1
+            self._missed_keepalives += 1
         raise Unavailable("the manager that relays to the leader has fallen silent")

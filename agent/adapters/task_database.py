@@ -55,31 +55,17 @@ class TaskDatabase:
         self, tasks: Sequence[TaskRecord], networks: Sequence[ClusterNetwork] = ()
     ) -> None:
         """Insert or replace the records of tasks and networks."""
-        await (await self._open()).apply(
-            [
-                *(
-                    RecordChange(
-                        "task",
-                        record.task.ID,
-                        msgspec.json.encode(_Row(record.task, record.status)),
-                    )
-                    for record in tasks
-                ),
-                *(
-                    RecordChange("cluster network", network.ID, msgspec.json.encode(network))
-                    for network in networks
-                ),
-            ]
-        )
+        database, encode = await self._open(), msgspec.json.encode
+        changes = [RecordChange("task", r.task.ID, encode(_Row(r.task, r.status))) for r in tasks]
+        changes += [RecordChange("cluster network", n.ID, encode(n)) for n in networks]
+        await database.apply(changes)
 
     async def remove(self, task_ids: Sequence[str], network_ids: Sequence[str] = ()) -> None:
         """Delete the records of tasks and networks."""
-        await (await self._open()).apply(
-            [
-                *(RecordChange("task", task_id, None) for task_id in task_ids),
-                *(RecordChange("cluster network", network_id, None) for network_id in network_ids),
-            ]
-        )
+        database = await self._open()
+        changes = [RecordChange("task", task_id, None) for task_id in task_ids]
+        changes += [RecordChange("cluster network", network_id, None) for network_id in network_ids]
+        await database.apply(changes)
 
     async def probe_disk(self) -> None:
         """Check that the disk is writable by writing, syncing and deleting a 1 MiB file."""

@@ -1,4 +1,8 @@
-"""Store tasks' secrets, configs, leases and identity tokens in tmpfs mounts."""
+"""Store tasks' secrets, configs, secret leases and identity tokens in tmpfs mounts.
+
+A task's files are "switchable" if they can be replaced atomically while the task runs. Each
+replacement is a new generation; see `switched_directory`.
+"""
 
 from __future__ import annotations
 
@@ -146,7 +150,7 @@ class TmpfsCredentialFiles:
         return await self._run(lambda: file.read_bytes() if file.exists() else None)
 
     async def remove(self, entry: str) -> None:
-        """Delete an entry."""
+        """Delete an entry: a top-level file or directory."""
         await self._run(lambda: self._remove(self._root / entry))
 
     async def list_entries(self) -> list[str]:

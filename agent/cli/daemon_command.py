@@ -65,7 +65,7 @@ def _run_daemon(config: DaemonConfig, reread_config: Callable[[], DaemonConfig])
 
 COMMAND = Command(
     description="Run a node: the container engine, its API, and the swarm's agent and manager "
-    "once the node has joined one. The daemon needs root, unless it gets --rootless. Each "
+    "once the node has joined one. The daemon needs root, unless it runs with --rootless. Each "
     "other flag is also a key of the configuration file.",
     examples=(
         "skep daemon",

@@ -64,12 +64,8 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
             kwargs |= _BOOLEAN_FLAG
         else:
             flag = key
-            kwargs |= {
-                "type": int
-                if len(field_types) == 1 and isinstance(field_types[0], IntType)
-                else str
-            }
-            kwargs["metavar"] = "N" if kwargs["type"] is int else "VALUE"
+            is_integer = isinstance(field.type, IntType)
+            kwargs |= {"type": int, "metavar": "N"} if is_integer else {"metavar": "VALUE"}
         parser.add_argument(*names, f"--{flag}", **kwargs)
     for key in _PROXY_KEYS:
         parser.add_argument(

@@ -7,7 +7,6 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 
 from agent.cli.user_input import confirm
@@ -40,6 +39,7 @@ from skep.client.command import Command
 
 _SOURCE_TREE_UNIT = Path(__file__).parents[2] / "packaging/skep.service"
 _INSTALLED_UNIT = Path(sys.prefix) / "share/skep/skep.service"
+_UNIT_PREFIXES = ("lib", "usr/lib", "etc")
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -98,6 +98,7 @@ def _inspect_system(root: Path, *, replace_docker: bool) -> InstallState:
         for unit in DOCKER_UNITS
         if any((root / prefix / "systemd/system" / unit).exists() for prefix in _UNIT_PREFIXES)
     ]
+    docker_config = root / DOCKER_CONFIG_PATH
     return InstallState(
         has_packaged_unit=any((root / path).exists() for path in PACKAGED_UNIT_PATHS),
         has_drop_in=(root / DROP_IN_PATH).exists(),
@@ -105,13 +106,8 @@ def _inspect_system(root: Path, *, replace_docker: bool) -> InstallState:
         docker_units=units,
         is_docker_socket_linked=(root / DOCKER_SOCKET_PATH).is_symlink(),
         configuration=_read_valid_config(root / CONFIG_PATH) if replace_docker else None,
-        docker_configuration=_read_valid_config(root / DOCKER_CONFIG_PATH)
-        if replace_docker
-        else None,
+        docker_configuration=_read_valid_config(docker_config) if replace_docker else None,
     )
-
-
-_UNIT_PREFIXES = ("lib", "usr/lib", "etc")
 
 
 def _read_valid_config(file: Path) -> dict[str, object] | None:
@@ -147,11 +143,7 @@ def _execute(step: InstallStep, root: Path) -> None:
         case Unmount():
             subprocess.run(["umount", "--lazy", root / step.path], check=True)
         case Systemctl():
-            _run_systemctl(step.arguments)
-
-
-def _run_systemctl(arguments: Sequence[str]) -> None:
-    subprocess.run(["systemctl", *arguments], check=True, env=os.environ)
+            subprocess.run(["systemctl", *step.arguments], check=True, env=os.environ)
 
 
 COMMAND = Command(

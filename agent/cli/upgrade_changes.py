@@ -1,4 +1,7 @@
-"""The part of `skep upgrade --check` that lists behaviour changes between releases."""
+"""The part of `skep upgrade --check` that lists behaviour changes between releases.
+
+A compatibility level names the release whose behaviour a node or cluster keeps after an upgrade.
+"""
 
 from __future__ import annotations
 
@@ -29,19 +32,19 @@ _MAX_LISTED_SERVICES = 10
 _V0_2_SCHEMA = 2
 
 
-class LevelInfo(Struct, frozen=True, kw_only=True):
+class CompatibilityInfo(Struct, frozen=True, kw_only=True):
     """The compatibility level of a node, and the objects that behaviour changes may affect.
 
-    has_levels:  the target release supports compatibility levels, so it can keep old behaviour.
+    supports_levels:  the target release has compatibility levels, so it can keep old behaviour.
     services:    the swarm's services; None if this node cannot list them.
-    adds_corrections:  the upgrade crosses 0.3.0, so the fixes made since then are listed too.
+    lists_corrections:  the upgrade crosses 0.3.0, so the fixes made since then are listed too.
     """
 
     level: CompatibilityLevel
-    has_levels: bool = True
+    supports_levels: bool = True
     is_in_swarm: bool = True
     services: Sequence[Service] | None = None
-    adds_corrections: bool = False
+    lists_corrections: bool = False
 
 
 def _has_rollouts(spec: ServiceSpec) -> bool:
@@ -103,11 +106,10 @@ _PREDICATE_BY_CHANGE: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
 }
 
 
-def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
+def check_behavior_changes(info: CompatibilityInfo) -> Iterator[UpgradeFinding]:
     """List the behaviour changes newer than the compatibility level, and the affected services.
 
-    A script may create other services at any time, so a change is listed even if it affects none
-    now.
+    A change is listed even if it affects no current service, because scripts may create more.
     """
     newer = [
         change
@@ -115,9 +117,9 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
         if change.is_newer_than(info.level)
         and (info.is_in_swarm or not change.needs_swarm)
         # 0.3.0 is the only release that has such changes but lacks compatibility levels.
-        and (info.has_levels or change.level is CompatibilityLevel.V0_3)
+        and (info.supports_levels or change.level is CompatibilityLevel.V0_3)
     ]
-    deferred = [change for change in newer if change.is_kept and info.has_levels]
+    deferred = [change for change in newer if change.is_kept and info.supports_levels]
     if deferred:
         yield UpgradeFinding(
             f"The compatibility level is {info.level}. These changes wait for "
@@ -131,7 +133,7 @@ def check_behavior_changes(info: LevelInfo) -> Iterator[UpgradeFinding]:
             for change in newer
             if change not in deferred
         )
-    if info.adds_corrections:
+    if info.lists_corrections:
         yield UpgradeFinding("These corrections since 0.3.0 apply with the upgrade:")
         yield from (
             _describe_change(change, info.services or ())
@@ -147,10 +149,7 @@ def _describe_change(change: BehaviorChange, services: Sequence[Service]) -> Upg
     names = sorted(
         service.Spec.Name for service in services if is_affected and is_affected(service.Spec)
     )
-    others = (
-        f" and {len(names) - _MAX_LISTED_SERVICES} more"
-        if len(names) > _MAX_LISTED_SERVICES
-        else ""
-    )
+    omitted = len(names) - _MAX_LISTED_SERVICES
+    others = f" and {omitted} more" if omitted > 0 else ""
     suffix = f" Affected: {', '.join(names[:_MAX_LISTED_SERVICES])}{others}." if names else ""
     return UpgradeFinding(f"- {change.describe()}{suffix}")

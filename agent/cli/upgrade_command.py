@@ -19,7 +19,7 @@ from typing import Any
 from sqlalchemy.exc import SQLAlchemyError
 
 from agent.cli.take_over import is_listening
-from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
+from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
 from agent.cli.upgrade_start import (
     INSTALLED_SOURCE_DIR,
     CommandLine,
@@ -124,12 +124,8 @@ def _read_release(directory: Path | None) -> _Release:
     paths = (directory / "skep/api/formats.py", directory / "api/formats.py")  # 0.2.0 and 0.3.0
     path = next(filter(Path.exists, paths), None)
     if path is None:  # release 0.1.0
-        return _Release(
-            directory,
-            version,
-            _INITIAL_FORMAT_VERSION,
-            dict.fromkeys(FILES, _INITIAL_FORMAT_VERSION),
-        )
+        file_versions = dict.fromkeys(FILES, _INITIAL_FORMAT_VERSION)
+        return _Release(directory, version, _INITIAL_FORMAT_VERSION, file_versions)
     formats = runpy.run_path(str(path))
     return _Release(directory, version, formats["CLUSTER_SCHEMA"], formats["FILES"])
 
@@ -163,17 +159,17 @@ def _run_checks(
     yield from _check_swarm(socket, swarm, release)
     schema_of_0_3 = max_schema_of_release(CompatibilityLevel.V0_3)
     if release.schema >= schema_of_0_3:
-        has_levels = release.schema > schema_of_0_3
+        supports_levels = release.schema > schema_of_0_3
         is_upgraded = running_version not in ("", "0.1.0", "0.2.0", "0.3.0")
         is_manager = bool(swarm.get("ControlAvailable"))
         is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
         yield from check_behavior_changes(
-            LevelInfo(
+            CompatibilityInfo(
                 level=_find_level(socket, root, running_version, is_manager=is_manager),
-                has_levels=has_levels,
+                supports_levels=supports_levels,
                 is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
                 services=_fetch_services(socket) if is_manager else None,
-                adds_corrections=has_levels and not is_upgraded,
+                lists_corrections=supports_levels and not is_upgraded,
             )
         )
 

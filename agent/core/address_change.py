@@ -27,7 +27,7 @@ from skep.api.types.node_health import NodeProblem
 _DOCS_HINT = '"When an address changes" in docs/cluster-setup.md'
 
 
-class Machine(Struct, frozen=True, kw_only=True):
+class MachineNetwork(Struct, frozen=True, kw_only=True):
     """The machine's network state, used to choose a replacement for a lost address.
 
     addresses, link_names:  these include the interfaces that are down.
@@ -81,16 +81,16 @@ def list_lost_addresses(state: SavedNodeState, addresses: Collection[str]) -> li
     ]
 
 
-def replace_lost_addresses(state: SavedNodeState, machine: Machine) -> SavedNodeState:
-    """Return the state with each lost address replaced, if the replacement is unambiguous."""
+def replace_lost_addresses(state: SavedNodeState, machine: MachineNetwork) -> SavedNodeState:
+    """Return the state with each lost address replaced, if its replacement is unambiguous."""
     lost, sources = list_lost_addresses(state, machine.addresses), state.sources
 
-    def follow(address: str, interface: str) -> str:
+    def replace_if_lost(address: str, interface: str) -> str:
         replacement = _find_replacement(machine, interface, address) if address in lost else ""
         return replacement or address
 
     old_host = _get_host(state.advertise)
-    host = follow(old_host, sources.advertise)
+    host = replace_if_lost(old_host, sources.advertise)
     if (
         host in lost
         and sources.is_automatic
@@ -100,12 +100,12 @@ def replace_lost_addresses(state: SavedNodeState, machine: Machine) -> SavedNode
         sources = replace(sources, advertise=_find_interface(machine.host, host))
     advertise = _with_host(state.advertise, host)
     old_listen = _get_host(state.listen)
-    listen = follow(old_listen, sources.listen)
+    listen = replace_if_lost(old_listen, sources.listen)
     return replace(
         state,
         listen=_with_host(state.listen, listen),
         advertise=advertise,
-        data_path=follow(state.data_path, sources.data_path),
+        data_path=replace_if_lost(state.data_path, sources.data_path),
         local={old_host: host, old_listen: listen}.get(state.local, state.local),
         managers=tuple(
             KnownManager(manager.node_id, advertise)
@@ -152,7 +152,7 @@ def describe_pending_restart(address: str) -> NodeProblem:
     )
 
 
-def _find_replacement(machine: Machine, name: str, lost: str) -> str:
+def _find_replacement(machine: MachineNetwork, name: str, lost: str) -> str:
     """Return the interface's address of the same family; "" unless there is exactly one."""
     candidates = [
         str(address)
@@ -166,7 +166,7 @@ def _find_replacement(machine: Machine, name: str, lost: str) -> str:
     return candidates[0] if len(candidates) == 1 else ""
 
 
-def _choose_fallback_address(state: SavedNodeState, machine: Machine) -> str:
+def _choose_fallback_address(state: SavedNodeState, machine: MachineNetwork) -> str:
     """Return an address on another interface, or "".
 
     The original interface may just start late, or briefly lack its DHCP lease. So switch only if

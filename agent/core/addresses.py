@@ -126,7 +126,7 @@ def choose_addresses(
     return NodeAddresses(
         listen=join_host_port(str(listen_host), port),
         advertise=join_host_port(str(host), advertised_port),
-        data_path=_resolve_data_path(host_interfaces, data_path),
+        data_path=data_path and str(_resolve_host(host_interfaces, data_path, _INVALID_DATA_PATH)),
         local=_choose_local_address(host_interfaces, listen_host, host, source),
     )
 
@@ -179,15 +179,9 @@ def _resolve_advertise(
     if text:
         host, port = split_host_port(text, port)
         return _resolve_host(host_interfaces, host, _INVALID_ADVERTISE), port
-    if host_interfaces.default_advertise:
-        return _resolve_host(
-            host_interfaces, host_interfaces.default_advertise, _INVALID_DEFAULT_ADVERTISE
-        ), port
+    if default := host_interfaces.default_advertise:
+        return _resolve_host(host_interfaces, default, _INVALID_DEFAULT_ADVERTISE), port
     return detect_system_address(host_interfaces), port
-
-
-def _resolve_data_path(host_interfaces: HostInterfaces, text: str) -> str:
-    return str(_resolve_host(host_interfaces, text, _INVALID_DATA_PATH)) if text else ""
 
 
 def _resolve_host(host_interfaces: HostInterfaces, host: str, error_message: str) -> Address:
@@ -225,26 +219,21 @@ def detect_system_address(host_interfaces: HostInterfaces) -> Address:
             _is_in_container_subnet(host_interfaces, ip) for ip in usable
         ):
             continue
-        address = _select_single_address(interface.name, usable)
-        if address is None:
-            continue
-        if chosen is not None:
-            raise AmbiguousAddress(chosen, (interface.name, address))
-        chosen = (interface.name, address)
+        match [(interface.name, ip) for ip in _prefer_ipv4(usable)]:
+            case [first, second, *_]:
+                raise AmbiguousAddress(first, second)
+            case [candidate]:
+                if chosen is not None:
+                    raise AmbiguousAddress(chosen, candidate)
+                chosen = candidate
     if chosen is None:
         raise NoSystemAddress
     return chosen[1]
 
 
-def _select_single_address(name: str, usable: Sequence[Address]) -> Address | None:
-    """Return an interface's IPv4 address, else its IPv6 address. Errors: AmbiguousAddress."""
-    for version in (4, 6):
-        match [ip for ip in usable if ip.version == version]:
-            case [first, second, *_]:
-                raise AmbiguousAddress((name, first), (name, second))
-            case [address]:
-                return address
-    return None
+def _prefer_ipv4(addresses: Sequence[Address]) -> Sequence[Address]:
+    """Return the IPv4 addresses, or the IPv6 addresses if there are no others."""
+    return [ip for ip in addresses if ip.version == 4] or addresses
 
 
 def _find_interface_address(host_interfaces: HostInterfaces, name: str) -> Address | None:
@@ -252,13 +241,11 @@ def _find_interface_address(host_interfaces: HostInterfaces, name: str) -> Addre
     for interface in host_interfaces.interfaces:
         if interface.name != name:
             continue
-        usable = [ip for ip in interface.addresses if ip.is_loopback or is_usable(ip)]
-        for version in (4, 6):
-            match [ip for ip in usable if ip.version == version]:
-                case [first, second, *_]:
-                    raise AmbiguousInterface(name, first, second)
-                case [address]:
-                    return address
+        match _prefer_ipv4([ip for ip in interface.addresses if ip.is_loopback or is_usable(ip)]):
+            case [first, second, *_]:
+                raise AmbiguousInterface(name, first, second)
+            case [address]:
+                return address
         raise BadAddress(f"interface {name} has no usable IPv4 or IPv6 address")
     return None
 

@@ -50,17 +50,12 @@ class Assignments:
             for key in message.removed:
                 items.pop(key, None)
             items.update({(type(item), item.ID): item for item in message.items})
+        values = items.values()
         return Assignments(
-            tasks={id_: item for (_, id_), item in items.items() if isinstance(item, AssignedTask)},
-            secrets={
-                id_: item for (_, id_), item in items.items() if isinstance(item, AssignedSecret)
-            },
-            configs={
-                id_: item for (_, id_), item in items.items() if isinstance(item, AssignedConfig)
-            },
-            networks={
-                id_: item for (_, id_), item in items.items() if isinstance(item, ClusterNetwork)
-            },
+            tasks={item.ID: item for item in values if isinstance(item, AssignedTask)},
+            secrets={item.ID: item for item in values if isinstance(item, AssignedSecret)},
+            configs={item.ID: item for item in values if isinstance(item, AssignedConfig)},
+            networks={item.ID: item for item in values if isinstance(item, ClusterNetwork)},
         )
 
     def _items(self) -> dict[AssignmentKey, Assignment]:

@@ -1,4 +1,4 @@
-"""Check that the daemon may use a directory as its data root or exec root.
+"""Check that the daemon may claim a directory as its data root or exec root.
 
 The directory must be empty, or contain the daemon's marker file.
 

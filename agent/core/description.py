@@ -28,6 +28,10 @@ def build_node_description(
         "Log": info.Plugins.Log,
         host_access.PLUGIN_TYPE: list(set(privileges)),
     }
+    descriptions = [PluginDescription(kind, name) for kind in plugins for name in plugins[kind]]
+    descriptions += build_version_plugins()
+    if docker_paths:
+        descriptions.append(PluginDescription(*DOCKER_PATHS_PLUGIN))
     labels = (label.partition("=") for label in info.Labels)
     return NodeDescription(
         Hostname=info.Name,
@@ -40,17 +44,6 @@ def build_node_description(
         Engine=EngineDescription(
             EngineVersion=version,
             Labels={name: value for name, _, value in labels},
-            Plugins=sorted(
-                (
-                    *build_version_plugins(),
-                    *([PluginDescription(*DOCKER_PATHS_PLUGIN)] if docker_paths else []),
-                    *(
-                        PluginDescription(kind, name)
-                        for kind, names in plugins.items()
-                        for name in names
-                    ),
-                ),
-                key=lambda plugin: (plugin.Type, plugin.Name),
-            ),
+            Plugins=sorted(descriptions, key=lambda plugin: (plugin.Type, plugin.Name)),
         ),
     )

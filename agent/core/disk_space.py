@@ -19,7 +19,7 @@ class SpaceLevel(IntEnum):
     FULL = 2
 
 
-class DiskUse(Enum):
+class DiskPurpose(Enum):
     """The purpose of a file system. The value describes the failures when it is full."""
 
     DATA = "containers and pulls cannot write"
@@ -51,8 +51,8 @@ class DiskSpace(Struct, frozen=True):
 
 # Each threshold is the smaller of a fraction and an absolute amount. So a large disk with many
 # gigabytes free does not count as low, and neither does a small disk that is still empty.
-_LIMITS: Final = (
-    # level, share, bytes, inodes
+_THRESHOLDS: Final = (
+    # level, fraction, bytes, inodes
     (SpaceLevel.FULL, 0.01, 32 << 20, 100),
     (SpaceLevel.LOW, 0.1, 2 << 30, 20_000),
 )
@@ -62,11 +62,11 @@ _RECOVERY_FACTOR: Final = 1.5
 
 def classify_space(space: DiskSpace, previous: SpaceLevel) -> tuple[SpaceLevel, bool]:
     """Return the level, and whether the shortage is of inodes rather than bytes."""
-    for level, share, limit_bytes, limit_inodes in _LIMITS:
+    for level, fraction, limit_bytes, limit_inodes in _THRESHOLDS:
         factor = _RECOVERY_FACTOR if previous >= level else 1
-        if space.free_bytes < factor * min(share * space.total_bytes, limit_bytes):
+        if space.free_bytes < factor * min(fraction * space.total_bytes, limit_bytes):
             return level, False
-        if space.free_inodes < factor * min(share * space.total_inodes, limit_inodes):
+        if space.free_inodes < factor * min(fraction * space.total_inodes, limit_inodes):
             return level, True
     return SpaceLevel.FINE, False
 
@@ -88,13 +88,13 @@ def find_largest(
 def describe_space(
     path: str,
     level: SpaceLevel,
-    uses: Collection[DiskUse],
+    purposes: Collection[DiskPurpose],
     largest: Consumer | None,
     *,
     lacks_inodes: bool,
 ) -> NodeProblem:
     """Return the problem to report for a file system that is low on space or full."""
-    effects = "; ".join(use.value for use in DiskUse if use in uses)
+    effects = "; ".join(purpose.value for purpose in DiskPurpose if purpose in purposes)
     resource = "inodes" if lacks_inodes else "space"
     if level is SpaceLevel.FULL:
         state = f"has no {resource} left ({effects})"

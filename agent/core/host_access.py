@@ -1,4 +1,8 @@
-"""Apply a task's labels for privileges (`skep.host.…`) and a limited socket to its container."""
+"""Apply the service labels that give a task's container access to the host.
+
+The `skep.host.…` labels grant privileges, such as devices and host namespaces. The socket labels
+grant a limited socket, which serves the Engine API with one role in one scope.
+"""
 
 from __future__ import annotations
 
@@ -108,7 +112,7 @@ def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
 
 
 def build_socket_labels(task: AssignedTask) -> dict[str, str]:
-    """Return labels with the socket's role and scope, which an exec needs. Errors: InvalidSpec."""
+    """Return the socket's role and scope as labels, to authorize execs. Errors: InvalidSpec."""
     socket = limited_socket.parse_socket(task.ServiceLabels)
     if socket is None:
         return {}

@@ -1,4 +1,4 @@
-"""Separate the machine's networks from its containers' networks."""
+"""Summarize the host's subnets and routes for the managers, which avoid allocating them."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def build_host_networks(
     )
 
 
-def has_moved(old: HostNetworks | None, new: HostNetworks | None) -> bool:
+def has_network_change(old: HostNetworks | None, new: HostNetworks | None) -> bool:
     """Return whether subnets or routes changed, requiring a new session. Ignore bridge churn."""
     return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
 

@@ -185,7 +185,5 @@ def _merge_configuration(packaged: Mapping[str, Any], docker: Mapping[str, Any])
     The packaged log rotation options are kept unless Docker's settings choose a log driver.
     """
     settings = {key: value for key, value in docker.items() if key not in _SKIPPED_KEYS}
-    return (
-        json.dumps(settings if "log-driver" in settings else {**packaged, **settings}, indent=2)
-        + "\n"
-    )
+    merged = settings if "log-driver" in settings else {**packaged, **settings}
+    return json.dumps(merged, indent=2) + "\n"

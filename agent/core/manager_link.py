@@ -90,7 +90,7 @@ def _adjust_weight(weight: int, *, succeeded: bool) -> int:
 
 # Choose how a node reaches the leader: directly, or through the follower that sent the redirect.
 #
-#     DIRECT ── the leader is silent ─────────────────────────► RELAYED
+#     DIRECT ── the attempt times out ────────────────────────► RELAYED
 #        └───── it fails in another way ──► SUSPECT ── retry ──────┘
 #
 # After a relayed attempt, the next attempt is DIRECT again. A leader that refuses the connection
@@ -108,9 +108,9 @@ class LinkState(Enum):
 class LinkFailure(Enum):
     """How a direct attempt failed."""
 
-    SILENT = auto()  # no packets were received from the leader
-    UNCLEAR = auto()  # the link or the leader may be at fault
-    ANSWERED = auto()  # the link works
+    NO_RESPONSE = auto()  # no packets were received from the leader
+    INCONCLUSIVE = auto()  # the link or the leader may be at fault
+    ERROR_RESPONSE = auto()  # the leader responded, so the link works
 
 
 class LeaderLink(Struct, frozen=True):
@@ -139,13 +139,13 @@ class LeaderLink(Struct, frozen=True):
 
 
 _STATE_BY_FAILURE = {
-    LinkFailure.SILENT: LinkState.RELAYED,
-    LinkFailure.UNCLEAR: LinkState.SUSPECT,
-    LinkFailure.ANSWERED: LinkState.DIRECT,
+    LinkFailure.NO_RESPONSE: LinkState.RELAYED,
+    LinkFailure.INCONCLUSIVE: LinkState.SUSPECT,
+    LinkFailure.ERROR_RESPONSE: LinkState.DIRECT,
 }
 
 
-# How often an agent checks its session, and how soon it tries again after a failure.
+# Choose the ping interval of a session, and the reconnect backoff after a failure.
 #
 # The leader replaces a node's tasks some seconds after its last contact, so a node reconnects
 # quickly. In a large cluster, the leader sets a reconnect window, which spreads the nodes' attempts
@@ -159,7 +159,7 @@ _FAST_RETRY_PERIOD_S = 120.0
 _FAST_RETRY_HEARTBEATS = 4
 
 
-class Failure(Enum):
+class RegistrationFailure(Enum):
     """The stage at which an attempt to register failed."""
 
     UNREACHABLE = auto()  # no manager accepted a connection, so retries add no load
@@ -173,7 +173,7 @@ def get_ping_interval_s(reconnect_window_s: float) -> float:
 
 
 def choose_backoff(
-    failure: Failure, outage_s: float, heartbeat_s: float, reconnect_window_s: float
+    failure: RegistrationFailure, outage_s: float, heartbeat_s: float, reconnect_window_s: float
 ) -> Backoff:
     """Return the backoff after a failure.
 
@@ -181,7 +181,9 @@ def choose_backoff(
                the cluster's size is then unknown.
     """
     is_short_outage = outage_s < max(_FAST_RETRY_PERIOD_S, _FAST_RETRY_HEARTBEATS * heartbeat_s)
-    if failure is Failure.UNREACHABLE or (failure is Failure.NOT_REGISTERED and is_short_outage):
+    if failure is RegistrationFailure.UNREACHABLE or (
+        failure is RegistrationFailure.NOT_REGISTERED and is_short_outage
+    ):
         max_s = min(max(_FAST_MAX_DELAY_S, reconnect_window_s), _SLOW_MAX_DELAY_S)
         return Backoff(_INITIAL_DELAY_S, max_s)
     return Backoff(_INITIAL_DELAY_S, _SLOW_MAX_DELAY_S)

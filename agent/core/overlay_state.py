@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from skep.api.types.cluster_networks import ClusterNetwork
-from skep.api.types.gateway import HostCertificate
+from skep.api.types.gateway import HostCertificate, HttpRoute
 from skep.api.types.overlay import (
     Member,
     NetworkUpdate,
@@ -83,12 +83,11 @@ class AppliedUpdates:
 def remove_secrets(update: OverlayUpdate) -> OverlayUpdate:
     """Return the update without encryption keys, and with only the names of its certificates."""
 
-    def strip(service: OverlayService) -> OverlayService:
-        assert service.http is not None
-        names = tuple(replace(certificate, pem=b"") for certificate in service.http.certificates)
-        return replace(service, http=replace(service.http, certificates=names))
+    def strip(_service_id: str, route: HttpRoute) -> HttpRoute:
+        names = tuple(replace(certificate, pem=b"") for certificate in route.certificates)
+        return replace(route, certificates=names)
 
-    return replace(_map_https_services(update, strip), keys=None)
+    return replace(_map_https_routes(update, strip), keys=None)
 
 
 def add_certificates(
@@ -99,29 +98,24 @@ def add_certificates(
     If a certificate is missing, the service loses its host names rather than serve plain HTTP.
     """
 
-    def fill(service: OverlayService) -> OverlayService:
-        assert service.http is not None
-        available = {
-            certificate.names: certificate for certificate in list_certificates(service.id)
-        }
-        required_names = [certificate.names for certificate in service.http.certificates]
+    def restore(service_id: str, route: HttpRoute) -> HttpRoute:
+        available = {cert.names: cert for cert in list_certificates(service_id)}
+        required_names = [cert.names for cert in route.certificates]
         if available.keys() >= set(required_names):
-            http = replace(
-                service.http, certificates=tuple(available[names] for names in required_names)
-            )
-        else:
-            http = replace(service.http, certificates=(), hosts=())
-        return replace(service, http=http)
+            return replace(route, certificates=tuple(available[names] for names in required_names))
+        return replace(route, certificates=(), hosts=())
 
-    return _map_https_services(update, fill)
+    return _map_https_routes(update, restore)
 
 
-def _map_https_services(
-    update: OverlayUpdate, convert: Callable[[OverlayService], OverlayService]
+def _map_https_routes(
+    update: OverlayUpdate, convert: Callable[[str, HttpRoute], HttpRoute]
 ) -> OverlayUpdate:
     def convert_network(network: NetworkUpdate) -> NetworkUpdate:
         services = (
-            convert(service) if service.http and service.http.certificates else service
+            replace(service, http=convert(service.id, service.http))
+            if service.http and service.http.certificates
+            else service
             for service in network.services
         )
         return replace(network, services=tuple(services))

@@ -1,4 +1,4 @@
-"""Find the rules of the host's own firewall that drop the traffic of published ports.
+"""Find third-party nftables rules on the host that drop traffic to published ports.
 
 Published ports are forwarded, so input chains do not see them. Only simple port rules are reported.
 A drop is assumed to be intentional if its rule has other conditions, or if an earlier rule may
@@ -58,14 +58,14 @@ def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> se
     # A chain at NAT's own priority may run before or after NAT, so it must drop in both cases.
     if not is_forward and priority <= _DSTNAT_PRIORITY:
         ports = {flow: flow.published for flow in flows}
-        dropped &= _run_rules(listing, ports, is_tracked=is_tracked)
+        dropped &= _evaluate_rules(listing, ports, is_tracked=is_tracked)
     if is_forward or priority >= _DSTNAT_PRIORITY:
         ports = {flow: flow.translated for flow in flows if flow.translated}
-        dropped &= _run_rules(listing, ports, is_tracked=is_tracked)
+        dropped &= _evaluate_rules(listing, ports, is_tracked=is_tracked)
     return dropped
 
 
-def _run_rules(
+def _evaluate_rules(
     listing: _Json, packet_ports: Mapping[PortFlow, int], *, is_tracked: bool
 ) -> set[PortFlow]:
     """Return the dropped flows, given each flow's destination port in this chain."""

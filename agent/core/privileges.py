@@ -17,16 +17,13 @@ def build_security_options(privileges: Privileges | None) -> list[str]:
         raise Unsupported(
             "credential specs are for Windows containers: this node runs Linux containers"
         )
-    return [
-        *_build_selinux_options(privileges.SELinuxContext),
-        *_build_seccomp_options(privileges.Seccomp),
-        *(
-            ["apparmor=unconfined"]
-            if privileges.AppArmor is not None and privileges.AppArmor.Mode == "disabled"
-            else []
-        ),
-        *(["no-new-privileges=true"] if privileges.NoNewPrivileges else []),
-    ]
+    options = _build_selinux_options(privileges.SELinuxContext)
+    options += _build_seccomp_options(privileges.Seccomp)
+    if privileges.AppArmor is not None and privileges.AppArmor.Mode == "disabled":
+        options.append("apparmor=unconfined")
+    if privileges.NoNewPrivileges:
+        options.append("no-new-privileges=true")
+    return options
 
 
 def _build_selinux_options(context: SELinuxContext | None) -> list[str]:

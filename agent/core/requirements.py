@@ -39,11 +39,8 @@ PROGRAMS = (
         ("ps",), "docker top", _packages("procps-ng", **{"apt-get": "procps", "apk": "procps"})
     ),
     HostRequirement(
-        (
-            "docker-init",
-            "catatonit",
-            "tini-static",
-        ),  # must be statically linked to run in any image
+        # The init must be statically linked to run in any image.
+        ("docker-init", "catatonit", "tini-static"),
         "docker run --init",
         _packages("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
         is_required=False,

@@ -102,7 +102,7 @@ def build_task_container(
 
 
 def _as_one_off(container: TaskContainer, host_config: HostConfig, size: str) -> TaskContainer:
-    """Configure a one-off container: close stdin when the client does, and let Ctrl-C work."""
+    """Configure a one-off (`run`) task: close stdin when the client does, and let Ctrl-C work."""
     if match := re.fullmatch("([0-9]{1,5}),([0-9]{1,5})", size):
         host_config = replace(host_config, ConsoleSize=[int(match[1]), int(match[2])])
     request = replace(container.request, StdinOnce=True, HostConfig=host_config)
@@ -232,11 +232,10 @@ def _to_extra_hosts(lines: list[str]) -> list[str]:
 def _build_resource_limits(task: AssignedTask) -> dict[str, int | None]:
     """Return the task's resource limits as HostConfig fields. Reservations are not enforced."""
     resources = task.Spec.Resources
-    limits = resources.Limits if resources else None
     if resources is None:
         return {}
     fields: dict[str, int | None] = {"MemorySwappiness": resources.MemorySwappiness}
-    if limits is not None:
+    if (limits := resources.Limits) is not None:
         fields |= {
             "Memory": limits.MemoryBytes,
             "NanoCpus": limits.NanoCPUs,

@@ -1,4 +1,4 @@
-"""Diagnose the node's problems locally, without a manager."""
+"""Diagnose the node's problems for `skep doctor`, without the help of a manager."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def describe_stopped_manager(status: SwarmStatus) -> list[NodeProblem]:
 
 async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
     try:
-        await wait_first(env.check_port(address), expire(env.clock))
+        await wait_first(env.check_port(address), raise_after(env.clock))
     except SkepError as error:
         _, port = split_host_port(address, 0)
         message = (
@@ -103,8 +103,8 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
     return []
 
 
-async def expire(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
-    """Raise NoAnswer after a timeout. Sleep in steps, so a local stall uses up only one step."""
+async def raise_after(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
+    """Raise NoAnswer after a timeout. It sleeps in steps, so a local stall costs only one."""
     for _ in range(round(timeout_s / _SLEEP_STEP_S)):
         await clock.sleep(_SLEEP_STEP_S)
     raise NoAnswer

@@ -15,8 +15,8 @@ import structlog
 
 from agent.core.disk_space import (
     Consumer,
+    DiskPurpose,
     DiskSpace,
-    DiskUse,
     SpaceLevel,
     classify_space,
     describe_space,
@@ -50,14 +50,14 @@ class _Disk:
     path: Path
     device: int
     space: DiskSpace
-    uses: list[DiskUse] = field(default_factory=list)
+    purposes: list[DiskPurpose] = field(default_factory=list)
     level: SpaceLevel = SpaceLevel.FINE
     lacks_inodes: bool = False
     largest: Consumer | None = None
     measured_s: float | None = None
 
 
-class DiskWatch:
+class DiskSpaceMonitor:
     """Checks the data root, the exec root and the manager's directory."""
 
     def __init__(
@@ -73,7 +73,11 @@ class DiskWatch:
         """Return a problem for each file system that was low or full at the last check."""
         return [
             describe_space(
-                str(disk.path), disk.level, disk.uses, disk.largest, lacks_inodes=disk.lacks_inodes
+                str(disk.path),
+                disk.level,
+                disk.purposes,
+                disk.largest,
+                lacks_inodes=disk.lacks_inodes,
             )
             for disk in self._disks.values()
             if disk.level
@@ -87,9 +91,9 @@ class DiskWatch:
 
     async def check(self) -> None:
         """Read the free space. If it is low, find the largest consumer, which can take seconds."""
-        directories = {DiskUse.DATA: self._data_root, DiskUse.RUNTIME: self._exec_root}
+        directories = {DiskPurpose.DATA: self._data_root, DiskPurpose.RUNTIME: self._exec_root}
         if self._is_manager():
-            directories[DiskUse.RAFT] = self._data_root / "swarm"
+            directories[DiskPurpose.RAFT] = self._data_root / "swarm"
         disks = await asyncio.to_thread(_read_disks, directories)
         for device, disk in disks.items():
             old = self._disks.get(device, disk)
@@ -113,9 +117,9 @@ class DiskWatch:
                 )
 
 
-def _read_disks(directories: Mapping[DiskUse, Path]) -> dict[int, _Disk]:
+def _read_disks(directories: Mapping[DiskPurpose, Path]) -> dict[int, _Disk]:
     disks: dict[int, _Disk] = {}
-    for use, path in directories.items():
+    for purpose, path in directories.items():
         with suppress(OSError):  # disk errors are reported by another check
             device, usage = path.stat().st_dev, os.statvfs(path)
             space = DiskSpace(
@@ -125,7 +129,7 @@ def _read_disks(directories: Mapping[DiskUse, Path]) -> dict[int, _Disk]:
                 usage.f_files,
                 usage.f_favail,
             )
-            disks.setdefault(device, _Disk(path, device, space)).uses.append(use)
+            disks.setdefault(device, _Disk(path, device, space)).purposes.append(purpose)
     return disks
 
 

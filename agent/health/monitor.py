@@ -65,7 +65,7 @@ class ClockOffset:
 class HealthMonitor:
     """Polls the registered problem sources, which return cached state and do no I/O.
 
-    spread_s:   the maximum random delay (jitter) of each report, so that the nodes of a large
+    jitter_s:   the maximum random delay of each report, so that the nodes of a large
                 cluster do not all report the same dead peer at once.
     hostnames:  the hostnames of unreachable peers by node id, as last reported by a leader.
     """
@@ -78,7 +78,7 @@ class HealthMonitor:
         self._probes: dict[str, Callable[[], Awaitable[Iterable[BrokenPath]]]] = {}
         self._checks: dict[str, Callable[[], Awaitable[Iterable[NodeProblem]]]] = {}
         self._check_results: dict[str, Iterable[NodeProblem]] = {}
-        self.spread_s = 0.0
+        self.jitter_s = 0.0
         self.get_link_mtu: Callable[[], int] = lambda: 0
         self.hostnames: Mapping[str, str] = {}
         self.clock_offset = ClockOffset()
@@ -154,8 +154,8 @@ class HealthMonitor:
         failures = 0
         while True:
             if self.build_report() != sent:
-                if self.spread_s:
-                    await self._clock.sleep(self.spread_s * self._random())
+                if self.jitter_s:
+                    await self._clock.sleep(self.jitter_s * self._random())
                 report = self.build_report()
                 try:
                     self.hostnames = await dispatcher.report_health(session_id, report)

@@ -127,7 +127,7 @@ def _read_stat(pid: int) -> tuple[bytes, int]:
     return state, int(parent)
 
 
-class PullWatch:
+class PullMonitor:
     """Tracks the unresponsive registries that the node's tasks wait for."""
 
     def __init__(self, clock: Clock) -> None:

@@ -14,9 +14,9 @@ from agent.migration.transfer import copy_images, copy_volume, group_by_base_lay
 from skep.api.errors import SkepError
 
 
-def execute_plan(env: MigrationEnv, docker_inventory: Inventory, plan: MigrationPlan) -> int:
+def execute_plan(env: MigrationEnv, inventory: Inventory, plan: MigrationPlan) -> int:
     """Run all steps, continuing after failures; return the number of failed steps."""
-    steps = list(_build_steps(env, docker_inventory, plan))
+    steps = list(_build_steps(env, inventory, plan))
     failures = 0
     for number, (label, step) in enumerate(steps, 1):
         env.progress.print_line(f"[{number}/{len(steps)}] {label}")
@@ -31,7 +31,7 @@ def execute_plan(env: MigrationEnv, docker_inventory: Inventory, plan: Migration
 
 
 def _build_steps(
-    env: MigrationEnv, docker_inventory: Inventory, plan: MigrationPlan
+    env: MigrationEnv, inventory: Inventory, plan: MigrationPlan
 ) -> Iterator[tuple[str, Callable[[], object]]]:
     for images in group_by_base_layer(env.docker_api, plan.images):
         names = [name for image in images for name in image.tags or [image.image_id[7:19]]]
@@ -53,7 +53,7 @@ def _build_steps(
         names = [get_name(container) for container in group]
         yield (
             f"container {', '.join(names)}",
-            partial(switch_over, env, docker_inventory, group, volumes),
+            partial(switch_over, env, inventory, group, volumes),
         )
     for name, volume in remaining_volumes.items():
-        yield f"volume {name}", partial(copy_volume, env, docker_inventory, volume)
+        yield f"volume {name}", partial(copy_volume, env, inventory, volume)

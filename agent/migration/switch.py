@@ -32,10 +32,11 @@ _HEALTH_TIMEOUT_S = 120.0
 _MIN_UPTIME_S = 1.0  # a container that exits within this time has failed to start
 _POLL_S = 0.1
 _MAX_CONCURRENT_STOPS = 16
+_MAX_LISTED_PATHS = 5
 
 
 def switch_over(
-    env: MigrationEnv, docker_inventory: Inventory, group: ContainerGroup, volumes: Sequence[Json]
+    env: MigrationEnv, inventory: Inventory, group: ContainerGroup, volumes: Sequence[Json]
 ) -> None:
     """Move a group of containers and their volumes to Skep.
 
@@ -51,9 +52,9 @@ def switch_over(
     env.journal.record_switchover(switchover)
     _stop_on_docker(env.docker_api, members)
     for volume in volumes:
-        copy_volume(env, docker_inventory, volume)
+        copy_volume(env, inventory, volume)
     members = tuple(
-        replace(member, new_id=create_replacement(env, docker_inventory, container))
+        replace(member, new_id=create_replacement(env, inventory, container))
         for member, container in zip(members, group, strict=True)
     )
     switchover = replace(switchover, members=members)
@@ -173,15 +174,10 @@ def _wait_healthy(skep_api: DaemonClient, member: MovedContainer) -> None:
         time.sleep(_POLL_S)
 
 
-# Recreate a stopped Docker container on Skep, including the files in its writable layer.
-
-_MAX_LISTED_PATHS = 5
-
-
-def create_replacement(env: MigrationEnv, docker_inventory: Inventory, container: Json) -> str:
-    """Return the id of a new container with the same image, settings and files."""
+def create_replacement(env: MigrationEnv, inventory: Inventory, container: Json) -> str:
+    """Recreate a stopped container on Skep, with its writable layer; return the new id."""
     request = {
-        **build_container_request(container, docker_inventory),
+        **build_container_request(container, inventory),
         "Image": resolve_image(env, container),
     }
     new_id: str = env.skep_api.post(

@@ -73,7 +73,7 @@ def _report_progress(env: MigrationEnv, label: str, chunks: Iterator[bytes]) -> 
         yield chunk
 
 
-def copy_volume(env: MigrationEnv, docker_inventory: Inventory, volume: Json) -> None:
+def copy_volume(env: MigrationEnv, inventory: Inventory, volume: Json) -> None:
     """Create a volume on Skep with the files of Docker's volume, replacing an incomplete copy.
 
     Errors:  Conflict if a volume with this name was created after planning; DaemonError,
@@ -96,7 +96,7 @@ def copy_volume(env: MigrationEnv, docker_inventory: Inventory, volume: Json) ->
             # A partial copy may have filled the disk that the old containers need.
             env.skep_api.delete(f"/volumes/{name}")
             raise
-    env.journal.record_volume(name, get_last_start_time(docker_inventory, name))
+    env.journal.record_volume(name, get_last_start_time(inventory, name))
 
 
 def _run_with_progress(env: MigrationEnv, name: str, *command: str) -> None:

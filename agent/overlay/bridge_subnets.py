@@ -20,10 +20,12 @@ class BridgeSubnets:
         self._node_blocks: Sequence[str] = ()
         self._own_address = ""
 
-    def set_ranges(self, pools: Sequence[str], node_blocks: Sequence[str], own: str) -> None:
-        """Exclude the swarm's pools and node subnets from new bridges. `own` is this node's IP."""
+    def set_ranges(
+        self, pools: Sequence[str], node_blocks: Sequence[str], own_address: str
+    ) -> None:
+        """Exclude the swarm's pools and node subnets from new bridges."""
         self._store.avoided_subnets[:] = [*pools, *node_blocks]
-        self._node_blocks, self._own_address = node_blocks, own
+        self._node_blocks, self._own_address = node_blocks, own_address
 
     def list_problems(self) -> list[NodeProblem]:
         """Return a problem for each bridge whose subnet contains another node's address."""

@@ -12,7 +12,7 @@ from typing import Final
 
 import structlog
 
-from agent.health.diagnosis import NoAnswer, expire
+from agent.health.diagnosis import NoAnswer, raise_after
 from agent.ports.dispatcher import DispatcherClient
 from agent.ports.overlay import OverlayDataPlane
 from skep.api.errors import SkepError, Unsupported
@@ -142,7 +142,7 @@ async def _send_report(
 async def check_gateway(query: Callable[[], Awaitable[object]], clock: Clock) -> list[NodeProblem]:
     """Query the gateway, and return a problem if the query times out."""
     try:
-        await wait_first(query(), expire(clock, _HANG_TIMEOUT_S))
+        await wait_first(query(), raise_after(clock, _HANG_TIMEOUT_S))
     except NoAnswer:
         return [_HUNG_GATEWAY_PROBLEM]
     return []

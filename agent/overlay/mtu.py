@@ -1,8 +1,8 @@
 """Track the link MTU: the size of the largest packet that passes between any two nodes.
 
-    the node's interface ─┐                  ┌─► the routes of its containers
-    its probes of paths ──┼─► the smallest ──┘
-    the leader ───────────┘◄── the smallest value that any node has measured
+    the node's interface ─┐                  ┌─► container routes
+    its path probes ──────┼─► the minimum ───┘
+    the leader ───────────┘◄── the minimum over all nodes
 
 Nodes share their measurements, because a node probes only the peers to which it opens connections,
 but also sends large replies to other peers.
@@ -36,10 +36,10 @@ _ETHERNET_MTU: Final = 1500
 _POLL_INTERVAL_S: Final = 5.0
 # How long a lowered MTU is kept after it was last seen, as in the kernel's path MTU cache. A path
 # is only measured while it is in use, and a new leader has no reports yet.
-_HOLD_S: Final = 600.0
+_HOLD_TIME_S: Final = 600.0
 
 
-class MtuFollower:
+class MtuTracker:
     """Lowers the MTU of overlay networks at once, and raises it after a hold time.
 
     get_addresses:  returns the candidate tunnel endpoint addresses, most likely first.
@@ -93,8 +93,13 @@ class MtuFollower:
         self.measured_bytes = self._measure()
         now_s = self._clock.now_s()
         self._seen_s |= dict.fromkeys({self.measured_bytes, self._cluster_mtu} - {0}, now_s)
-        self._seen_s = {mtu: at_s for mtu, at_s in self._seen_s.items() if now_s - at_s < _HOLD_S}
-        link_mtu, may_increase = min(self._seen_s, default=0), now_s - self._started_s >= _HOLD_S
+        self._seen_s = {
+            mtu: at_s for mtu, at_s in self._seen_s.items() if now_s - at_s < _HOLD_TIME_S
+        }
+        link_mtu, may_increase = (
+            min(self._seen_s, default=0),
+            now_s - self._started_s >= _HOLD_TIME_S,
+        )
         if (link_mtu, may_increase) != self._applied:
             if link_mtu != self._env.state.link_mtu:
                 log.info("overlay.link_mtu_changed", link_mtu=link_mtu or _ETHERNET_MTU)

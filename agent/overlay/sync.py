@@ -287,7 +287,7 @@ class OverlaySync:
         """
         if self._saved is None:
             return
-        if not self._data_plane.is_adopted():
+        if not self._data_plane.has_restored_sandboxes():
             self._is_rebuilding = bool(self._data_plane.network_ids())
             await self._saved.remove()
         elif (update := await self._saved.load(self._node_id())) is not None:

@@ -1,4 +1,4 @@
-"""Run a plugin service's task: bring the node's plugin to the state that the service describes.
+"""Run a plugin service's task: reconcile the node's plugin with the service's spec.
 
 The plugin belongs to the service, not to one task: it keeps running when a task is shut down, so
 that a drained node can still unmount its volumes. It is removed with the node's last task.
@@ -115,10 +115,8 @@ class PluginController:
     async def _ensure_installed(self, env: PluginsEnv) -> PluginRecord:
         spec, service_id = self._spec, self._task.ServiceID
         if env.store.find(self._name) is None:
-            auth, privileges = (
-                parse_credentials(self._task.RegistryAuth),
-                list_granted_privileges(spec),
-            )
+            auth = parse_credentials(self._task.RegistryAuth)
+            privileges = list_granted_privileges(spec)
             return await install(
                 env,
                 spec.remote,

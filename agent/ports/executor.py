@@ -89,7 +89,7 @@ class Executor(Protocol):
         ...
 
     async def remount_socket(self, container_id: str) -> None:
-        """Remount a running container's limited socket after the socket was recreated."""
+        """Remount a running container's restricted API socket after it was recreated."""
         ...
 
     def inspect(self, container_id: str) -> RunningContainer:

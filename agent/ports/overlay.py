@@ -36,7 +36,7 @@ class OverlayDataPlane(Protocol):
         """Return the ids of the overlay networks that the engine knows."""
         ...
 
-    def is_adopted(self) -> bool:
+    def has_restored_sandboxes(self) -> bool:
         """Return whether sandboxes on overlay networks survived the daemon's restart."""
         ...
 

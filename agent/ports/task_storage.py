@@ -130,7 +130,7 @@ class CredentialFiles(Protocol):
 
 
 class TaskSockets(Protocol):
-    """Serves the daemon's API on one Unix socket for each task that asks for it."""
+    """Serves the daemon's API on one Unix socket for each task whose service requests one."""
 
     async def open(self, task_id: str, principal: Principal) -> str:
         """Serve a task's socket, if not already served; return its path. Errors: Internal."""

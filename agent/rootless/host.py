@@ -17,8 +17,8 @@ from agent.rootless.core.prerequisites import (
     APPARMOR_SYSCTL,
     PROGRAMS,
     USERNS_SYSCTLS,
+    RootlessHostInfo,
     SubordinateIdFile,
-    UserHost,
     explain_namespace_failure,
     list_problems,
 )
@@ -78,7 +78,7 @@ def try_command(*command: str, timeout_s: float | None = _TIMEOUT_S) -> str:
     return message[:1000] or f"exit code {result.returncode}"
 
 
-def _inspect_host() -> UserHost:
+def _inspect_host() -> RootlessHostInfo:
     try:
         user = pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
@@ -91,7 +91,7 @@ def _inspect_host() -> UserHost:
     for name in (*USERNS_SYSCTLS, APPARMOR_SYSCTL):
         with suppress(PermissionError):
             sysctls[name] = read_sysctl(name.replace(".", "/"))
-    return UserHost(
+    return RootlessHostInfo(
         user=user,
         kernel=(int(major), int(minor)),
         programs=frozenset(installed | detect_programs()),

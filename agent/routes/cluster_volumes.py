@@ -30,7 +30,9 @@ from skep.api.types.volumes import Volume, VolumeListResponse
 T = TypeVar("T")
 
 _READ_TIMEOUT_S: Final = 5.0
-_NO_ANSWER: Final = "cluster volumes are not listed, because the local manager does not answer"
+_NO_RESPONSE_WARNING: Final = (
+    "cluster volumes are not listed, because the local manager does not answer"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +46,7 @@ class ManagerVolumes:
         """Append the matching cluster volumes, or a warning if the manager does not respond."""
         response = await self._read("/volumes", VolumeListResponse)
         if response is None:
-            return replace(local, Warnings=[*(local.Warnings or ()), _NO_ANSWER])
+            return replace(local, Warnings=[*(local.Warnings or ()), _NO_RESPONSE_WARNING])
         matching = [volume for volume in response.Volumes if _matches(volume, filters)]
         return replace(local, Volumes=[*local.Volumes, *sorted(matching, key=lambda v: v.Name)])
 

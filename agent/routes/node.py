@@ -10,7 +10,7 @@ from starlette.requests import Request
 
 from agent.access.audit import NodeAudit
 from agent.core.swarm_status import ManagerPhase
-from agent.health.diagnosis import describe_stopped_manager, expire
+from agent.health.diagnosis import describe_stopped_manager, raise_after
 from agent.ports.manager import ManagerRequest, fetch
 from agent.startup.origin import set_node_level
 from agent.swarm.env import SwarmEnv
@@ -64,7 +64,7 @@ async def _check_local_manager(env: SwarmEnv) -> list[NodeProblem]:
         return describe_stopped_manager(status)
     try:
         request = ManagerRequest(b"GET", b"/health/live")
-        await wait_first(fetch(env.manager, request), expire(env.clock))
+        await wait_first(fetch(env.manager, request), raise_after(env.clock))
     except SkepError as error:
         message = (
             f"its own manager is unreachable ({error.message}): use another manager, and restart "

@@ -7,7 +7,7 @@ from typing import Never
 import structlog
 
 from agent.core.address_change import (
-    Machine,
+    MachineNetwork,
     describe_lost_address,
     describe_pending_restart,
     list_lost_addresses,
@@ -86,8 +86,8 @@ def _set_problems(env: SwarmEnv, problems: list[NodeProblem]) -> None:
     env.membership.address_problems = problems
 
 
-async def _inspect_machine(env: SwarmEnv, source: str) -> Machine:
-    return Machine(
+async def _inspect_machine(env: SwarmEnv, source: str) -> MachineNetwork:
+    return MachineNetwork(
         host=await env.host_interfaces(),
         addresses=await env.list_addresses(),
         link_names=await env.list_link_names(),
@@ -106,7 +106,7 @@ async def _would_lock_manager(env: SwarmEnv, node: SwarmNode) -> bool:
         return False
 
 
-async def _restart(env: SwarmEnv, node: SwarmNode, machine: Machine) -> None:
+async def _restart(env: SwarmEnv, node: SwarmNode, machine: MachineNetwork) -> None:
     """Restart the swarm node with its new addresses. Its tasks keep running."""
     async with env.membership.lock:
         if env.membership.node is not node:

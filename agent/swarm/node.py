@@ -452,7 +452,7 @@ class SwarmNode:
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
         await self._env.set_trust_policy(message.trust_policy)
         await self._env.follow_compatibility_level(message.compatibility_level)
-        self._env.health.spread_s = message.reconnect_window_s
+        self._env.health.jitter_s = message.reconnect_window_s
         self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
         self._env.overlays.heartbeat_s = message.heartbeat_s
         self._env.set_cluster_mtu(message.link_mtu)

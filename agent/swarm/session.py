@@ -21,8 +21,14 @@ from typing import Any, Never
 import structlog
 from msgspec.structs import replace
 
-from agent.core.host_networks import has_moved
-from agent.core.manager_link import Failure, LeaderLink, LinkFailure, ManagerPeers, choose_backoff
+from agent.core.host_networks import has_network_change
+from agent.core.manager_link import (
+    LeaderLink,
+    LinkFailure,
+    ManagerPeers,
+    RegistrationFailure,
+    choose_backoff,
+)
 from agent.ports.dispatcher import (
     DispatcherClient,
     DispatcherClientFactory,
@@ -257,11 +263,15 @@ class ManagerSession:
 
     def _classify_link_failure(self, error: Unavailable) -> LinkFailure:
         if isinstance(error, Unreachable):
-            return LinkFailure.SILENT if error.is_silent else LinkFailure.UNCLEAR
+            return LinkFailure.NO_RESPONSE if error.is_silent else LinkFailure.INCONCLUSIVE
         has_answered = self._has_lost_session or isinstance(error, NoLeader)
         # In a large cluster, a handshake that times out was probably only slow.
         is_large_cluster = self._reconnect_window_s > 0
-        return LinkFailure.ANSWERED if has_answered or is_large_cluster else LinkFailure.UNCLEAR
+        return (
+            LinkFailure.ERROR_RESPONSE
+            if has_answered or is_large_cluster
+            else LinkFailure.INCONCLUSIVE
+        )
 
     async def _is_directly_reachable(self, address: str) -> bool:
         try:
@@ -477,7 +487,7 @@ class ManagerSession:
 
     async def _is_outdated(self, request: SessionRequest) -> bool:
         current = await self._env.build_request("")
-        return current.description != request.description or has_moved(
+        return current.description != request.description or has_network_change(
             request.host_networks, current.host_networks
         )
 
@@ -495,7 +505,9 @@ class ManagerSession:
         self._env.on_session_lost(RemovedFromSwarm(error.message) if is_refusal else error)
 
     async def _back_off(
-        self, failure: Failure = Failure.NOT_REGISTERED, attempt_s: float = 0.0
+        self,
+        failure: RegistrationFailure = RegistrationFailure.NOT_REGISTERED,
+        attempt_s: float = 0.0,
     ) -> None:
         # Add the reconnect window's jitter only to the first retry: later retries stay spread out.
         window_s = self._reconnect_window_s if self._has_lost_session else 0.0
@@ -503,15 +515,19 @@ class ManagerSession:
         outage_s = self._env.clock.now_s() - self._lost_at_s
         backoff = choose_backoff(failure, outage_s, self._heartbeat_s, self._reconnect_window_s)
         delay_s = backoff.delay_s(self._failures, self._env.random())
-        if failure is Failure.UNREACHABLE:
+        if failure is RegistrationFailure.UNREACHABLE:
             delay_s = max(delay_s - attempt_s, 0.0)
         await self._env.clock.sleep(delay_s + window_s * self._env.random())
 
 
-def _classify_failure(error: SkepError) -> Failure:
+def _classify_failure(error: SkepError) -> RegistrationFailure:
     if isinstance(error, Unreachable):
-        return Failure.UNREACHABLE
-    return Failure.NOT_REGISTERED if isinstance(error, Unavailable) else Failure.REFUSED
+        return RegistrationFailure.UNREACHABLE
+    return (
+        RegistrationFailure.NOT_REGISTERED
+        if isinstance(error, Unavailable)
+        else RegistrationFailure.REFUSED
+    )
 
 
 async def _read_first(messages: _Messages, timeout_s: float) -> SessionMessage | LeaderRedirect:

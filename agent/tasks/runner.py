@@ -11,12 +11,11 @@ from msgspec.structs import replace
 
 from agent.core.step import (
     ControllerCall,
-    Intent,
     TaskStep,
     get_failure_state,
     is_terminal,
     next_step,
-    to_intent,
+    should_stop,
 )
 from agent.core.task_to_container import task_name
 from agent.ports.executor import RunningContainer
@@ -153,7 +152,7 @@ class TaskRunner:
     async def _wait_for_interruption(self, step: TaskStep) -> None:
         if step.call is ControllerCall.SHUT_DOWN:
             await asyncio.get_running_loop().create_future()  # a shutdown is never interrupted
-        await self._changed.wait_for(lambda: to_intent(self.task.DesiredState) is Intent.STOP)
+        await self._changed.wait_for(lambda: should_stop(self.task.DesiredState))
 
     async def _call(self, call: ControllerCall) -> int | None:
         match call:

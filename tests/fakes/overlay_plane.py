@@ -42,7 +42,7 @@ class FakeOverlayPlane:
         """Return the ids of the stored networks."""
         return set(self.networks)
 
-    def is_adopted(self) -> bool:
+    def has_restored_sandboxes(self) -> bool:
         """Return `has_sandboxes`."""
         return self.has_sandboxes
 

@@ -19,16 +19,14 @@ ContainerGroup = tuple[Json, ...]
 _SharedResource = tuple[str, str]  # kind (container, volume or network) and name
 
 
-def group_containers(
-    containers: Sequence[Json], docker_inventory: Inventory
-) -> list[ContainerGroup]:
+def group_containers(containers: Sequence[Json], inventory: Inventory) -> list[ContainerGroup]:
     """Group containers that share a volume, a namespace, a link or, while running, a network.
 
     Each group is sorted by start time, but a container comes after its dependencies.
     """
     groups: list[tuple[set[_SharedResource], list[Json]]] = []
     for container in containers:
-        own_resources = _list_shared_resources(container, docker_inventory)
+        own_resources = _list_shared_resources(container, inventory)
         resources, members = set(own_resources), [container]
         for other_resources, other_members in list(groups):
             if other_resources & own_resources:
@@ -36,40 +34,40 @@ def group_containers(
                 resources |= other_resources
                 members += other_members
         groups.append((resources, members))
-    return [_sort_in_start_order(members, docker_inventory) for _, members in groups]
+    return [_sort_in_start_order(members, inventory) for _, members in groups]
 
 
-def _list_shared_resources(container: Json, docker_inventory: Inventory) -> set[_SharedResource]:
+def _list_shared_resources(container: Json, inventory: Inventory) -> set[_SharedResource]:
     networks = (
         get_endpoints(container).keys() - PREDEFINED_NETWORKS if is_running(container) else ()
     )
     return {
         *(
             ("container", name)
-            for name in (get_name(container), *_list_dependencies(container, docker_inventory))
+            for name in (get_name(container), *_list_dependencies(container, inventory))
         ),
         *(("volume", name) for name in get_volume_names(container)),
         *(("network", name) for name in networks),
     }
 
 
-def _list_dependencies(container: Json, docker_inventory: Inventory) -> list[str]:
+def _list_dependencies(container: Json, inventory: Inventory) -> list[str]:
     host_config = container["HostConfig"]
     modes = [(host_config.get(key) or "").partition(":") for key in NAMESPACE_KEYS]
     refs = [ref for kind, _, ref in modes if kind == "container"]
     for key in ("Links", "VolumesFrom"):
         refs += [entry.partition(":")[0] for entry in host_config.get(key) or []]
-    return [docker_inventory.resolve_container_name(ref) for ref in refs]
+    return [inventory.resolve_container_name(ref) for ref in refs]
 
 
-def _sort_in_start_order(members: Sequence[Json], docker_inventory: Inventory) -> ContainerGroup:
+def _sort_in_start_order(members: Sequence[Json], inventory: Inventory) -> ContainerGroup:
     by_start = sorted(members, key=lambda member: member["State"].get("StartedAt", ""))
     unvisited = {get_name(member): member for member in by_start}
     ordered: list[Json] = []
 
     def visit(name: str) -> None:
         if container := unvisited.pop(name, None):
-            for dependency in _list_dependencies(container, docker_inventory):
+            for dependency in _list_dependencies(container, inventory):
                 visit(dependency)
             ordered.append(container)
 

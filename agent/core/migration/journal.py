@@ -45,7 +45,7 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
     switch: Switchover | None = None
 
 
-def get_last_start_time(docker_inventory: Inventory, volume: str) -> str:
+def get_last_start_time(inventory: Inventory, volume: str) -> str:
     """Return the latest start time of the containers that use a volume.
 
     A copy of the volume is stale if one of them has started since the copy was made.
@@ -53,7 +53,7 @@ def get_last_start_time(docker_inventory: Inventory, volume: str) -> str:
     return max(
         (
             container["State"].get("StartedAt", "")
-            for container in docker_inventory.containers_using(volume)
+            for container in inventory.containers_using(volume)
         ),
         default="",
     )

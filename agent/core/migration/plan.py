@@ -1,4 +1,7 @@
-"""Plan `skep migrate`: which objects to transfer from Docker to Skep, and which to skip."""
+"""Plan `skep migrate`: which objects to transfer, and which to skip.
+
+The source is the inventory of the Docker daemon, and the target is the inventory of Skep.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +58,8 @@ class MigrationPlan:
 
 
 def plan_migration(
-    docker_inventory: Inventory,
-    skep_inventory: Inventory,
+    source: Inventory,
+    target: Inventory,
     kinds: Collection[str] = KINDS,
     journal: MigrationJournal | None = None,
 ) -> MigrationPlan:
@@ -66,36 +69,24 @@ def plan_migration(
 
     Errors:  InvalidArgument if files would get wrong owners.
     """
-    if docker_inventory.userns_mapping != skep_inventory.userns_mapping and {
-        "volumes",
-        "containers",
-    } & set(kinds):
+    copies_files = "volumes" in kinds or "containers" in kinds
+    if copies_files and source.userns_mapping != target.userns_mapping:
         raise InvalidArgument(
             "the daemons map users differently, so files of volumes would have wrong owners: "
             "give both the same userns-remap, or use --only images,networks"
         )
     journal = journal or MigrationJournal()
-    notes = _describe_missing_plugins(docker_inventory, skep_inventory)
+    notes = _describe_missing_plugins(source, target)
     blocked_volumes = {
         get_name(volume): reason
-        for volume in docker_inventory.volumes
-        if (reason := _find_volume_blocker(volume, docker_inventory, skep_inventory, journal))
+        for volume in source.volumes
+        if (reason := _find_volume_blocker(volume, source, target, journal))
     }
-    groups = (
-        _plan_groups(docker_inventory, skep_inventory, blocked_volumes, notes)
-        if "containers" in kinds
-        else ()
-    )
-    volumes = _plan_volumes(
-        docker_inventory, skep_inventory, kinds, journal, groups, blocked_volumes, notes
-    )
+    groups = _plan_groups(source, target, blocked_volumes, notes) if "containers" in kinds else ()
+    volumes = _plan_volumes(source, target, kinds, journal, groups, blocked_volumes, notes)
     return MigrationPlan(
-        images=_plan_images(docker_inventory, skep_inventory, journal, notes)
-        if "images" in kinds
-        else (),
-        networks=_plan_networks(docker_inventory, skep_inventory, notes)
-        if "networks" in kinds
-        else (),
+        images=_plan_images(source, target, journal, notes) if "images" in kinds else (),
+        networks=_plan_networks(source, target, notes) if "networks" in kinds else (),
         volumes=volumes,
         groups=groups,
         notes=tuple(notes),
@@ -103,8 +94,8 @@ def plan_migration(
 
 
 def _plan_volumes(
-    docker_inventory: Inventory,
-    skep_inventory: Inventory,
+    source: Inventory,
+    target: Inventory,
     kinds: Collection[str],
     journal: MigrationJournal,
     groups: Iterable[Iterable[Json]],
@@ -116,49 +107,47 @@ def _plan_volumes(
         name for group in groups for container in group for name in get_volume_names(container)
     }
     volumes = []
-    for volume in docker_inventory.volumes:
+    for volume in source.volumes:
         name = get_name(volume)
         if name not in mounted_volumes and "volumes" not in kinds:
             continue
         if name in blocked_volumes:
             notes.append(f"volume {name}: {blocked_volumes[name]}")
-        elif not _needs_copy(name, skep_inventory, journal):
+        elif not _needs_copy(name, target, journal):
             continue
-        elif name not in mounted_volumes and any(
-            map(is_running, docker_inventory.containers_using(name))
-        ):
+        elif name not in mounted_volumes and any(map(is_running, source.containers_using(name))):
             notes.append(
                 f"volume {name} stays: it is in use by a running container that is not migrated"
             )
         else:
             volumes.append(volume)
-            if _has_volume(skep_inventory, name):
+            if _has_volume(target, name):
                 notes.append(f"volume {name}: the copy of an unfinished run is replaced")
     return tuple(volumes)
 
 
-def _describe_missing_plugins(docker_inventory: Inventory, skep_inventory: Inventory) -> list[str]:
-    installed = set(map(get_name, skep_inventory.plugins))
+def _describe_missing_plugins(source: Inventory, target: Inventory) -> list[str]:
+    installed = set(map(get_name, target.plugins))
     return [
         f"plugin {name} is not copied: install it on Skep"
-        for name in map(get_name, docker_inventory.plugins)
+        for name in map(get_name, source.plugins)
         if name not in installed
     ]
 
 
 def _plan_images(
-    docker_inventory: Inventory,
-    skep_inventory: Inventory,
+    source: Inventory,
+    target: Inventory,
     journal: MigrationJournal,
     notes: list[str],
 ) -> tuple[ImageTransfer, ...]:
     existing_tags = {
-        name: image["Id"] for image in skep_inventory.images for name in image.get("RepoTags") or []
+        name: image["Id"] for image in target.images for name in image.get("RepoTags") or []
     }
-    existing_ids = {image["Id"] for image in skep_inventory.images}
-    used_ids = {container["Image"] for container in docker_inventory.containers}
+    existing_ids = {image["Id"] for image in target.images}
+    used_ids = {container["Image"] for container in source.containers}
     transfers = []
-    for image in docker_inventory.images:
+    for image in source.images:
         tags = tuple(name for name in image.get("RepoTags") or [] if name != "<none>:<none>")
         new_id = journal.images.get(image["Id"], image["Id"])
         if image["Id"] in journal.images:
@@ -176,12 +165,10 @@ def _plan_images(
     return tuple(transfers)
 
 
-def _plan_networks(
-    docker_inventory: Inventory, skep_inventory: Inventory, notes: list[str]
-) -> tuple[Json, ...]:
-    existing = {network["Name"] for network in skep_inventory.networks}
+def _plan_networks(source: Inventory, target: Inventory, notes: list[str]) -> tuple[Json, ...]:
+    existing = {network["Name"] for network in target.networks}
     networks = []
-    for network in docker_inventory.networks:
+    for network in source.networks:
         name = network["Name"]
         if name in PREDEFINED_NETWORKS or name in existing:
             continue
@@ -196,16 +183,14 @@ def _has_volume(inventory: Inventory, name: str) -> bool:
     return any(get_name(volume) == name for volume in inventory.volumes)
 
 
-def _needs_copy(name: str, skep_inventory: Inventory, journal: MigrationJournal) -> bool:
+def _needs_copy(name: str, target: Inventory, journal: MigrationJournal) -> bool:
     """Return whether the new daemon lacks a volume, or has an unused and unfinished copy."""
     is_unfinished = name in journal.volumes and journal.volumes[name] is None
-    return not _has_volume(skep_inventory, name) or (
-        is_unfinished and not skep_inventory.containers_using(name)
-    )
+    return not _has_volume(target, name) or (is_unfinished and not target.containers_using(name))
 
 
 def _find_volume_blocker(
-    volume: Json, docker_inventory: Inventory, skep_inventory: Inventory, journal: MigrationJournal
+    volume: Json, source: Inventory, target: Inventory, journal: MigrationJournal
 ) -> str:
     """Return why a volume cannot be migrated; "" if it can."""
     name = get_name(volume)
@@ -213,33 +198,32 @@ def _find_volume_blocker(
         return f"it belongs to the plugin {volume['Driver']}, and is not copied"
     last_start_at_copy = journal.volumes.get(name)
     is_current = (
-        last_start_at_copy is not None
-        and get_last_start_time(docker_inventory, name) <= last_start_at_copy
+        last_start_at_copy is not None and get_last_start_time(source, name) <= last_start_at_copy
     )
-    if is_current or _needs_copy(name, skep_inventory, journal) or not is_managed_volume(volume):
+    if is_current or _needs_copy(name, target, journal) or not is_managed_volume(volume):
         return ""
     return "Skep has other data under this name; remove that volume to get Docker's"
 
 
 def _plan_groups(
-    docker_inventory: Inventory,
-    skep_inventory: Inventory,
+    source: Inventory,
+    target: Inventory,
     blocked_volumes: Mapping[str, str],
     notes: list[str],
 ) -> tuple[ContainerGroup, ...]:
-    existing_names = {get_name(container) for container in skep_inventory.containers}
+    existing_names = {get_name(container) for container in target.containers}
     # A running container that cannot be migrated blocks its whole group; a stopped one does not.
     candidates = [
         container
-        for container in docker_inventory.containers
+        for container in source.containers
         if is_running(container)
         or not (get_name(container) in existing_names or _is_task(container))
     ]
     groups = []
-    for group in group_containers(candidates, docker_inventory):
+    for group in group_containers(candidates, source):
         reasons = {
             get_name(container): _find_container_blocker(
-                container, docker_inventory, existing_names, blocked_volumes
+                container, source, existing_names, blocked_volumes
             )
             for container in group
         }
@@ -256,7 +240,7 @@ def _plan_groups(
             else:
                 notes += [
                     f"container {get_name(container)}: {line}"
-                    for line in list_differences(container, docker_inventory)
+                    for line in list_differences(container, source)
                 ]
                 migratable.append(container)
         if migratable:
@@ -270,7 +254,7 @@ def _is_task(container: Json) -> bool:
 
 def _find_container_blocker(
     container: Json,
-    docker_inventory: Inventory,
+    source: Inventory,
     existing_names: Collection[str],
     blocked_volumes: Mapping[str, str],
 ) -> str:
@@ -284,7 +268,7 @@ def _find_container_blocker(
     if volumes := [name for name in get_volume_names(container) if name in blocked_volumes]:
         return f"its volume {volumes[0]} stays"
     local_networks = {
-        network["Name"] for network in docker_inventory.networks if network.get("Scope") != "swarm"
+        network["Name"] for network in source.networks if network.get("Scope") != "swarm"
     }
     if networks := sorted(get_endpoints(container).keys() - local_networks - PREDEFINED_NETWORKS):
         return f"its network {networks[0]} no longer exists, or is swarm-scoped"

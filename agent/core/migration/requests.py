@@ -29,7 +29,7 @@ def keeps_subnets(network: Json) -> bool:
     return bool(network["Driver"] != "bridge")
 
 
-def list_differences(container: Json, docker_inventory: Inventory) -> list[str]:
+def list_differences(container: Json, inventory: Inventory) -> list[str]:
     """Return a line for each setting that the new container will not have."""
     host_config = container["HostConfig"]
     differences = []
@@ -41,15 +41,15 @@ def list_differences(container: Json, docker_inventory: Inventory) -> list[str]:
         network
         for network, endpoint in get_endpoints(container).items()
         if any((endpoint.get("IPAMConfig") or {}).values())
-        and not _keeps_addresses(network, docker_inventory)
+        and not _keeps_addresses(network, inventory)
     ]
     if static_ip_networks:
         differences.append(f"its fixed address on {', '.join(static_ip_networks)} is not kept")
     changing_ips = {
         endpoint.get("IPAddress") or (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
-        for other in docker_inventory.containers
+        for other in inventory.containers
         for network, endpoint in get_endpoints(other).items()
-        if not _keeps_addresses(network, docker_inventory)
+        if not _keeps_addresses(network, inventory)
     }
     for entry in host_config.get("ExtraHosts") or ():
         if entry.replace("=", ":").partition(":")[2] in changing_ips:
@@ -78,9 +78,9 @@ def build_volume_request(volume: Json) -> dict[str, Any]:
     }
 
 
-def build_container_request(container: Json, docker_inventory: Inventory) -> dict[str, Any]:
+def build_container_request(container: Json, inventory: Inventory) -> dict[str, Any]:
     """Return the request that creates the container; names replace the ids of other objects."""
-    host_config = _build_host_config(container, docker_inventory)
+    host_config = _build_host_config(container, inventory)
     config = dict(container["Config"])
     shares_network = host_config["NetworkMode"].startswith("container:")
     # A container with its own network namespace keeps its hostname, even a generated one, because
@@ -90,7 +90,7 @@ def build_container_request(container: Json, docker_inventory: Inventory) -> dic
         config["ExposedPorts"] = None
     endpoints = {
         name: _build_endpoint_settings(
-            endpoint, container["Id"], keeps_addresses=_keeps_addresses(name, docker_inventory)
+            endpoint, container["Id"], keeps_addresses=_keeps_addresses(name, inventory)
         )
         for name, endpoint in get_endpoints(container).items()
         if name not in {"host", "none"}
@@ -98,7 +98,7 @@ def build_container_request(container: Json, docker_inventory: Inventory) -> dic
     return {**config, "HostConfig": host_config, "NetworkingConfig": {"EndpointsConfig": endpoints}}
 
 
-def _build_host_config(container: Json, docker_inventory: Inventory) -> dict[str, Any]:
+def _build_host_config(container: Json, inventory: Inventory) -> dict[str, Any]:
     host_config = dict(container["HostConfig"])
     if _get_log_driver(host_config) not in _LOG_DRIVERS:
         host_config["LogConfig"] = {"Type": "json-file", "Config": {}}
@@ -106,11 +106,11 @@ def _build_host_config(container: Json, docker_inventory: Inventory) -> dict[str
         host_config.pop(dropped, None)
     if host_config.get("Runtime") == "io.containerd.runc.v2":
         host_config["Runtime"] = "runc"
-    host_config["NetworkMode"] = _choose_network_mode(container, docker_inventory)
+    host_config["NetworkMode"] = _choose_network_mode(container, inventory)
     for key in NAMESPACE_KEYS:
         kind, _, ref = (host_config.get(key) or "").partition(":")
         if kind == "container":
-            host_config[key] = f"container:{docker_inventory.resolve_container_name(ref)}"
+            host_config[key] = f"container:{inventory.resolve_container_name(ref)}"
     # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
     links = [link.partition(":") for link in host_config.get("Links") or []]
     host_config["Links"] = [
@@ -119,11 +119,9 @@ def _build_host_config(container: Json, docker_inventory: Inventory) -> dict[str
     return {**host_config, **_build_explicit_mounts(container)}
 
 
-def _choose_network_mode(container: Json, docker_inventory: Inventory) -> str:
+def _choose_network_mode(container: Json, inventory: Inventory) -> str:
     """Return the primary network; the container may have been disconnected from the original."""
-    mode = docker_inventory.resolve_network_name(
-        container["HostConfig"].get("NetworkMode") or "default"
-    )
+    mode = inventory.resolve_network_name(container["HostConfig"].get("NetworkMode") or "default")
     endpoints = get_endpoints(container)
     return (
         mode
@@ -162,10 +160,10 @@ def _build_endpoint_settings(
     return {**{key: endpoint[key] for key in keys if endpoint.get(key)}, "Aliases": aliases}
 
 
-def _keeps_addresses(network: str, docker_inventory: Inventory) -> bool:
+def _keeps_addresses(network: str, inventory: Inventory) -> bool:
     return any(
         candidate["Name"] == network and keeps_subnets(candidate)
-        for candidate in docker_inventory.networks
+        for candidate in inventory.networks
     )
 
 

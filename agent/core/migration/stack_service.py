@@ -17,6 +17,7 @@ def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
     task = spec["TaskTemplate"]
     container = task.get("ContainerSpec") or {}
     dns = container.get("DNSConfig") or {}
+    log = task.get("LogDriver") or {}
     return omit_unset(
         {
             "image": container.get("Image"),
@@ -46,12 +47,7 @@ def build_service_entry(spec: Json, networks: Json) -> dict[str, Any]:
             "cap_drop": container.get("CapabilityDrop"),
             "sysctls": container.get("Sysctls"),
             "healthcheck": _build_healthcheck_entry(container.get("Healthcheck") or {}),
-            "logging": omit_unset(
-                {
-                    "driver": (task.get("LogDriver") or {}).get("Name"),
-                    "options": (task.get("LogDriver") or {}).get("Options"),
-                }
-            ),
+            "logging": omit_unset({"driver": log.get("Name"), "options": log.get("Options")}),
             "volumes": [_build_mount_entry(mount) for mount in container.get("Mounts") or []],
             "secrets": [
                 _build_file_entry(secret, "Secret") for secret in container.get("Secrets") or []
@@ -101,6 +97,7 @@ def _build_deploy_entry(spec: Json) -> dict[str, Any]:
     kind = next(iter(mode), "Replicated")
     restart = task.get("RestartPolicy") or {}
     placement = task.get("Placement") or {}
+    resources = task.get("Resources") or {}
     return omit_unset(
         {
             "mode": {"ReplicatedJob": "replicated-job", "GlobalJob": "global-job"}.get(
@@ -121,10 +118,8 @@ def _build_deploy_entry(spec: Json) -> dict[str, Any]:
             ),
             "resources": omit_unset(
                 {
-                    "limits": _build_resources_entry((task.get("Resources") or {}).get("Limits")),
-                    "reservations": _build_resources_entry(
-                        (task.get("Resources") or {}).get("Reservations")
-                    ),
+                    "limits": _build_resources_entry(resources.get("Limits")),
+                    "reservations": _build_resources_entry(resources.get("Reservations")),
                 }
             ),
             "restart_policy": omit_unset(

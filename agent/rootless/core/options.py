@@ -10,7 +10,7 @@ from skep.api.errors import InvalidArgument
 
 # Use a subordinate gid, which has no members on the host; the user's group may include others.
 _SOCKET_GROUP = "65535"
-_NOT_REACHABLE = "the host cannot reach ports in the daemon's network namespace"
+
 _REASON_BY_KEY = {
     "live-restore": "containers stop with the daemon's namespaces",
     "exec-root": "runtime state must disappear with the daemon's namespaces",
@@ -19,7 +19,7 @@ _REASON_BY_KEY = {
     "pidfile": "the process id is in skep-rootless/pid in the runtime directory",
     "monitor-cgroup": "monitors stop with the daemon",
     "selinux-enabled": "containers get no SELinux labels",
-    "metrics-addr": _NOT_REACHABLE,
+    "metrics-addr": "the host cannot reach ports in the daemon's network namespace",
 }
 
 UNIT_NAME = "skep.service"

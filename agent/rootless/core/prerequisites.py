@@ -38,7 +38,7 @@ class SubordinateIdFile:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UserHost:
+class RootlessHostInfo:
     """The host, as the user sees it. `sysctls` omits the parameters that the kernel lacks."""
 
     user: str
@@ -50,7 +50,9 @@ class UserHost:
     may_open_tun: bool
 
 
-def list_problems(host: UserHost, also_required: tuple[HostRequirement, ...] = ()) -> Iterator[str]:
+def list_problems(
+    host: RootlessHostInfo, also_required: tuple[HostRequirement, ...] = ()
+) -> Iterator[str]:
     """Yield a message for each missing prerequisite."""
     missing = find_missing((*PROGRAMS, *also_required), host.programs)
     for program in missing:
@@ -74,7 +76,7 @@ def list_problems(host: UserHost, also_required: tuple[HostRequirement, ...] = (
         yield "overlayfs needs Linux {}.{} or newer in a user namespace".format(*_MIN_KERNEL)
 
 
-def explain_namespace_failure(host: UserHost, error: str) -> str:
+def explain_namespace_failure(host: RootlessHostInfo, error: str) -> str:
     """Return the error message for a RootlessKit failure when all prerequisites are met."""
     if host.sysctls.get(APPARMOR_SYSCTL) == "1":
         hint = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from agent.cli.upgrade_changes import LevelInfo, check_behavior_changes
+from agent.cli.upgrade_changes import CompatibilityInfo, check_behavior_changes
 from skep.api import compatibility as table
 from skep.api.compatibility import CHANGES, CompatibilityLevel
 from skep.api.types.services import Service
@@ -21,7 +21,9 @@ def service(name: str, container: object = None, **fields: object) -> Service:
 
 
 def report(**fields: object) -> str:
-    return "\n".join(finding.text for finding in check_behavior_changes(LevelInfo(**fields)))
+    return "\n".join(
+        finding.text for finding in check_behavior_changes(CompatibilityInfo(**fields))
+    )
 
 
 @pytest.mark.parametrize(
@@ -55,7 +57,7 @@ def test_every_change_is_named_as_waiting_or_as_applied() -> None:
 
 
 def test_release_without_levels_keeps_nothing() -> None:
-    text = report(level=OLD, has_levels=False, services=[])
+    text = report(level=OLD, supports_levels=False, services=[])
 
     assert "skep compatibility set" not in text
     assert table.ROLLOUT_STATES.after in text
@@ -75,7 +77,7 @@ def test_newest_level_has_no_changes_to_name() -> None:
 def test_upgrade_from_the_third_release_names_each_correction() -> None:
     job = service("backup", Labels={"skep.schedule": "0 3 * * *"})
 
-    text = report(level=table.NEWEST_LEVEL, adds_corrections=True, services=[job])
+    text = report(level=table.NEWEST_LEVEL, lists_corrections=True, services=[job])
 
     assert [change for change in table.CORRECTIONS if change.after not in text] == []
     assert f"{table.FORCED_RUNS.after}. Affected: backup.\n" in text

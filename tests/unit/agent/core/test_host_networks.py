@@ -1,6 +1,6 @@
 """The networks that a node reports."""
 
-from agent.core.host_networks import build_host_networks, has_moved
+from agent.core.host_networks import build_host_networks, has_network_change
 from skep.api.addresses import overlaps
 from skep.api.types.cluster_networks import MAX_HOST_NETWORKS, HostNetworks
 
@@ -25,5 +25,5 @@ def test_large_routing_table_is_summarized():
 
 
 def test_new_bridge_needs_no_new_session():
-    assert not has_moved(HostNetworks(), HostNetworks(bridges=("172.18.0.0/16",)))
-    assert has_moved(HostNetworks(), HostNetworks(routes=("10.1.0.0/16",)))
+    assert not has_network_change(HostNetworks(), HostNetworks(bridges=("172.18.0.0/16",)))
+    assert has_network_change(HostNetworks(), HostNetworks(routes=("10.1.0.0/16",)))

@@ -14,9 +14,9 @@ def fail(failure):
 @pytest.mark.parametrize(
     ("failure", "is_relayed_now", "is_next_relayed"),
     [
-        (LinkFailure.SILENT, True, False),
-        (LinkFailure.UNCLEAR, False, True),
-        (LinkFailure.ANSWERED, False, False),
+        (LinkFailure.NO_RESPONSE, True, False),
+        (LinkFailure.INCONCLUSIVE, False, True),
+        (LinkFailure.ERROR_RESPONSE, False, False),
     ],
 )
 def test_failure_decides_which_attempt_is_relayed(failure, is_relayed_now, is_next_relayed):
@@ -27,9 +27,9 @@ def test_failure_decides_which_attempt_is_relayed(failure, is_relayed_now, is_ne
 
 
 def test_another_leader_is_tried_directly():
-    assert not fail(LinkFailure.UNCLEAR).start_attempt("10.0.0.2:2377").is_relayed
+    assert not fail(LinkFailure.INCONCLUSIVE).start_attempt("10.0.0.2:2377").is_relayed
 
 
 def test_session_clears_the_suspicion_but_keeps_a_relay():
-    assert not fail(LinkFailure.UNCLEAR).record_session().start_attempt(LEADER).is_relayed
-    assert fail(LinkFailure.SILENT).record_session().is_relayed
+    assert not fail(LinkFailure.INCONCLUSIVE).record_session().start_attempt(LEADER).is_relayed
+    assert fail(LinkFailure.NO_RESPONSE).record_session().is_relayed

@@ -6,24 +6,28 @@ import math
 
 import pytest
 
-from agent.core.manager_link import Failure, choose_backoff, get_ping_interval_s
+from agent.core.manager_link import RegistrationFailure, choose_backoff, get_ping_interval_s
 from manager.overload.core.cluster_size import get_reconnect_window_s
 
 
 @pytest.mark.parametrize(
     ("failure", "outage_s", "heartbeat_s", "window_s", "expected_s"),
     [
-        (Failure.UNREACHABLE, 86_400, 5, 0, 1),
-        (Failure.NOT_REGISTERED, 10, 5, 0, 1),
-        (Failure.NOT_REGISTERED, 200, 60, 0, 1),
-        (Failure.NOT_REGISTERED, 200, 5, 0, 8),
-        (Failure.NOT_REGISTERED, math.inf, 0, 0, 8),
-        (Failure.REFUSED, 1, 5, 0, 8),
-        (Failure.UNREACHABLE, 1, 8, 10, 8),
+        (RegistrationFailure.UNREACHABLE, 86_400, 5, 0, 1),
+        (RegistrationFailure.NOT_REGISTERED, 10, 5, 0, 1),
+        (RegistrationFailure.NOT_REGISTERED, 200, 60, 0, 1),
+        (RegistrationFailure.NOT_REGISTERED, 200, 5, 0, 8),
+        (RegistrationFailure.NOT_REGISTERED, math.inf, 0, 0, 8),
+        (RegistrationFailure.REFUSED, 1, 5, 0, 8),
+        (RegistrationFailure.UNREACHABLE, 1, 8, 10, 8),
     ],
 )
 def test_longest_delay(
-    failure: Failure, outage_s: float, heartbeat_s: float, window_s: float, expected_s: float
+    failure: RegistrationFailure,
+    outage_s: float,
+    heartbeat_s: float,
+    window_s: float,
+    expected_s: float,
 ) -> None:
     assert choose_backoff(failure, outage_s, heartbeat_s, window_s).max_s == expected_s
 

@@ -8,11 +8,9 @@ import pytest
 
 from agent.core.step import (
     ControllerCall,
-    Intent,
     get_failure_state,
     is_terminal,
     next_step,
-    to_intent,
 )
 from skep.api.types.tasks import TaskState
 
@@ -78,4 +76,4 @@ def test_failure_before_start_is_rejection() -> None:
 
 
 def test_jobs_run_until_they_complete() -> None:
-    assert Intent.RUN is to_intent(TaskState.COMPLETE)
+    assert next_step(TaskState.READY, TaskState.COMPLETE).state is TaskState.STARTING

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from agent.health.disks import DiskWatch
+from agent.health.disks import DiskSpaceMonitor
 from tests.fakes.clock import FakeClock
 
 
@@ -15,7 +15,7 @@ async def test_finding_names_the_consumer_and_ends_with_the_fault(
     for name, size in (("containers/c1/c1-json.log", 800_000), ("swarm/raft.db", 50_000)):
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_bytes(os.urandom(size))
-    watch = DiskWatch(tmp_path, tmp_path / "missing", lambda: True, FakeClock())
+    watch = DiskSpaceMonitor(tmp_path, tmp_path / "missing", lambda: True, FakeClock())
 
     async def check(free: int) -> list[tuple[str, bool, str]]:
         usage = os.statvfs_result((1000, 1000, 1000, free, free, 0, 0, 0, 0, 255))

@@ -51,7 +51,7 @@ async def test_fault_and_its_end_are_each_reported_once(node):
 
 
 async def test_report_is_delayed_in_a_large_cluster(node):
-    node.monitor.spread_s, node.problems = 20, [FULL]
+    node.monitor.jitter_s, node.problems = 20, [FULL]
     await node.pass_seconds(9)
     assert node.manager.health_reports == []
     await node.pass_seconds(3)

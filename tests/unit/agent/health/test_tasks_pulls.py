@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.health.tasks import PullWatch
+from agent.health.tasks import PullMonitor
 from skep.process.tasks import cancel
 from skep.registry.session import RegistryActivity, track_chunks
 from tests.fakes.clock import FakeClock
@@ -20,7 +20,7 @@ class Pull:
 
     def __init__(self) -> None:
         self.clock = FakeClock()
-        self.watch = PullWatch(self.clock)
+        self.watch = PullMonitor(self.clock)
         self.arriving: asyncio.Queue[bytes] = asyncio.Queue()
         self.notices: list[str] = []
         activity = RegistryActivity()

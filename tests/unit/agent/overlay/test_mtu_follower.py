@@ -8,7 +8,7 @@ from ipaddress import ip_address
 import pytest
 
 from agent.core.addresses import Interface
-from agent.overlay.mtu import MtuFollower
+from agent.overlay.mtu import MtuTracker
 from engine.core.overlay.overlay import compute_inner_mtu
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.networks import put_overlay
@@ -31,7 +31,7 @@ class MtuHarness:
         self.env = self.daemon.overlay
         self.clock = FakeClock()
         self.interface_mtu = 1500
-        self.follower = MtuFollower(self.env, self.clock, self._list_interfaces, lambda: [ADDRESS])
+        self.follower = MtuTracker(self.env, self.clock, self._list_interfaces, lambda: [ADDRESS])
 
     async def open_ingress(self, **options: str) -> None:
         network = ingress_network(**{VNIS: "4097"}, **options)

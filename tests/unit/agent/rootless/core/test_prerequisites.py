@@ -6,13 +6,13 @@ import pytest
 
 from agent.rootless.core.prerequisites import (
     APPARMOR_SYSCTL,
+    RootlessHostInfo,
     SubordinateIdFile,
-    UserHost,
     explain_namespace_failure,
     list_problems,
 )
 
-READY = UserHost(
+READY = RootlessHostInfo(
     user="alice",
     kernel=(5, 11),
     programs=frozenset({"rootlesskit", "slirp4netns", "newuidmap", "newgidmap", "ip"}),

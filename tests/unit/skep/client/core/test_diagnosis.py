@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from agent.core.disk_space import DiskUse, SpaceLevel, describe_space
+from agent.core.disk_space import DiskPurpose, SpaceLevel, describe_space
 from skep.api.types.overview import Finding, FindingLevel
 from skep.client.core.diagnosis import (
     ClusterStatusView,
@@ -39,7 +39,7 @@ def test_a_disk_that_is_nearly_full_is_named() -> None:
 
 @pytest.mark.parametrize(("path", "is_same"), [("/data", True), ("/data/swarm", False)])
 def test_full_disk_is_named_once(path: str, is_same: bool) -> None:
-    full = describe_space(path, SpaceLevel.FULL, [DiskUse.DATA], None, lacks_inodes=False)
+    full = describe_space(path, SpaceLevel.FULL, [DiskPurpose.DATA], None, lacks_inodes=False)
     finding = Finding(
         Level=FindingLevel.ERROR,
         Reason=full.reason,
