@@ -41,7 +41,7 @@ from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.http.listeners import Listener, listen, socket_paths
 from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import ServerTls
-from skep.api.plugins.authorization.gate import PluginGate
+from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.names import EXEC_ROOT_VARIABLE
 from skep.dashboard.hosted.app import HostedDashboard
 from skep.process.logs import configure_logging

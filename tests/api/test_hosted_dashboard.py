@@ -30,7 +30,7 @@ from skep.api.http.listeners import ListenerAccess, TcpAddress, listen
 from skep.api.http.routing import Router
 from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import TlsFiles
-from skep.api.plugins.authorization.gate import PluginGate
+from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.access import AccessPolicy, CredentialKind, Grant
 from skep.api.types.providers import LoginProvider

@@ -24,7 +24,8 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout, find_started_rollout, stable_service
 from skep.api.labels.http import http_settings
 from skep.api.labels.table.http import HTTP_TARGET_PORT
-from skep.api.labels.table.rollouts import ROLLOUT_COOKIE, ROLLOUT_HEADER, Strategy
+from skep.api.labels.table.rollout_requests import ROLLOUT_COOKIE, ROLLOUT_HEADER
+from skep.api.labels.table.rollouts import Strategy
 from skep.api.labels.tasks import has_same_template
 from skep.api.labels.traefik import HTTP_PROVIDER, TraefikLabels, traefik_labels
 from skep.api.types.cluster_networks import EndpointSpec, PublishMode, ResolutionMode

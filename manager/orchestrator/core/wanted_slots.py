@@ -12,7 +12,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from skep.api.labels.table.rollouts import ROLLOUT_SMOKE
+from skep.api.labels.table.rollout_checks import ROLLOUT_SMOKE
 from skep.api.labels.table.services import SCHEDULE
 from skep.api.types.tasks import TaskState
 

@@ -13,26 +13,28 @@ from manager.state.objects.rollout import Analysis, ConnectionLimit, Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import find_label, list_labels
 from skep.api.labels.table.http import HTTP_TARGET_PORT
+from skep.api.labels.table.rollout_checks import (
+    ROLLOUT_CHECK,
+    ROLLOUT_INTERVAL,
+    ROLLOUT_MAX_FAILED_CHECKS,
+    ROLLOUT_MAX_FAILED_CONNECTIONS,
+    ROLLOUT_PROMETHEUS,
+    ROLLOUT_PROMETHEUS_SECRET,
+    ROLLOUT_RESUME,
+    ROLLOUT_SMOKE,
+    ROLLOUT_WEBHOOK,
+    ROLLOUT_WEBHOOK_SECRET,
+)
 from skep.api.labels.table.rollouts import (
     FULL_SET,
     MATCH_SHARE,
     NEEDS_STRATEGY,
     ROLLOUT_BAKE,
-    ROLLOUT_CHECK,
     ROLLOUT_DEADLINE,
-    ROLLOUT_INTERVAL,
-    ROLLOUT_MAX_FAILED_CHECKS,
-    ROLLOUT_MAX_FAILED_CONNECTIONS,
     ROLLOUT_ON_FAIL,
-    ROLLOUT_PROMETHEUS,
-    ROLLOUT_PROMETHEUS_SECRET,
     ROLLOUT_REPLICAS,
-    ROLLOUT_RESUME,
-    ROLLOUT_SMOKE,
     ROLLOUT_STEPS,
     ROLLOUT_STRATEGY,
-    ROLLOUT_WEBHOOK,
-    ROLLOUT_WEBHOOK_SECRET,
     ROLLOUTS,
     Strategy,
 )

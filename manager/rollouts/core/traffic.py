@@ -19,7 +19,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, is_kept_for_inspection
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.table.rollouts import (
+from skep.api.labels.table.rollout_requests import (
     ROLLOUT_COOKIE,
     ROLLOUT_HEADER,
     ROLLOUT_STICKY,

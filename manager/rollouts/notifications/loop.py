@@ -24,7 +24,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import Notification
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable
-from skep.api.labels.table.rollouts import NOTIFY, NOTIFY_FORMAT, NOTIFY_SECRET
+from skep.api.labels.table.notifications import NOTIFY, NOTIFY_FORMAT, NOTIFY_SECRET
 from skep.api.types.rollouts import RolloutResult
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock

@@ -18,7 +18,7 @@ from manager.state.queries.secret_versions import find_secret
 from manager.volumes.core.spec import check_volume_secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS
-from skep.api.labels.table.rollouts import NOTIFY_SECRET
+from skep.api.labels.table.notifications import NOTIFY_SECRET
 from skep.api.labels.value_types import SECRET_NAME
 from skep.api.labels.values import unquote
 

@@ -24,7 +24,8 @@ from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_new_syntax
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
-from skep.api.labels.table.rollouts import ROLLOUT_COMPARE, ROLLOUT_STRATEGY, ROLLOUTS, STATUSES
+from skep.api.labels.table.rollout_requests import ROLLOUT_COMPARE, STATUSES
+from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, ROLLOUTS
 from skep.api.labels.table.secrets import ROTATE
 from skep.api.labels.table.services import DEPENDS_ON, SCHEDULE, VOLUME_USE
 from skep.api.labels.table.vault import VAULT

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
-from skep.api.labels.table.rollouts import NOTIFY, ROLLOUT_WEBHOOK
+from skep.api.labels.table.notifications import NOTIFY
+from skep.api.labels.table.rollout_checks import ROLLOUT_WEBHOOK
 
 if TYPE_CHECKING:
     from skep.api.types.stacks import FieldChange

@@ -16,7 +16,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.labels.registry import GROUPS, LABELS, find_label, guess_labels
 from skep.api.labels.row import PREFIX, Label, Labels, LabelScope, Prerequisite
 from skep.api.labels.table.networks import OVERLAY_PORT
-from skep.api.labels.table.rollouts import ROLLOUT_CHECK
+from skep.api.labels.table.rollout_checks import ROLLOUT_CHECK
 from skep.api.labels.value_types import AUTO
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.networks import NetworkCreateRequest

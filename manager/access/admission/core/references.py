@@ -18,7 +18,7 @@ from skep.api.access.ownership import check_name
 from skep.api.access.rights import Rights
 from skep.api.errors import PermissionDenied
 from skep.api.labels.certificate import get_certificate_settings
-from skep.api.labels.table.rollouts import ROLLOUT_SMOKE
+from skep.api.labels.table.rollout_checks import ROLLOUT_SMOKE
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL

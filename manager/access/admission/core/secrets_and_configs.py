@@ -40,7 +40,7 @@ from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
 from skep.api.labels.table.cluster import ACME_CA
 from skep.api.labels.table.http import HTTP_CERTIFICATE
-from skep.api.labels.table.rollouts import NOTIFY_SECRET
+from skep.api.labels.table.notifications import NOTIFY_SECRET
 from skep.api.labels.table.vault import VAULT_CA
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver

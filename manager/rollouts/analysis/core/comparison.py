@@ -23,7 +23,7 @@ from manager.rollouts.analysis.core.histogram import (
     quantile_ms,
 )
 from manager.rollouts.analysis.core.results import CheckResult, CheckState
-from skep.api.labels.table.rollouts import ERRORS, LATENCY
+from skep.api.labels.table.rollout_requests import ERRORS, LATENCY
 from skep.api.types.gateway import RequestCount
 
 _ZERO_COUNT: Final = RequestCount()

@@ -15,7 +15,7 @@ from manager.rollouts.analysis.core.comparison import to_check_state, to_evidenc
 from manager.rollouts.analysis.core.evidence import Evidence
 from manager.rollouts.analysis.core.histogram import count_responses, count_slower
 from manager.rollouts.analysis.core.results import CheckResult
-from skep.api.labels.table.rollouts import (
+from skep.api.labels.table.rollout_requests import (
     ROLLOUT_COMPARE,
     ROLLOUT_MAX_ERRORS,
     ROLLOUT_MAX_LATENCY,

@@ -25,7 +25,7 @@ from manager.rollouts.analysis.core.statuses import StatusComparison
 from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.traffic import current_period, is_period_of, is_sticky
 from manager.state.objects.rollout import Rollout
-from skep.api.labels.table.rollouts import ERRORS, LATENCY, STATUSES
+from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, STATUSES
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 from skep.process.times import SECOND_NS
 

@@ -13,7 +13,7 @@ from typing import Final
 from manager.rollouts.analysis.core.comparison import to_check_state
 from manager.rollouts.analysis.core.evidence import Evidence
 from manager.rollouts.analysis.core.results import CheckResult
-from skep.api.labels.table.rollouts import STATUSES
+from skep.api.labels.table.rollout_requests import STATUSES
 from skep.api.types.gateway import RequestCount, StatusClass
 from skep.process.times import SECOND_NS
 

@@ -12,7 +12,7 @@ from manager.outbound.credentials import HttpCredentials, parse_credentials
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
-from skep.api.labels.table.rollouts import NOTIFY, NOTIFY_SECRET
+from skep.api.labels.table.notifications import NOTIFY, NOTIFY_SECRET
 
 
 class Format(StrEnum):

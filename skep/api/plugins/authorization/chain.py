@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -166,6 +166,40 @@ class PluginChain:
                 raise PluginFailed(name, method, error.message) from error
             if not decision.Allow:
                 raise DeniedByPlugin(name, sanitize_line(decision.Msg))
+
+
+class PluginGate:
+    """ASGI middleware that applies the configured plugins, if there are any.
+
+    It must run before the forwarders, so that plugins see all requests.
+    get_names: returns the plugins' names, which a reload of the settings may change.
+    """
+
+    def __init__(
+        self,
+        app: ASGIApp,
+        get_names: Callable[[], tuple[str, ...]],
+        access: AccessControl,
+        users: AccessSource,
+        directories: PluginDirectories | None = None,
+    ) -> None:
+        self._app = app
+        self._get_names = get_names
+        self._access = access
+        self._users = users
+        self._directories = directories
+        self._names: tuple[str, ...] = ()
+        self._chain = app
+
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """Serve one request. Errors: those of `PluginChain`."""
+        if (names := self._get_names()) != self._names:
+            self._chain, self._names = self._create_chain(names) if names else self._app, names
+        return self._chain(scope, receive, send)
+
+    def _create_chain(self, names: tuple[str, ...]) -> ASGIApp:
+        directories = self._directories or PluginDirectories()
+        return PluginChain(self._app, names, self._access, self._users, directories)
 
 
 def _add_response(

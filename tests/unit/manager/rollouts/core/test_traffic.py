@@ -7,7 +7,7 @@ from manager.rollouts.core.traffic import build_split
 from manager.state.objects.rollout import Analysis, Rollout, RolloutState, Step
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS
-from skep.api.labels.table.rollouts import ROLLOUT_COOKIE, ROLLOUT_HEADER, ROLLOUT_STICKY
+from skep.api.labels.table.rollout_requests import ROLLOUT_COOKIE, ROLLOUT_HEADER, ROLLOUT_STICKY
 from skep.api.types.gateway import RequestField
 
 HEADER, COOKIE, STICKY = ROLLOUT_HEADER.name, ROLLOUT_COOKIE.name, ROLLOUT_STICKY.name

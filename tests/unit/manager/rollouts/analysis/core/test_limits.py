@@ -7,7 +7,7 @@ import pytest
 from manager.rollouts.analysis.core.limits import Criteria, read_criteria
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.table.rollouts import LatencyLimit
+from skep.api.labels.table.rollout_requests import LatencyLimit
 from skep.api.types.services import ServiceSpec
 
 

@@ -23,7 +23,7 @@ from skep.api.errors import NotFound
 from skep.api.http.bodies import JSON_LIMIT_BYTES, JsonResponse, StreamResponse
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.plugins.authorization import chain
-from skep.api.plugins.authorization.gate import PluginGate
+from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.containers import ContainerCreateRequest
 from tests.api.served import Client, serve
