@@ -6,10 +6,11 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Any, TypeVar
 
-from msgspec import NODEFAULT, Struct
+from msgspec import Struct
 from msgspec.structs import fields, replace
 
 from skep.api.versions import Version, format_version
+from skep.api.wire_version import get_field_default
 
 T = TypeVar("T", bound=Struct)
 
@@ -57,9 +58,7 @@ def _reset(value: Any, path: Sequence[str]) -> Any:
     current = getattr(value, name)
     if not current:
         return value
-    return replace(value, **{name: _reset(current, rest) if rest else _get_default(value, name)})
-
-
-def _get_default(value: Struct, name: str) -> Any:
+    if rest:
+        return replace(value, **{name: _reset(current, rest)})
     field = next(field for field in fields(value) if field.name == name)
-    return field.default if field.default_factory is NODEFAULT else field.default_factory()
+    return replace(value, **{name: get_field_default(field)})

@@ -95,7 +95,7 @@ def _list_fields_to_check(
         (field, _may_contain(field.type, extended_types, set())) for field in structs.fields(struct)
     ]
     return [
-        (field.name, _get_default(field), may_nest_additions)
+        (field.name, get_field_default(field), may_nest_additions)
         for field, may_nest_additions in fields
         if may_nest_additions or field.name in added
     ]
@@ -116,6 +116,6 @@ def _may_contain(annotation: Any, extended_types: frozenset[type[Struct]], seen:
     )
 
 
-def _get_default(field: structs.FieldInfo) -> Any:
+def get_field_default(field: structs.FieldInfo) -> Any:
     """Return a field's default; NODEFAULT, which equals no value, if it has none."""
     return field.default if field.default_factory is NODEFAULT else field.default_factory()

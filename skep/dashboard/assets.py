@@ -1,4 +1,4 @@
-"""Serve the built files in static/."""
+"""Serve the dashboard's static files, which the web build writes to static/."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from skep.dashboard.core.guards import RequestHeaders
 from skep.dashboard.core.responses import SECURITY_HEADERS, DashboardResponse
 from skep.dashboard.core.routes import ROOT
 
-STATIC_FOLDER: Final = Path(__file__).with_name("static")
+STATIC_DIR: Final = Path(__file__).with_name("static")
 
 _CONTENT_TYPES: Final = {
     ".css": "text/css; charset=utf-8",
@@ -27,7 +27,7 @@ _ACCEPTS_GZIP = re.compile(r"\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))")
 
 
 def load_file(
-    path: str, headers: RequestHeaders, folder: Path = STATIC_FOLDER
+    path: str, headers: RequestHeaders, directory: Path = STATIC_DIR
 ) -> DashboardResponse:
     """Return the response of `Route.FILE`: an asset, the licenses, or else index.html.
 
@@ -38,7 +38,7 @@ def load_file(
     is_asset = name.startswith("assets/")
     if is_asset and not _ASSET.fullmatch(name):
         raise NotFound("the dashboard has no such file")
-    file = folder / (name if is_asset or name == "LICENSES.txt" else "index.html")
+    file = directory / (name if is_asset or name == "LICENSES.txt" else "index.html")
     should_compress = bool(_ACCEPTS_GZIP.search(headers.get("accept-encoding", "")))
     try:
         # Read on each request, since an upgrade or a build may replace the files at runtime.

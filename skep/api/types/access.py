@@ -19,9 +19,7 @@ class Entitlement(StrEnum):
     DEVICES = "devices"
     NO_LIMITS = "no-limits"
     HOST_NETWORKING = "host-networking"
-    DAEMON_REQUESTS = (
-        "daemon-requests"  # a daemon or manager connects to an address that the user chooses
-    )
+    DAEMON_REQUESTS = "daemon-requests"  # a daemon or manager connects to a user-chosen address
     ALL_IMAGES = "all-images"
 
 

@@ -35,10 +35,6 @@ class AssignedNetwork(Struct, frozen=True, kw_only=True, omit_defaults=True):
     DriverOpts: dict[str, str] = field(default_factory=dict)
 
 
-def _default_desired_state() -> TaskState:
-    return TaskState.RUNNING
-
-
 class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A task assigned to a node. Slot is 0 for tasks of global services.
 
@@ -56,7 +52,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Slot: int = 0
     NodeID: str = ""
     Spec: TaskSpec = field(default_factory=TaskSpec)
-    DesiredState: TaskState = field(default_factory=_default_desired_state)
+    DesiredState: TaskState = field(default_factory=lambda: TaskState.RUNNING)
     Status: TaskStatus = field(default_factory=TaskStatus)
     Networks: list[AssignedNetwork] = field(default_factory=list)
     Ports: list[PortConfig] = field(default_factory=list)

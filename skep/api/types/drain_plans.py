@@ -45,7 +45,7 @@ class DrainMove(Struct, frozen=True, kw_only=True):
 
 
 class DrainPlan(Struct, frozen=True, kw_only=True):
-    """A drain's hazards and ordered task moves, assuming that all replacement tasks start."""
+    """A drain's risks and ordered task moves, assuming that all replacement tasks start."""
 
     Hazards: list[Hazard]
     Moves: list[DrainMove]

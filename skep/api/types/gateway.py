@@ -73,7 +73,7 @@ class Split(Struct, frozen=True, kw_only=True):
     sets_sticky_cookie: the gateway sets `sticky` to a random value if a request lacks it.
     period:    the id of the current measurement period; request counts restart when it changes.
 
-    Without canary targets, all requests go to the stable side. Without stable targets, all go to
+    Without canary targets, all requests go to the stable tasks. Without stable targets, all go to
     the canary, unless the weight is 0.
     """
 

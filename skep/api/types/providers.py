@@ -16,7 +16,7 @@ class JobRule(Struct, frozen=True, kw_only=True):
 
 
 class Provider(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A provider. Its name is the prefix of its users and groups, as in `corp:ops`.
+    """An OIDC provider. Its name is the prefix of its users and groups, as in `corp:ops`.
 
     A provider for people has a `ClientID`. A provider for CI jobs has an `Audience` and `Rules`.
 

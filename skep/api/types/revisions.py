@@ -19,7 +19,7 @@ class ServiceRevision(Struct, frozen=True, kw_only=True):
 
 
 class RevisionDiff(Struct, frozen=True, kw_only=True):
-    """The services that differ between two revisions. From is 0 if no earlier revision is kept."""
+    """The changes between two revisions. From is 0 if no earlier revision is kept."""
 
     From: int
     To: int

@@ -17,7 +17,7 @@ class RolloutStep(Struct, frozen=True, kw_only=True):
 
 
 class RolloutSide(Struct, frozen=True, kw_only=True):
-    """The traffic to the `stable` or the `canary` side. Shares are traffic weights in percent.
+    """The traffic to a rollout's `stable` or `canary` tasks. Shares are weights in percent.
 
     WantedShare is the configured weight. MeasuredShare covers the time since the weight last
     changed; the other metrics cover the whole rollout. Services with an HTTP port report Requests
@@ -97,7 +97,7 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
 
 
 class SideSeries(Struct, frozen=True, kw_only=True):
-    """One side's traffic in the interval before each sample; null where nothing was measured."""
+    """Stable or canary traffic in the interval before each sample; null where unmeasured."""
 
     PerSecond: list[float | None]
     ErrorPercent: list[float | None]

@@ -40,7 +40,7 @@ class ServiceVolume(Struct, frozen=True, kw_only=True):
 
 
 class ServiceVolumes(Struct, frozen=True, kw_only=True):
-    """The named volumes of a service's first 20 slots, and their hazards."""
+    """The named volumes of a service's first 20 slots, and the risks to their data."""
 
     Volumes: list[ServiceVolume]
     Hazards: list[Hazard]

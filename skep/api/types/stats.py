@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-_ZERO_TIME = "0001-01-01T00:00:00Z"
+from skep.process.times import ZERO_TIME
 
 
 class PidsStats(Struct, frozen=True, kw_only=True):
@@ -99,7 +99,7 @@ class ContainerStatsResponse(Struct, frozen=True, kw_only=True):
     id: str
     name: str
     os_type: str | UnsetType = UNSET
-    read: str = _ZERO_TIME
+    read: str = ZERO_TIME
     cpu_stats: CpuStats = CpuStats()
     memory_stats: MemoryStats = MemoryStats()
     networks: dict[str, NetworkStats] | UnsetType = UNSET
@@ -107,5 +107,5 @@ class ContainerStatsResponse(Struct, frozen=True, kw_only=True):
     blkio_stats: BlkioStats = field(default_factory=BlkioStats)
     num_procs: int = 0
     storage_stats: StorageStats = StorageStats()
-    preread: str = _ZERO_TIME
+    preread: str = ZERO_TIME
     precpu_stats: CpuStats = CpuStats()

@@ -162,10 +162,6 @@ class PortStatus(Struct, frozen=True, omit_defaults=True, gc=False):
     Ports: list[PortConfig] = field(default_factory=list)
 
 
-def _initial_state() -> TaskState:
-    return TaskState.NEW
-
-
 UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
@@ -203,7 +199,7 @@ class TaskStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     """A task's last reported status. Message describes the last step; Err is set if it failed."""
 
     Timestamp: str = field(default_factory=lambda: ZERO_TIME)
-    State: TaskState = field(default_factory=_initial_state)
+    State: TaskState = field(default_factory=lambda: TaskState.NEW)
     Message: str = ""
     Err: str = ""
     ContainerStatus: ContainerStatus | None = None
@@ -231,7 +227,7 @@ class Task(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     Slot: int = 0
     NodeID: str = ""
     Status: TaskStatus = field(default_factory=TaskStatus)
-    DesiredState: TaskState = field(default_factory=_initial_state)
+    DesiredState: TaskState = field(default_factory=lambda: TaskState.NEW)
     NetworksAttachments: list[NetworkAttachment] = field(default_factory=list)
     GenericResources: list[GenericResource] = field(default_factory=list)
     JobIteration: ObjectVersion | None = None

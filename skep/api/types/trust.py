@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 
 class CosignSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The holder of a cosign key. PublicKey is in PEM, as in `cosign.pub`."""
+    """A signer with a cosign key pair. PublicKey is in PEM, as in `cosign.pub`."""
 
     PublicKey: str
 
@@ -40,7 +40,7 @@ class KeylessSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class NotationSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The holders of X.509 certificates who sign with Notation.
+    """Signers that use Notation with X.509 certificates.
 
     Certificates: the trusted authorities, in PEM.
     Identities: subjects such as `C=US, ST=WA, O=Example`, or `*` alone for any subject.
@@ -68,7 +68,7 @@ class Signer(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class TrustMode(StrEnum):
-    """The treatment of an image without an accepted signature. The strictest mode is first."""
+    """How to handle an image without an accepted signature. The strictest mode is first."""
 
     REFUSE = "refuse"
     WARN = "warn"

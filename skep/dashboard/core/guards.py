@@ -1,4 +1,4 @@
-"""Refuse cross-site requests."""
+"""Protect the dashboard against cross-site requests and DNS rebinding."""
 
 from __future__ import annotations
 

@@ -97,8 +97,8 @@ class BrowserSession:
 
     async def _create(self, request: SessionCreateRequest) -> TokenResponse:
         if request.flow:
-            proof = await self._sign_on.finish(self._api, request, self._redirect_uri)
-            return await self._api.call("IdTokenSessionLogin", TokenResponse, proof)
+            login = await self._sign_on.finish(self._api, request, self._redirect_uri)
+            return await self._api.call("IdTokenSessionLogin", TokenResponse, login)
         if not (token := request.token.strip()):
             raise InvalidArgument("a login needs a token: ask an administrator for one")
         return await self._api.call("SessionLogin", TokenResponse, SessionRequest(Token=token))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from skep.api.errors import NotFound
-from skep.dashboard.assets import STATIC_FOLDER, load_file
+from skep.dashboard.assets import STATIC_DIR, load_file
 
 
 @pytest.fixture
@@ -42,9 +42,9 @@ def test_other_assets_are_not_found(name: str, folder: Path) -> None:
 
 
 def test_every_built_file_is_served() -> None:
-    files = [file for file in STATIC_FOLDER.rglob("*") if file.is_file()]
+    files = [file for file in STATIC_DIR.rglob("*") if file.is_file()]
 
-    assert STATIC_FOLDER / "index.html" in files
+    assert STATIC_DIR / "index.html" in files
     for file in files:
-        path = f"/dashboard/{file.relative_to(STATIC_FOLDER)}"
+        path = f"/dashboard/{file.relative_to(STATIC_DIR)}"
         assert load_file(path, {}).body == file.read_bytes()
