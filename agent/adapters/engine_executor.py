@@ -85,7 +85,7 @@ class EngineExecutor:
         used. The image's signature is verified here, where the credentials are known.
         """
         images = self._select_images(owner, confinement)
-        scope = "" if images.access is UNRESTRICTED else images.access.home
+        scope = "" if images.access is UNRESTRICTED else images.access.default_namespace
         pull_key = f"{reference} {auth} {scope}"
         if pull_key not in self._pulls:
             activity = RegistryActivity()

@@ -216,29 +216,16 @@ def _plan_oci(
         if selected is None:
             continue
         manifest_descriptor, manifest = selected
-        duplicate = next(
-            (
-                other
-                for other in images
-                if (other.manifest, other.index)
-                == (layout_blob_path(manifest_descriptor.digest), planned_index)
-            ),
-            None,
+        path = layout_blob_path(manifest_descriptor.digest)
+        duplicates = (
+            other for other in images if (other.manifest, other.index) == (path, planned_index)
         )
-        if duplicate is not None:
+        if duplicate := next(duplicates, None):
             images.remove(duplicate)
             references = [*duplicate.references, *references]
         layers = [_verify_member(staging, layer) for layer in manifest.layers]
         config = _verify_member(staging, manifest.config)
-        images.append(
-            PlannedImage(
-                config,
-                layers,
-                references,
-                layout_blob_path(manifest_descriptor.digest),
-                planned_index,
-            )
-        )
+        images.append(PlannedImage(config, layers, references, path, planned_index))
     if not images:
         raise InvalidArgument("invalid archive: it contains no image for this platform")
     return images
@@ -250,15 +237,13 @@ def _select_manifest(
     """Return a descriptor's image manifest; for an index, the best match for the platform."""
     if REFERENCE_TYPE in descriptor.annotations:
         return None
-    document = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    document = _read_manifest(staging, descriptor)
     if isinstance(document, Manifest):
         return descriptor, document
     best = best_match(document.manifests, platform)
     if best is None or layout_blob_path(best.digest) not in staging.names():
         return None
-    platform_manifest = parse_manifest(
-        staging.read(_verify_member(staging, best), MAX_MANIFEST_BYTES)
-    )
+    platform_manifest = _read_manifest(staging, best)
     if not isinstance(platform_manifest, Manifest):
         raise InvalidArgument("an image index inside of an image index is not supported")
     return best, platform_manifest
@@ -274,7 +259,7 @@ def _plan_index(
     names = staging.names()
     if layout_blob_path(descriptor.digest) not in names:
         return None
-    index = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    index = _read_manifest(staging, descriptor)
     if not isinstance(index, ImageIndex):
         return None
     entries = [entry for child in index.manifests if (entry := _plan_entry(staging, child))]
@@ -296,7 +281,7 @@ def _plan_entry(staging: StagedArchive, descriptor: Descriptor) -> PlannedEntry 
     names = staging.names()
     if layout_blob_path(descriptor.digest) not in names:
         return None
-    manifest = parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
+    manifest = _read_manifest(staging, descriptor)
     if not isinstance(manifest, Manifest):
         return None
     entry = PlannedEntry(descriptor, manifest)
@@ -322,6 +307,10 @@ def _read_reference_annotations(descriptor: Descriptor) -> list[str]:
         if ":" not in name and "/" not in name:
             return []
     return [str(check_not_ambiguous(parse_normalized(name)).with_default_tag())]
+
+
+def _read_manifest(staging: StagedArchive, descriptor: Descriptor) -> Manifest | ImageIndex:
+    return parse_manifest(staging.read(_verify_member(staging, descriptor), MAX_MANIFEST_BYTES))
 
 
 def _verify_member(staging: StagedArchive, descriptor: Descriptor) -> str:

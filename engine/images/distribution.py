@@ -72,9 +72,7 @@ async def _inspect(
         platforms = [entry.platform for entry in manifest.manifests if entry.platform is not None]
     elif is_config(manifest.config.mediaType) and manifest.config.size <= MAX_CONFIG_BYTES:
         config = parse_image_config(await env.registry.read_blob(reference, manifest.config, auth))
-        platforms = [
-            OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
-        ]
+        platforms = [config.platform]
     else:
         platforms = []
     return DistributionInspect(descriptor, platforms)

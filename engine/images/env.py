@@ -60,11 +60,9 @@ class ImagesEnv:
     @property
     def namespace(self) -> str:
         """The namespace in which operations store images; "" for the shared namespace."""
-        return (
-            ""
-            if self.access is UNRESTRICTED or self.store is self.store.unfiltered
-            else self.access.home
-        )
+        if self.access is UNRESTRICTED or self.store is self.store.unfiltered:
+            return ""
+        return self.access.default_namespace
 
     def check_names(self, references: Iterable[Reference]) -> None:
         """Refuse names that the user may not give to an image. Errors: PermissionDenied."""

@@ -53,7 +53,7 @@ async def import_image(
 
     Errors:  InvalidArgument (tar, name, changes), Internal (disk).
     """
-    references = _parse_references(spec)
+    references = [str(parse_new_tag(spec.repository, spec.tag))] if spec.repository else []
     env.check_names(map(parse_normalized, references))
     config = spec.apply_changes(ContainerConfig())
 
@@ -70,10 +70,6 @@ async def import_image(
         raise
     publish_event(env, "import", image)
     return image
-
-
-def _parse_references(spec: ImportSpec) -> list[str]:
-    return [str(parse_new_tag(spec.repository, spec.tag))] if spec.repository else []
 
 
 def _build_config(env: ImagesEnv, spec: ImportSpec, config: ContainerConfig, diff_id: str) -> bytes:

@@ -6,7 +6,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from engine.core.images.image_config import History, parse_image_config
-from engine.core.images.image_filters import ImageFilterFields
+from engine.core.images.image_filters import parse_created_ns
 from engine.images.env import ImagesEnv
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
@@ -133,26 +133,17 @@ def list_history(
     items.reverse()
     if not items:
         items = [_to_history_item(History(created=config.created), 0)]
-    return [_with_id_and_tags(env, image, items[0]), *items[1:]]
+    names = map(parse_normalized, env.store.references(image.id))
+    tags = [name.familiar for name in names if name.tag]
+    return [replace(items[0], Id=image.id, Tags=tags or None), *items[1:]]
 
 
 def _to_history_item(step: History, size: int) -> ImageHistoryItem:
     return ImageHistoryItem(
         Comment=step.comment,
-        Created=ImageFilterFields(step.created, {}).created_ns // SECOND_NS,
+        Created=parse_created_ns(step.created) // SECOND_NS,
         CreatedBy=step.created_by,
         Id=_MISSING_ID,
         Size=size,
         Tags=None,
     )
-
-
-def _with_id_and_tags(
-    env: ImagesEnv, image: ImageRecord, item: ImageHistoryItem
-) -> ImageHistoryItem:
-    names = [parse_normalized(reference) for reference in env.store.references(image.id)]
-    tags = [name.familiar for name in names if name.tag]
-    return ImageHistoryItem(
-        Comment=item.Comment, Created=item.Created, CreatedBy=item.CreatedBy, Size=item.Size,
-        Id=image.id, Tags=tags or None,
-    )  # fmt: skip

@@ -1,20 +1,19 @@
-"""List images."""
+"""List and filter images, for `docker image ls`."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
 from engine.core.images.image_filters import (
-    ImageFilterFields,
     check_keys,
-    matches_labels,
     matches_reference,
+    parse_created_ns,
     parse_dangling_filter,
 )
 from engine.core.timestamps import parse_until
@@ -22,6 +21,7 @@ from engine.images.env import ImagesEnv
 from engine.images.inspect import DESCRIPTOR_SINCE, find_parent_id
 from engine.images.manifests import summarize_manifests
 from engine.images.record import ImageRecord
+from skep.api.filters import passes_label_filters
 from skep.api.references import Reference
 from skep.api.types.images import ImageSummary
 from skep.process.times import SECOND_NS
@@ -58,9 +58,8 @@ def list_images(
     catalog = env.store.catalog
     rows: list[tuple[int, ImageSummary]] = []
     for image in env.store.all():
-        fields = ImageFilterFields(image.created, image.config.Labels or {})
-        created_ns = fields.created_ns
-        if not after_ns < created_ns < before_ns or not matches_labels(fields, filters):
+        created_ns, labels = parse_created_ns(image.created), image.config.Labels or {}
+        if not after_ns < created_ns < before_ns or not passes_label_filters(labels, filters):
             continue
         index_names = catalog.indexes.find_index_references(image.id)
         if index_names and not catalog.has_own_name(image.id, index_names):
@@ -118,12 +117,8 @@ def get_cached_image_list(env: ImagesEnv, version: tuple[int, int]) -> bytes:
     image_refs = env.container_image_refs()
     cached_refs, content = env.store.view_cache.get(key, (None, b""))
     if cached_refs is not image_refs:
-        content = (
-            msgspec.json.encode(
-                list_images(env, {}, count_containers=count_containers, version=version)
-            )
-            + b"\n"
-        )
+        images = list_images(env, {}, count_containers=count_containers, version=version)
+        content = msgspec.json.encode(images) + b"\n"
         env.store.view_cache[key] = (image_refs, content)
     return bytes(content)
 
@@ -154,17 +149,10 @@ def _to_summary(
 
 
 def _resolve_creation_times(env: ImagesEnv, filters: FilterValues, key: str) -> list[int]:
-    return [
-        ImageFilterFields(env.store.resolve(ref).created, {}).created_ns
-        for ref in filters.get(key, ())
-    ]
+    return [parse_created_ns(env.store.resolve(ref).created) for ref in filters.get(key, ())]
 
 
 def _compute_shared_layer_sizes(env: ImagesEnv) -> dict[str, int]:
     """Return the sizes of the layers that several images share, by chain id."""
     counts = Counter(chain for image in env.store.all() for chain in image.chain_ids)
-    return {chain: env.store.get_layer_size(chain) for chain in _shared_chains(counts)}
-
-
-def _shared_chains(counts: Counter[str]) -> Iterable[str]:
-    return (chain for chain, count in counts.items() if count > 1)
+    return {chain: env.store.get_layer_size(chain) for chain, count in counts.items() if count > 1}

@@ -65,8 +65,7 @@ def _check_platform(
     staging: StagedArchive, planned: PlannedImage, requested: Sequence[OciPlatform]
 ) -> None:
     """Reject an image that matches none of the requested platforms. Errors: NotFound."""
-    config = parse_image_config(staging.read(planned.config, MAX_CONFIG_BYTES))
-    actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
+    actual = parse_image_config(staging.read(planned.config, MAX_CONFIG_BYTES)).platform
     if requested and not any(matches_platform(actual, platform) for platform in requested):
         name = planned.references[0] if planned.references else planned.config
         raise NotFound(

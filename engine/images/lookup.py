@@ -52,7 +52,9 @@ def find_index(catalog: ImageCatalog, ref: str) -> IndexRecord | None:
 
 
 def _find_index_by_digest(catalog: ImageCatalog, digest: str) -> IndexRecord | None:
-    indexes = (i for i in catalog.indexes.all().values() if i.descriptor.digest == digest)
+    indexes = (
+        index for index in catalog.indexes.all().values() if index.descriptor.digest == digest
+    )
     return max(indexes, key=lambda index: len(index.entries), default=None)
 
 

@@ -1,4 +1,4 @@
-"""The owners of private images."""
+"""Track which image namespaces own each private image; an access scope sees only its own."""
 
 from __future__ import annotations
 

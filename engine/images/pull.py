@@ -139,11 +139,8 @@ def parse_pull_reference(reference: str, tag: str) -> Reference:
     base_reference = check_not_ambiguous(parse_normalized(reference.removesuffix(":")))
     if not tag:
         return base_reference
-    return (
-        base_reference.bare().with_digest(tag)
-        if is_digest(tag)
-        else base_reference.bare().with_tag(tag)
-    )
+    repository = base_reference.bare()
+    return repository.with_digest(tag) if is_digest(tag) else repository.with_tag(tag)
 
 
 async def _pull_all(
@@ -181,9 +178,8 @@ async def _pull_one(
     resolved = await _resolve_image(env, reference, fetched, request)
     manifest = resolved.manifest
     config = parse_image_config(resolved.config)
-    actual = OciPlatform(os=config.os, architecture=config.architecture, variant=config.variant)
-    if request.platform and not matches_platform(actual, request.parsed_platform):
-        raise PlatformMismatch(reference, request.parsed_platform, actual)
+    if request.platform and not matches_platform(config.platform, request.parsed_platform):
+        raise PlatformMismatch(reference, request.parsed_platform, config.platform)
     plans = plan_layers(
         manifest,
         config.rootfs.diff_ids,
@@ -253,12 +249,11 @@ async def _fetch_image(
                         env, names[0], index.attestations, request.auth, progress, holds
                     )
             # Lock the repository, so that concurrent pulls of other platforms lose no entries.
-            with env.store.named_lock(f"name {reference.name}") as lock:
-                async with lock:
-                    merged = (
-                        merge_index(env, index.descriptor, entries, names, holds) if index else None
-                    )
-                    return await _register_image(env, image, layers, merged, names, request, holds)
+            async with env.store.named_lock(f"name {reference.name}"):
+                merged = (
+                    merge_index(env, index.descriptor, entries, names, holds) if index else None
+                )
+                return await _register_image(env, image, layers, merged, names, request, holds)
     except BaseException as error:
         discard_blobs = isinstance(error, InvalidArgument | NoSpaceLeft)
         await release(env, blobs if discard_blobs else [], chains)

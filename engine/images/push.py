@@ -95,25 +95,12 @@ async def push(
     if base_reference.digest:
         raise InvalidArgument("cannot push a digest reference")
     await env.check_registry(base_reference.domain)
-    return await _push_all(env, base_reference, platform, auth, progress, manifest_hook)
-
-
-async def _push_all(
-    env: ImagesEnv,
-    base_reference: Reference,
-    platform: OciPlatform | None,
-    auth: AuthConfig | None,
-    progress: ProgressOutput,
-    manifest_hook: ManifestHook | None,
-) -> list[PushResult]:
     progress.report_message(f"The push refers to repository [{base_reference.name}]")
     names = find_repository_references(base_reference, env.store.by_reference())
     if not names:
         raise NoLocalImage(base_reference)
     results = []
-    for reference in (
-        [base_reference] if base_reference.tag else [name for name in names if name.tag]
-    ):
+    for reference in [base_reference] if base_reference.tag else [ref for ref in names if ref.tag]:
         if env.store.get_image_id(str(reference)) is None:
             raise NoSuchTag(reference)
         image = _select_image(env, reference, platform)

@@ -45,15 +45,14 @@ async def unpack_layer(
     Errors:  InvalidArgument if the blob is malformed or its diff id does not match.
     """
     chain = chain_id(parent, blob.diff_id)
-    with env.store.named_lock(chain) as lock:
-        async with lock:
-            existing = env.store.layer(chain)
-            if existing is None or not env.snapshotter.has_layer(chain):
-                layer = await env.snapshotter.unpack(
-                    parent, env.blobs.path(blob.digest), diff_id=blob.diff_id, progress=progress
-                )
-                env.store.record_layer(LayerRecord(layer.diff_id, layer.chain_id, layer.size))
-                return layer
+    async with env.store.named_lock(chain):
+        existing = env.store.layer(chain)
+        if existing is None or not env.snapshotter.has_layer(chain):
+            layer = await env.snapshotter.unpack(
+                parent, env.blobs.path(blob.digest), diff_id=blob.diff_id, progress=progress
+            )
+            env.store.record_layer(LayerRecord(layer.diff_id, layer.chain_id, layer.size))
+            return layer
     await verify_diff_id(env, blob.digest, blob.diff_id)
     return Layer(existing.diff_id, existing.chain_id, existing.size)
 

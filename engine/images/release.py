@@ -23,13 +23,12 @@ async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[st
     used_chains = env.store.chains_in_use()
     deleted = []
     for chain in dict.fromkeys(chain_ids):
-        with env.store.named_lock(chain) as lock:
-            async with lock:
-                if chain in used_chains or env.store.is_held(chain):
-                    continue
-                if await env.snapshotter.remove_layer(chain):
-                    env.store.forget_layer(chain)
-                    deleted.append(chain)
+        async with env.store.named_lock(chain):
+            if chain in used_chains or env.store.is_held(chain):
+                continue
+            if await env.snapshotter.remove_layer(chain):
+                env.store.forget_layer(chain)
+                deleted.append(chain)
     candidates = env.store.indexes.gc_candidates.copy()
     env.store.indexes.gc_candidates.clear()
     for digest in dict.fromkeys([*digests, *candidates]):
@@ -61,7 +60,9 @@ async def _forget_incomplete_indexes(env: ImagesEnv) -> None:
 async def _add_descriptors(env: ImagesEnv) -> None:
     """Backfill manifest descriptors in image records written by an older release."""
     if images := [image for image in env.store.all() if image.descriptor is None]:
-        described = await asyncio.to_thread(lambda: [with_descriptor(env, i) for i in images])
+        described = await asyncio.to_thread(
+            lambda: [with_descriptor(env, image) for image in images]
+        )
         with suppress(Internal):  # a full disk must not block startup; retried on the next start
             await env.store.upgrade_records(described)
 

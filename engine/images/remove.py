@@ -7,9 +7,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from engine.core.images.image_filters import (
-    ImageFilterFields,
     check_keys,
-    matches_labels,
+    parse_created_ns,
     parse_dangling_filter,
     parse_until_filter,
 )
@@ -27,12 +26,13 @@ from engine.images.select_platform import (
     resolve_index,
 )
 from skep.api.errors import Conflict, NotFound
+from skep.api.filters import passes_label_filters
 from skep.api.ids import short_id
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.images import ImageDeleteItem, ImagesPruneReport
 from skep.registry.core.manifest import OciPlatform
 
-_FILTERS = {"dangling", "until", "label", "label!"}
+_PRUNE_FILTERS = {"dangling", "until", "label", "label!"}
 
 
 async def remove(
@@ -221,7 +221,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
 
     Errors:  InvalidArgument for an unknown filter.
     """
-    check_keys(filters, _FILTERS)
+    check_keys(filters, _PRUNE_FILTERS)
     until_ns = parse_until_filter(filters, env.clock.now_ns())
     prune_all = parse_dangling_filter(filters) is False
     used_image_ids = _find_used_image_ids(env)
@@ -230,15 +230,14 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
     for image in _iter_top_level_images(env):
         names = [parse_normalized(reference) for reference in env.store.references(image.id)]
         is_dangling = not any(name.tag for name in names)
-        fields = ImageFilterFields(image.created, image.config.Labels or {})
         if (
             image.id in used_image_ids
             or env.store.is_held(image.id)
             or not (is_dangling or prune_all)
         ):
             continue
-        is_too_new = until_ns is not None and fields.created_ns >= until_ns
-        if is_too_new or not matches_labels(fields, filters):
+        is_too_new = until_ns is not None and parse_created_ns(image.created) >= until_ns
+        if is_too_new or not passes_label_filters(image.config.Labels or {}, filters):
             continue
         sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
         items = [ImageDeleteItem(Untagged=name.familiar) for name in names]

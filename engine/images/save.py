@@ -175,15 +175,11 @@ async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> A
                 yield _encode_file_member(name, files[name])
                 continue
             if name in stored_blobs:
-                size, chunks = (
-                    env.blobs.size(stored_blobs[name]),
-                    env.blobs.chunks(stored_blobs[name]),
-                )
+                size = env.blobs.size(stored_blobs[name])
+                chunks = env.blobs.chunks(stored_blobs[name])
             else:
-                size, chunks = (
-                    decompressed[to_decompress[name]].size,
-                    env.blobs.uncompressed_chunks(to_decompress[name]),
-                )
+                size = decompressed[to_decompress[name]].size
+                chunks = env.blobs.uncompressed_chunks(to_decompress[name])
             yield _tar_header(name, size)
             async for chunk in chunks:
                 yield chunk
@@ -229,11 +225,13 @@ def _build_metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
         files[layout_blob_path(entry.descriptor.digest)] = entry.document
         descriptors += _annotate_names(msgspec.to_builtins(entry.descriptor), entry.saved.names)
     index = {"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": descriptors}
-    files["index.json"] = _encode_json(index)
-    files["manifest.json"] = _encode_json([_build_docker_manifest_item(entry) for entry in entries])
+    files["index.json"] = msgspec.json.encode(index)
+    files["manifest.json"] = msgspec.json.encode(
+        [_build_docker_manifest_item(entry) for entry in entries]
+    )
     repositories = _build_repositories_file(entries)
     if repositories:
-        files["repositories"] = _encode_json(repositories)
+        files["repositories"] = msgspec.json.encode(repositories)
     return files
 
 
@@ -266,10 +264,6 @@ def _build_repositories_file(entries: Sequence[_ArchiveEntry]) -> dict[str, dict
             if entry.layers:
                 repositories.setdefault(name.familiar_name, {})[name.tag] = hex_of(entry.layers[-1])
     return repositories
-
-
-def _encode_json(value: object) -> bytes:
-    return msgspec.json.encode(value)
 
 
 def _encode_file_member(name: str, content: bytes) -> bytes:

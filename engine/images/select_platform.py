@@ -22,18 +22,12 @@ def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageReco
     Errors:  NoSuchImage; NotFound if no image matches any of the platforms.
     """
     image = env.store.resolve(ref)
-    if platforms and (match := _find_in_index(env, ref, platforms)):
+    index = env.store.find_index(ref) if platforms else None
+    entries = match_entries(index, platforms) if index else []
+    if entries and (match := env.store.find(entries[0].image)):
         return match
     check_platform(image, ref, *platforms)
     return image
-
-
-def _find_in_index(
-    env: ImagesEnv, ref: str, platforms: Sequence[OciPlatform]
-) -> ImageRecord | None:
-    index = env.store.find_index(ref)
-    entries = match_entries(index, platforms) if index else []
-    return env.store.find(entries[0].image) if entries else None
 
 
 def match_entries(index: IndexRecord, platforms: Sequence[OciPlatform]) -> list[IndexEntry]:

@@ -4,8 +4,17 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import (
+    AsyncIterator,
+    Callable,
+    Collection,
+    Hashable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager, contextmanager
 from typing import Any
 
 import msgspec
@@ -90,9 +99,7 @@ class ImageStore:
         stale = []
         for name, document in (await self._records.load("index")).items():
             index = decode_index_record(document)
-            if self.catalog.references.get(name) == index.image and self.catalog.images.keys() >= {
-                *index.images
-            }:
+            if self.get_image_id(name) == index.image and all(map(self.find, index.images)):
                 self.indexes.put(name, index)
             else:
                 stale.append(name)
@@ -149,8 +156,7 @@ class ImageStore:
         As in Docker, a full id takes precedence over a name, and a name over an id prefix.
         Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
         """
-        image_id = self.resolve_id(ref)
-        return self.catalog.images[image_id]
+        return self.catalog.images[self.resolve_id(ref)]
 
     def resolve_id(self, ref: str) -> str:
         """Return the id that `resolve` would find. Errors: as `resolve`."""
@@ -402,12 +408,12 @@ class ImageStore:
         """Return the keys of all held blobs, layers and images."""
         return set(self._held)
 
-    @contextmanager
-    def named_lock(self, key: str) -> Iterator[asyncio.Lock]:
-        """Yield the lock for a key, such as a chain id, so that a layer is unpacked only once."""
-        lock = self._named_locks.setdefault(key, asyncio.Lock())
+    @asynccontextmanager
+    async def named_lock(self, key: str) -> AsyncIterator[None]:
+        """Acquire the lock for a key, such as a chain id, so that a layer is unpacked only once."""
         with self.holding([f"lock {key}"]):
-            yield lock
+            async with self._named_locks.setdefault(key, asyncio.Lock()):
+                yield
         if not self.is_held(f"lock {key}"):
             self._named_locks.pop(key, None)
 

@@ -108,7 +108,7 @@ async def _rename_to_chain_ids(
             layer for layer in layer_ids if (entry := env.cache.get(layer)) and not entry.chain_id
         }
         for lock_id in dict.fromkeys((*new_chain_ids, *sorted(ids_to_rename))):
-            await locks.enter_async_context(locks.enter_context(images.store.named_lock(lock_id)))
+            await locks.enter_async_context(images.store.named_lock(lock_id))
         renamed_records = {
             layer_id: replace(record, diff_id=blob.diff_id, chain_id=chain_id)
             for layer_id, blob, chain_id in zip(layer_ids, blobs, new_chain_ids, strict=True)

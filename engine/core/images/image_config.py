@@ -16,6 +16,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.go_json import Normalizer, build_normalizer
 from skep.api.types.containers import ContainerConfig
 from skep.registry.core.digest import is_canonical
+from skep.registry.core.manifest import OciPlatform
 
 MAX_CONFIG_BYTES = 8 << 20
 
@@ -51,6 +52,11 @@ class ImageConfigFile(Struct, frozen=True, omit_defaults=True, kw_only=True):
     config: ContainerConfig = field(default_factory=ContainerConfig)
     rootfs: ConfigRootFS = field(default_factory=ConfigRootFS)
     history: list[History] = field(default_factory=list)
+
+    @property
+    def platform(self) -> OciPlatform:
+        """The platform that the image runs on."""
+        return OciPlatform(os=self.os, architecture=self.architecture, variant=self.variant)
 
 
 def parse_image_config(document: bytes) -> ImageConfigFile:

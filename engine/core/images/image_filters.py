@@ -8,29 +8,20 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-from msgspec import Struct
-
 from engine.core.timestamps import parse_timestamp, parse_until
 from skep.api.errors import InvalidArgument
-from skep.api.filters import Filters, passes_label_filters
+from skep.api.filters import Filters
 from skep.api.references import Reference
 
 LIST_FILTERS = frozenset({"dangling", "label", "label!", "before", "since", "reference", "until"})
 
 
-class ImageFilterFields(Struct, frozen=True):
-    """The attributes of an image that filters compare; `created` is RFC 3339 or ""."""
-
-    created: str
-    labels: Mapping[str, str]
-
-    @property
-    def created_ns(self) -> int:
-        """Nanoseconds since the epoch; 0 when unknown."""
-        try:
-            return parse_timestamp(self.created) if self.created else 0
-        except InvalidArgument:
-            return 0
+def parse_created_ns(created: str) -> int:
+    """Convert an image's RFC 3339 creation time to Unix nanoseconds; 0 if missing or invalid."""
+    try:
+        return parse_timestamp(created) if created else 0
+    except InvalidArgument:
+        return 0
 
 
 def check_keys(
@@ -45,11 +36,6 @@ def check_keys(
 def parse_dangling_filter(filters: Mapping[str, Collection[str]]) -> bool | None:
     """Return the value of the `dangling` filter, or None if absent. Errors: InvalidArgument."""
     return (filters if isinstance(filters, Filters) else Filters(filters)).flag("dangling")
-
-
-def matches_labels(fields: ImageFilterFields, filters: Mapping[str, Collection[str]]) -> bool:
-    """Return whether an image passes the filters `label` and `label!`."""
-    return passes_label_filters(fields.labels, filters)
 
 
 def parse_until_filter(filters: Mapping[str, Collection[str]], now_ns: int) -> int | None:

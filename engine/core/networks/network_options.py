@@ -178,7 +178,9 @@ def choose_interface_names(
         names.append(name)
     for index, prefix in enumerate(prefixes):
         if not names[index]:
-            names[index] = next(name for n in count() if (name := f"{prefix}{n}") not in used_names)
+            names[index] = next(
+                name for number in count() if (name := f"{prefix}{number}") not in used_names
+            )
             used_names.add(names[index])
     return names
 

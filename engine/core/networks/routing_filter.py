@@ -1,4 +1,4 @@
-"""The nftables tables that keep the host from routing between its own networks.
+"""The nftables tables that stop the host from routing between the LANs that it is attached to.
 
 Containers need IP forwarding, which is a global sysctl. If forwarding was off before we enabled it,
 one table per IP version drops forwarded traffic. Bridges and veths are exempt, because other

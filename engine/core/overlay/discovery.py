@@ -83,11 +83,6 @@ def _get_member_address(member: Member | None, version: int) -> str:
     return next((address for address in addresses if get_ip_version(address) == version), "")
 
 
-# Remove the targets on unreachable nodes from a service.
-#
-# All load balancing on a node reads services through this filter: virtual addresses, published
-# ports, the HTTP gateway and DNS.
-
 # The same rounding tolerance and total weight limit that the managers use for canary weights.
 _TOLERANCE: Final = 0.002
 _MAX_TOTAL_WEIGHT: Final = 5100
@@ -103,6 +98,7 @@ def filter_targets(
 ) -> OverlayService:
     """Return the service without the targets whose node address is in `unreachable`.
 
+    All load balancing on a node uses this filter: VIPs, published ports, the HTTP gateway and DNS.
     The service is returned unchanged if all targets are reachable. It also fails open if no target
     with a nonzero weight would remain, because the probes may be wrong. During a rollout, the
     stable and canary groups each keep their traffic share as long as they have a reachable target.

@@ -103,7 +103,7 @@ class MeshTable:
     """
 
     def __init__(self, table: str, *, is_host: bool) -> None:
-        self._table = table
+        self.table = table
         self._chains = _HOST_CHAINS if is_host else _SANDBOX_CHAINS
         self._slots: dict[Port, dict[int, Slots]] = {}
         self._max_slots = _MIN_CHAINS
@@ -118,18 +118,12 @@ class MeshTable:
 
     def update(self, published: TargetsByPort, removed: Iterable[Port] = ()) -> str:
         """Return the script that updates the `published` ports and deletes the `removed` ports."""
-        batch = NftBatch(self._table)
+        batch = NftBatch(self.table)
         for port in removed:
             if port in self._slots:
                 batch.delete("known", _format_key(port))
             for version, slots in self._slots.pop(port, {}).items():
-                write_slots(
-                    batch,
-                    _format_key(port),
-                    version,
-                    slots.set_targets({}),
-                    verdict_map=f"ports{version}",
-                )
+                _write_port_slots(batch, port, version, slots.set_targets({}))
         max_slots_before = self._max_slots
         for port, targets in published.items():
             if port not in self._slots:
@@ -140,9 +134,7 @@ class MeshTable:
                 by_version[get_ip_version(target)][target] = weight
             for version, slots in self._slots[port].items():
                 change = slots.set_targets(by_version[version])
-                write_slots(
-                    batch, _format_key(port), version, change, verdict_map=f"ports{version}"
-                )
+                _write_port_slots(batch, port, version, change)
                 while self._max_slots < change.size:
                     self._max_slots *= 2
         return batch.script() if max_slots_before == self._max_slots else self._replace_table()
@@ -150,16 +142,11 @@ class MeshTable:
     def delete_table(self) -> str:
         """Return the script that deletes the table, whether it exists or not."""
         self._slots = {}
-        return delete_table_script(self._table)
+        return delete_table_script(self.table)
 
     def targets(self, port: Port) -> set[str]:
         """Return the targets of a published port, of both families."""
         return {target for slots in self._slots.get(port, {}).values() for target in slots.targets}
-
-    @property
-    def table(self) -> str:
-        """The table's name."""
-        return self._table
 
     def _replace_table(self) -> str:
         """Return the script that replaces the table, with the current slots."""
@@ -170,7 +157,7 @@ class MeshTable:
             for version, proto in _FAMILIES.items()
             for size in sizes
         )
-        batch = NftBatch(self._table)
+        batch = NftBatch(self.table)
         for port, by_family in self._slots.items():
             batch.add("known", _format_key(port))
             for version, slots in by_family.items():
@@ -178,16 +165,18 @@ class MeshTable:
                 change = SlotChange(
                     size_before=0, size=len(targets_by_slot), written=targets_by_slot
                 )
-                write_slots(
-                    batch, _format_key(port), version, change, verdict_map=f"ports{version}"
-                )
+                _write_port_slots(batch, port, version, change)
         for set_name, element in list_subnet_elements(self.subnets):
             batch.add(set_name, element)
         protocols = sorted({protocol for protocol, _ in self.subnets})
         sets, rules = format_subnet_sets(*protocols), format_subnet_rules(*protocols)
         published = _PUBLISHED_CHAIN.format(subnet_rules=rules)
         content = f"{maps}{sets}{chains}{_COMMON_RULES}{published}{self._chains}"
-        return replace_table_script(self._table, content, batch.script())
+        return replace_table_script(self.table, content, batch.script())
+
+
+def _write_port_slots(batch: NftBatch, port: Port, version: int, change: SlotChange) -> None:
+    write_slots(batch, _format_key(port), version, change, verdict_map=f"ports{version}")
 
 
 def _format_key(port: Port) -> str:
@@ -218,10 +207,8 @@ def compute_interim_targets(
             continue  # The host does not forward any clients to the sandbox yet.
         _, number = port
         sandbox_hops = {f"{address} . {number}" for address in sandbox_addresses}
-        local_targets, remote_targets = (
-            _select_active_targets(desired) - sandbox_hops,
-            _select_active_targets(sandbox_targets[port]),
-        )
+        local_targets = _select_active_targets(desired) - sandbox_hops
+        remote_targets = _select_active_targets(sandbox_targets[port])
         if remote_targets and (
             remote_targets & remote_before or local_targets & host.targets(port)
         ):

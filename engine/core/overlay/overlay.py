@@ -218,17 +218,13 @@ class PeerTable:
 
     def _build_tables(self, neighbours: Iterable[Key], forwarding: Iterable[Key]) -> KernelTables:
         return KernelTables(
-            {
-                key: _last_value(self._neighbours[key])
-                for key in neighbours
-                if key in self._neighbours
-            },
-            {
-                key: _last_value(self._forwarding[key])
-                for key in forwarding
-                if key in self._forwarding
-            },
+            _latest_claims(self._neighbours, neighbours),
+            _latest_claims(self._forwarding, forwarding),
         )
+
+
+def _latest_claims(claims: Mapping[Key, Mapping[str, str]], keys: Iterable[Key]) -> Table:
+    return {key: _last_value(claims[key]) for key in keys if key in claims}
 
 
 def _changed_entries(present: Table, desired: Table) -> Table:

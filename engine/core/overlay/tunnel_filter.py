@@ -1,7 +1,7 @@
 """The nftables table that restricts which hosts may send VXLAN packets to this node.
 
 VXLAN has no authentication: any host that knows a VNI could inject frames into the network.
-So the table accepts tunnel packets only from nodes with endpoints on the network.
+The table therefore accepts tunnel packets only from nodes with endpoints on the network.
 
 Tunnel packets are exempt from connection tracking. Each inner connection has its own UDP source
 port, so tracking would add two entries per connection and could fill the host's table.

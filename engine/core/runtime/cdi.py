@@ -200,13 +200,12 @@ def _to_oci_device(node: DeviceNode) -> dict[str, Any]:
 
 
 def _to_cgroup_rule(node: DeviceNode) -> dict[str, Any]:
-    access = node.permissions or "rwm"
     return {
         "allow": True,
         "type": node.type,
         "major": node.major,
         "minor": node.minor,
-        "access": access,
+        "access": node.permissions or "rwm",
     }
 
 

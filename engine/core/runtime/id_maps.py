@@ -1,4 +1,4 @@
-"""Maps between user and group ids inside a user namespace and on the host.
+"""Translate user and group ids between a user namespace and the host.
 
 Worker processes import this module, so it avoids modules that are slow to import.
 Source:  user_namespaces(7).

@@ -104,16 +104,18 @@ def _parse_bind_mount(mount: Mount, target: str) -> MountRecord:
     propagation = (options.Propagation if options else "") or ""
     if propagation and propagation not in _PROPAGATION:
         raise _mount_error(mount, f"invalid propagation mode: {propagation}")
-    shallow = bool(options and options.ReadOnlyNonRecursive)
-    deep = bool(options and options.ReadOnlyForceRecursive)
-    _check_recursive_read_only(mount, shallow=shallow, deep=deep)
+    is_non_recursive = bool(options and options.ReadOnlyNonRecursive)
+    is_force_recursive = bool(options and options.ReadOnlyForceRecursive)
+    _check_recursive_read_only(
+        mount, is_non_recursive=is_non_recursive, is_force_recursive=is_force_recursive
+    )
     return MountRecord(
         kind="bind",
         destination=target,
         source=clean_target(source),
         read_only=bool(mount.ReadOnly),
-        shallow_read_only=shallow,
-        deep_read_only=deep,
+        shallow_read_only=is_non_recursive,
+        deep_read_only=is_force_recursive,
         propagation=propagation or "rprivate",
         default_propagation=not propagation,
         non_recursive=bool(options and options.NonRecursive),
@@ -167,15 +169,17 @@ def _parse_image_mount(mount: Mount, target: str) -> MountRecord:
     )
 
 
-def _check_recursive_read_only(mount: Mount, *, shallow: bool, deep: bool) -> None:
-    if not (shallow or deep):
+def _check_recursive_read_only(
+    mount: Mount, *, is_non_recursive: bool, is_force_recursive: bool
+) -> None:
+    if not (is_non_recursive or is_force_recursive):
         return
-    if shallow and deep:
+    if is_non_recursive and is_force_recursive:
         raise _mount_error(
             mount, "mount options conflict: ReadOnlyNonRecursive && ReadOnlyForceRecursive"
         )
     if not mount.ReadOnly:
-        name = "ReadOnlyNonRecursive" if shallow else "ReadOnlyForceRecursive"
+        name = "ReadOnlyNonRecursive" if is_non_recursive else "ReadOnlyForceRecursive"
         raise _mount_error(mount, f"{name} needs ReadOnly")
 
 

@@ -1,4 +1,4 @@
-"""Merge a container's mounts.
+"""Combine the mount options of a create request into the container's list of mounts.
 
 Mounts come from five sources: `Binds` (`-v src:dst:opts`), `Mounts` (`--mount`), `Tmpfs`, the
 `Volumes` of the image and the request, and `VolumesFrom`. Validation rules and error messages match

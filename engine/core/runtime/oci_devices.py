@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from engine.core.runtime.kernel_features import Device
 from skep.api.errors import InvalidArgument
 from skep.api.types.containers import DeviceMapping
@@ -44,15 +46,7 @@ def map_devices(mapping: DeviceMapping, devices: Sequence[Device]) -> list[Devic
     """Return the host devices of a `--device` mapping, with their paths in the container."""
     container_path = mapping.PathInContainer or mapping.PathOnHost
     return [
-        Device(
-            container_path + device.path.removeprefix(mapping.PathOnHost),
-            device.kind,
-            device.major,
-            device.minor,
-            device.mode,
-            device.uid,
-            device.gid,
-        )
+        replace(device, path=container_path + device.path.removeprefix(mapping.PathOnHost))
         for device in devices
     ]
 

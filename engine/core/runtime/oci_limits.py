@@ -281,16 +281,13 @@ def build_resources(
 
     `block_devices` maps each path in the block I/O limits to its device.
     """
-    return {
-        name: limits
-        for name, limits in (
-            ("memory", _build_memory(host_config, features)),
-            ("cpu", _build_cpu(host_config)),
-            ("pids", _build_pids(host_config)),
-            ("blockIO", _build_block_io(host_config, block_devices)),
-        )
-        if limits
+    resources = {
+        "memory": _build_memory(host_config, features),
+        "cpu": _build_cpu(host_config),
+        "pids": _build_pids(host_config),
+        "blockIO": _build_block_io(host_config, block_devices),
     }
+    return {name: limits for name, limits in resources.items() if limits}
 
 
 def _build_memory(host_config: HostConfig, features: KernelFeatures) -> dict[str, Any]:

@@ -44,11 +44,8 @@ def parse_security_options(
     """
     parsed = SecurityOptions(no_new_privileges=no_new_privileges)
     for option in options or []:
-        if option == "no-new-privileges":
-            parsed = replace(parsed, no_new_privileges=True)
-            continue
-        if option == "writable-cgroups":
-            parsed = replace(parsed, writable_cgroups=True)
+        if option in {"no-new-privileges", "writable-cgroups"}:
+            parsed = _apply_option(parsed, option, "true", option)
             continue
         if option in {"disable", "label=disable", "label:disable"}:
             parsed = replace(parsed, labels=(), is_label_disabled=True)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from msgspec import Struct
+from msgspec.structs import asdict
 
 from engine.core.runtime import capabilities, seccomp
 from engine.core.runtime.environment import build_env, check_cwd, merge_env
@@ -46,7 +47,8 @@ _UINT64_MASK = 0xFFFFFFFFFFFFFFFF  # converts a ulimit of -1 to RLIM_INFINITY
 class Namespaces(Struct, frozen=True, kw_only=True):
     """A container's namespaces: each is "" (new), "host", or a path to join (/proc/PID/ns/ipc).
 
-    The runtime never creates the user namespace, which must already own the network namespace.
+    The fields are named after the OCI namespace types. The runtime never creates the user
+    namespace, which must already own the network namespace.
     """
 
     network: str = ""
@@ -129,7 +131,7 @@ def build_spec(inputs: SpecInput) -> dict[str, Any]:
         "annotations": dict(host_config.Annotations or {}),
         "linux": _build_linux(inputs, options, bounding),
     }
-    if inputs.namespaces.uts != HOST and not inputs.namespaces.uts:
+    if not inputs.namespaces.uts:  # a new UTS namespace
         spec["hostname"] = inputs.hostname
     if inputs.mount_label:
         spec["linux"]["mountLabel"] = inputs.mount_label
@@ -313,16 +315,8 @@ def _build_seccomp(
 
 
 def _build_namespaces(namespaces: Namespaces) -> list[dict[str, str]]:
-    modes = {
-        "network": namespaces.network,
-        "pid": namespaces.pid,
-        "ipc": namespaces.ipc,
-        "uts": namespaces.uts,
-        "cgroup": namespaces.cgroup,
-        "user": namespaces.user,
-    }
     entries = [{"type": "mount"}]
-    for kind, mode in modes.items():
+    for kind, mode in asdict(namespaces).items():
         if mode != HOST:
             entries.append({"type": kind, "path": mode} if mode else {"type": kind})
     return entries

@@ -51,9 +51,10 @@ def exit_code_for_error(message: str) -> int:
 
 def format_create_error(message: str, runtime: str) -> str:
     """Return the message for clients when a container could not be created."""
+    prefix = f"{runtime} create failed: "
     return (
         "failed to create task for container: failed to create shim task: "
-        f"OCI runtime create failed: {_with_prefix(message, runtime, 'create')}: unknown"
+        f"OCI runtime create failed: {prefix}{message.removeprefix(prefix)}: unknown"
     )
 
 
@@ -61,8 +62,3 @@ def format_exec_error(message: str, runtime: str) -> str:
     """Return the message for clients when a process could not be executed in a container."""
     message = message.removeprefix("exec failed: ").removeprefix(f"{runtime} exec failed: ")
     return f"OCI runtime exec failed: exec failed: {message}: unknown"
-
-
-def _with_prefix(message: str, runtime: str, command: str) -> str:
-    prefix = f"{runtime} {command} failed: "
-    return message if message.startswith(prefix) else prefix + message

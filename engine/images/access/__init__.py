@@ -1,1 +1,1 @@
-"""Limit image operations to the scopes of a user or a task."""
+"""Limit image operations to the access scopes (groups of stacks) of a user or a task."""

@@ -1,4 +1,8 @@
-"""Image access control: the namespaces, names and registries that a user or task may use."""
+"""Image access control: the namespaces, names and registries that a user or task may use.
+
+A scope is a group of stacks in the access policy. Each scope has its own namespace of image names,
+which is hidden from other scopes.
+"""
 
 from __future__ import annotations
 
@@ -21,15 +25,15 @@ from skep.registry.access import check_registry
 class ImageAccess:
     """The image access restrictions of one request or task.
 
-    rights:       the user's permissions and entitlements; None for a task, which has no user.
-    scope_names:  the scopes in which the operation is allowed.
-    home:         the default namespace, for new images and names that match no scope.
+    rights:             the user's permissions and entitlements; None for a task, which has no user.
+    scope_names:        the scopes in which the operation is allowed.
+    default_namespace:  the namespace for new images, and for names that match no scope.
     """
 
     rights: Rights | None
     scopes: ScopeIndex
     scope_names: frozenset[str] | Unrestricted
-    home: str
+    default_namespace: str
 
     @property
     def stack(self) -> str:
@@ -40,12 +44,12 @@ class ImageAccess:
     @property
     def own_namespaces(self) -> frozenset[str]:
         """The default namespace and, unless access is cluster-wide, each scope's namespace."""
-        is_cluster_wide = self.scope_names is UNRESTRICTED
-        return frozenset({self.home, *(() if is_cluster_wide else self._scope_namespaces)})
+        scope_namespaces = () if self.scope_names is UNRESTRICTED else self._scope_namespaces
+        return frozenset({self.default_namespace, *scope_namespaces})
 
     def can_see(self, namespace: str) -> bool:
         """Return whether the images and names of a namespace are visible."""
-        if namespace == self.home:
+        if namespace == self.default_namespace:
             return True
         if self.scope_names is UNRESTRICTED:
             return is_single_scope(namespace)
@@ -59,9 +63,9 @@ class ImageAccess:
         )
 
     def choose_namespace(self, reference: Reference) -> str:
-        """Return the namespace of the scope that owns the repository, or else `home`."""
+        """Return the namespace of the scope that owns the repository, or else the default."""
         scope = self._find_scope(reference)
-        return self.home if scope is None else get_namespace([scope.Name])
+        return self.default_namespace if scope is None else get_namespace([scope.Name])
 
     def check_name(self, reference: Reference) -> None:
         """Check that the user may tag an image with this name. Errors: PermissionDenied."""
@@ -110,10 +114,12 @@ class ImageAccess:
             stack = self.scopes.find_reserving_stack(reference.familiar_name)
             if stack and self.has_stack(stack):
                 return self.scopes.by_stack[stack]
-        return next((s for s in self._list_scopes() if lists_repository(s, reference)), None)
+        scopes = self._list_scopes()
+        return next((scope for scope in scopes if lists_repository(scope, reference)), None)
 
     def _is_entitled(self, rights: Rights, entitlement: Entitlement) -> bool:
-        stacks = (
-            [""] if self.scope_names is UNRESTRICTED else [s.stacks[0] for s in self._list_scopes()]
+        if self.scope_names is UNRESTRICTED:
+            return rights.is_entitled(entitlement, "")
+        return any(
+            rights.is_entitled(entitlement, scope.stacks[0]) for scope in self._list_scopes()
         )
-        return any(rights.is_entitled(entitlement, stack) for stack in stacks)

@@ -1,4 +1,4 @@
-"""A view of the image store that hides the images and names of other scopes."""
+"""A view of the image store that hides the images and names of other access scopes."""
 
 from __future__ import annotations
 
@@ -27,24 +27,24 @@ class ScopedImageStore(ImageStore):
     """An image store that overlays the namespaces of an `ImageAccess` on the shared images.
 
     Writes change only those namespaces. Layers, blobs and GC holds are shared with the base store.
-    `is_used` returns whether another user's container uses an image. If `shows_shared` is false,
-    the view contains only the images and names that the user may remove.
+    `is_used_by_others` returns whether another user's container uses an image. If `include_shared`
+    is false, the view contains only the images and names that the user may remove.
     """
 
     def __init__(
         self,
         store: ImageStore,
         access: ImageAccess,
-        is_used: Callable[[str], bool],
+        is_used_by_others: Callable[[str], bool],
         *,
-        shows_shared: bool = True,
+        include_shared: bool = True,
     ) -> None:
         vars(self).update(vars(store))
         self.view_cache = {}
         self._store = store
         self._access = access
-        self._is_used_by_others = is_used
-        self._shows_shared = shows_shared
+        self._is_used_by_others = is_used_by_others
+        self._include_shared = include_shared
 
     @property
     def unfiltered(self) -> ImageStore:
@@ -93,15 +93,17 @@ class ScopedImageStore(ImageStore):
         owners: Collection[str] | None = None,
     ) -> None:
         """Write an image and its names into the user's namespaces, ignoring `owners`."""
-        home = self._access.home
+        default_namespace = self._access.default_namespace
         # A pull or push used the user's own credentials, so its names go in the default namespace.
         is_pull_or_push = any("@" in name for name in references)
         namespaces = {
-            name: home if is_pull_or_push else self._access.choose_namespace(parse_normalized(name))
+            name: default_namespace
+            if is_pull_or_push
+            else self._access.choose_namespace(parse_normalized(name))
             for name in references
         }
         names = [add_namespace(namespace, name) for name, namespace in namespaces.items()]
-        owners = {*namespaces.values()} or {home}
+        owners = {*namespaces.values()} or {default_namespace}
         if (existing := self._store.find(image.id)) is not None:
             # Other users may share the image, so keep its existing manifest, blobs and tag time.
             self.indexes.gc_candidates.update({*image.blobs} - {*existing.blobs})
@@ -113,7 +115,9 @@ class ScopedImageStore(ImageStore):
         await self._store.put(image, layers, names, index, owners)
         # Remove the same name from the default namespace, where it would shadow the new one.
         if shadowing_names := [
-            add_namespace(home, name) for name in references if namespaces[name] != home
+            add_namespace(default_namespace, name)
+            for name in references
+            if namespaces[name] != default_namespace
         ]:
             await self._store.untag(shadowing_names)
 
@@ -166,7 +170,12 @@ class ScopedImageStore(ImageStore):
 
     def _get_projection(self) -> _Projection:
         cache = self._store.view_cache
-        key = "scope", self._access.home, self._access.scope_names, self._shows_shared
+        key = (
+            "scope",
+            self._access.default_namespace,
+            self._access.scope_names,
+            self._include_shared,
+        )
         if key not in cache:
             cache[key] = self._build_projection()
         projection: _Projection = cache[key]
@@ -195,14 +204,16 @@ class ScopedImageStore(ImageStore):
         candidates = []
         for stored_name, image_id in self._store.by_reference().items():
             namespace, name = split_namespace(stored_name)
-            is_name_visible = self._access.can_see(namespace) if namespace else self._shows_shared
+            is_name_visible = self._access.can_see(namespace) if namespace else self._include_shared
             if is_name_visible and self._is_visible(image_id):
-                candidates.append((namespace == self._access.home, namespace, name, stored_name))
+                candidates.append(
+                    (namespace == self._access.default_namespace, namespace, name, stored_name)
+                )
         return {name: stored_name for _, _, name, stored_name in sorted(candidates)}
 
     def _includes_image(self, image_id: str) -> bool:
         """Return whether the view includes an image even if it has no visible name."""
-        is_listed = self._shows_shared or self._store.owners.is_private(image_id)
+        is_listed = self._include_shared or self._store.owners.is_private(image_id)
         return is_listed and self._is_visible(image_id)
 
     def _is_visible(self, image_id: str) -> bool:

@@ -1,4 +1,4 @@
-"""Derive the environment in which image operations run for a user, a container or a task."""
+"""Build an `ImagesEnv` that is restricted to the access scopes of a user, a container or a task."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def restrict_images(
 ) -> ImagesEnv:
     """Return an environment limited to the scopes that allow the user `verb` on `kind`."""
     return restrict_to_scopes(
-        env, rights, list_scopes(rights, verb, kind), shows_shared=verb != "delete"
+        env, rights, list_scopes(rights, verb, kind), include_shared=verb != "delete"
     )
 
 
@@ -44,7 +44,7 @@ def restrict_to_scopes(
     rights: Rights,
     scope_names: frozenset[str] | Unrestricted,
     *,
-    shows_shared: bool = True,
+    include_shared: bool = True,
 ) -> ImagesEnv:
     """Return an environment that limits a user's operation to the given scopes."""
     # The default namespace must not depend on the verb, or users could not list images they pulled.
@@ -52,13 +52,18 @@ def restrict_to_scopes(
     covers_create_scopes = scope_names is UNRESTRICTED or (
         create_scopes is not UNRESTRICTED and create_scopes <= scope_names
     )
-    home = get_default_namespace(
+    default_namespace = get_default_namespace(
         create_scopes if covers_create_scopes and create_scopes != frozenset() else scope_names
     )
-    access = ImageAccess(rights=rights, scopes=rights.scopes, scope_names=scope_names, home=home)
+    access = ImageAccess(
+        rights=rights,
+        scopes=rights.scopes,
+        scope_names=scope_names,
+        default_namespace=default_namespace,
+    )
     if scope_names is UNRESTRICTED and rights.is_entitled(Entitlement.ALL_IMAGES, ""):
         return replace(env, access=access)
-    return _restrict_env(env, access, shows_shared=shows_shared)
+    return _restrict_env(env, access, include_shared=include_shared)
 
 
 def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesEnv:
@@ -76,9 +81,12 @@ def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEn
     """Return the environment for a stack's tasks. Unscoped stacks use the cluster namespace."""
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
-    home = get_default_namespace(scope_names or UNRESTRICTED)
+    default_namespace = get_default_namespace(scope_names or UNRESTRICTED)
     return _restrict_env(
-        env, ImageAccess(rights=None, scopes=scopes, scope_names=scope_names, home=home)
+        env,
+        ImageAccess(
+            rights=None, scopes=scopes, scope_names=scope_names, default_namespace=default_namespace
+        ),
     )
 
 
@@ -94,15 +102,15 @@ def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
         ) from None
 
 
-def _restrict_env(env: ImagesEnv, access: ImageAccess, *, shows_shared: bool = True) -> ImagesEnv:
+def _restrict_env(env: ImagesEnv, access: ImageAccess, *, include_shared: bool = True) -> ImagesEnv:
     def list_image_refs() -> list[ContainerImageRef]:
         return [ref for ref in env.container_image_refs() if access.has_stack(ref.stack)]
 
-    def is_used(image_id: str) -> bool:
+    def is_used_by_others(image_id: str) -> bool:
         return any(
             ref.image_id == image_id and not access.has_stack(ref.stack)
             for ref in env.container_image_refs()
         )
 
-    store = ScopedImageStore(env.store, access, is_used, shows_shared=shows_shared)
+    store = ScopedImageStore(env.store, access, is_used_by_others, include_shared=include_shared)
     return replace(env, store=store, access=access, container_image_refs=list_image_refs)

@@ -8,13 +8,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.core.images.image_filters import (
-    ImageFilterFields,
-    matches_labels,
     matches_reference,
+    parse_created_ns,
     parse_until_filter,
 )
 from engine.core.timestamps import parse_until
 from skep.api.errors import InvalidArgument
+from skep.api.filters import passes_label_filters
 from skep.api.references import parse_normalized
 
 
@@ -35,11 +35,10 @@ def test_any_pattern_matches_or_is_rejected(pattern: str) -> None:
 
 
 def test_label_and_until_filters_select_images() -> None:
-    facts = ImageFilterFields("2026-01-01T00:00:00Z", {"k": "v"})
-    created = facts.created_ns
+    labels, created = {"k": "v"}, parse_created_ns("2026-01-01T00:00:00Z")
 
-    assert matches_labels(facts, {"label": ["k"], "label!": ["k=w"]})
-    assert not matches_labels(facts, {"label": ["k=w"]})
+    assert passes_label_filters(labels, {"label": ["k"], "label!": ["k=w"]})
+    assert not passes_label_filters(labels, {"label": ["k=w"]})
     assert created == parse_until_filter({"until": ["1h"]}, created + 3600 * 10**9)
     assert parse_until_filter({}, created) is None
     assert parse_until("1h30m", 5400 * 10**9) == 0
