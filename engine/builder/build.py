@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import ExitStack
 
 from engine.builder.attestations.capture import capture_provenance, warn_unsupported_options
 from engine.builder.cache.prune import collect_garbage
@@ -47,13 +48,17 @@ async def build(
         env.access.check_options(request.options)
     now_ns = env.clock.now_ns
     started_ns, sources = now_ns(), SourceFetcher(env, client, journal)
-    try:
-        client = await with_remote_context(request, client, sources)
-        definition = await read_definition(request, client, journal, now_ns)
-        images = await _build(env, request, client, journal, definition, sources, started_ns)
-    finally:
-        sources.close()
-        env.live.spawn(collect_garbage(env), f"build:{request.ref}")
+    with ExitStack() as on_error:
+        try:
+            client = await with_remote_context(request, client, sources)
+            definition = await read_definition(request, client, journal, now_ns)
+            images = await _build(
+                env, request, client, journal, definition, sources, started_ns, on_error
+            )
+        finally:
+            sources.close()
+            env.live.spawn(collect_garbage(env), f"build:{request.ref}")
+        on_error.pop_all()
     platform_count = len(request.options.platforms) or 1
     cache_to = tuple(entry for entry in request.cache_to if entry.kind != INLINE)
     return BuildResult(
@@ -74,6 +79,7 @@ async def _build(
     definition: BuildDefinition,
     sources: SourceFetcher,
     started_ns: int,
+    on_error: ExitStack,
 ) -> tuple[BuiltImage, ...]:
     """Return an image for each platform, followed by the stages that the build exports."""
     dockerfile, now_ns = definition.dockerfile, env.clock.now_ns
@@ -118,7 +124,10 @@ async def _build(
                 )
                 for target in (*plan.targets, *plan.stages)
             )
+            # Protect the images before the job releases its layers. The clean-up that follows can
+            # still fail or be cancelled, and the caller then gets no result to release.
             _protect_from_pruning(env, built_images)
+            on_error.callback(_release_images, env, built_images)
             return built_images
     except DockerfileError as error:
         error.filename = error.filename or dockerfile.filename
@@ -145,7 +154,11 @@ def _wants_inline_cache(request: BuildRequest) -> bool:
 
 def release_result(env: BuildEnv, result: BuildResult) -> None:
     """Release a build's layers, so that they can be pruned. Exported images are not affected."""
-    for image in (*result.images, *result.stages):
+    _release_images(env, (*result.images, *result.stages))
+
+
+def _release_images(env: BuildEnv, images: Iterable[BuiltImage]) -> None:
+    for image in images:
         env.cache.release((*image.layers, *image.sbom_layers))
         for base in image.bases:
             release_base_image(env, base)
