@@ -1,4 +1,4 @@
-"""Host properties, read once from the kernel and from the binaries that the engine runs."""
+"""Read the host's properties for `docker info`: its kernel, resources and runtime versions."""
 
 from __future__ import annotations
 

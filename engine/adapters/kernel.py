@@ -13,6 +13,8 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
+from msgspec import structs
+
 from engine.adapters.runtime.cdi_files import read_specs
 from engine.core.runtime.capabilities import ALL
 from engine.core.runtime.cdi import CdiSpec
@@ -187,7 +189,9 @@ def _find_devices(path: str) -> list[Device]:
         reason = (error.strerror or "").lower()
         raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": {reason}') from error
     if stat.S_ISDIR(info.st_mode) and (devices := _walk_devices(resolved)):
-        return [_with_path(device, path + device.path.removeprefix(resolved)) for device in devices]
+        return [
+            structs.replace(node, path=path + node.path.removeprefix(resolved)) for node in devices
+        ]
     node = _to_device(path, info)
     if node is None:
         raise InvalidArgument(f'{_DEVICE_ERROR} "{path}": not a device node')
@@ -235,12 +239,6 @@ def _to_device(path: str, info: os.stat_result) -> Device | None:
     return Device(path, kind, *numbers, mode, info.st_uid, info.st_gid)
 
 
-def _with_path(device: Device, path: str) -> Device:
-    return Device(
-        path, device.kind, device.major, device.minor, device.mode, device.uid, device.gid
-    )
-
-
 def _read_propagation(path: str) -> tuple[str, str]:
     path = os.path.realpath(path)
     mount_point, mode = "/", "private"
@@ -251,16 +249,9 @@ def _read_propagation(path: str) -> tuple[str, str]:
         contains_path = candidate in {"/", path} or path.startswith(candidate + "/")
         if contains_path and len(candidate) >= len(mount_point):
             mount_point = candidate
-            optional_fields = fields[6 : fields.index("-")]
-            mode = next(
-                (
-                    kind
-                    for kind in ("shared", "master")
-                    if any(field.startswith(kind) for field in optional_fields)
-                ),
-                "private",
-            )
-    return mount_point, "slave" if mode == "master" else mode
+            tags = {field.partition(":")[0] for field in fields[6 : fields.index("-")]}
+            mode = "shared" if "shared" in tags else "slave" if "master" in tags else "private"
+    return mount_point, mode
 
 
 def _restrict_features(features: KernelFeatures) -> KernelFeatures:

@@ -1,6 +1,6 @@
 """Copy a directory tree on the same machine, without following symlinks.
 
-Neither side is trusted: the source is an image's content, and the target is a volume that a running
+Neither tree is trusted: the source is an image's content, and the target is a volume that a running
 container can modify concurrently. So every system call takes a directory descriptor and a single
 path component.
 """
@@ -112,8 +112,6 @@ def _copy_non_directory(source: int, target: int, name: str, info: os.stat_resul
         case stat.S_IFCHR | stat.S_IFBLK | stat.S_IFIFO:
             os.mknod(name, kind | 0o600, info.st_rdev, dir_fd=target)
             _copy_metadata_by_name(name, info, target)
-        case _:
-            pass
 
 
 def _copy_file(source: int, target: int, name: str) -> None:
@@ -203,12 +201,7 @@ def _copy_metadata_by_name(name: str, info: os.stat_result, directory: int) -> N
             entry = _open(stack, name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, directory)
             # chmod(2) on the link in /proc/self/fd changes the open file, even after a rename.
             os.chmod(f"/proc/self/fd/{entry}", stat.S_IMODE(info.st_mode))
-    os.utime(
-        name,
-        ns=(info.st_atime_ns, info.st_mtime_ns),
-        dir_fd=directory,
-        follow_symlinks=False,
-    )
+    os.utime(name, ns=(info.st_atime_ns, info.st_mtime_ns), dir_fd=directory, follow_symlinks=False)
 
 
 def _open(stack: contextlib.ExitStack, name: str, flags: int, directory: int, mode: int = 0) -> int:

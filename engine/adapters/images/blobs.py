@@ -13,7 +13,7 @@ import errno
 import hashlib
 import os
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from io import FileIO
 from pathlib import Path
 
@@ -57,25 +57,18 @@ class FileBlobStore:
 
     def size(self, digest: str) -> int:
         """Return a blob's size. Errors: NotFound."""
-        try:
+        with _translate_not_found(digest):
             return self.path(digest).stat().st_size
-        except FileNotFoundError as error:
-            raise NotFound(f"blob {digest} not found") from error
 
     def read(self, digest: str) -> bytes:
         """Return a small blob. Errors: NotFound."""
-        try:
+        with _translate_not_found(digest):
             return self.path(digest).read_bytes()
-        except FileNotFoundError as error:
-            raise NotFound(f"blob {digest} not found") from error
 
     def head(self, digest: str, count: int) -> bytes:
         """Return a blob's first bytes. Errors: NotFound."""
-        try:
-            with self.path(digest).open("rb", 0) as file:
-                return file.read(count)
-        except FileNotFoundError as error:
-            raise NotFound(f"blob {digest} not found") from error
+        with _translate_not_found(digest), self.path(digest).open("rb", 0) as file:
+            return file.read(count)
 
     def tail(self, digest: str, count: int) -> bytes:
         """Return a blob's last bytes. Errors: NotFound."""
@@ -100,10 +93,8 @@ class FileBlobStore:
                 raise Internal(f"blob {digest} is damaged: {error}") from error
 
     async def _open(self, digest: str) -> FileIO:
-        try:
+        with _translate_not_found(digest):
             return await asyncio.to_thread(FileIO, self.path(digest))
-        except FileNotFoundError as error:
-            raise NotFound(f"blob {digest} not found") from error
 
     def compressed(self, digest: str, progress: Callable[[int], None]) -> gzip_stream.GzipStream:
         """Return a gzip stream of a blob."""
@@ -113,10 +104,9 @@ class FileBlobStore:
         self, chunks: AsyncIterator[bytes], digest: str | None = None, size: int | None = None
     ) -> tuple[str, int]:
         """Store a stream; return (digest, size)."""
-        temporary = self._incoming / secrets.token_hex(8)
         hasher = hashlib.new(algorithm_of(digest))
         actual_size = 0
-        try:
+        with _discard_after(self._new_incoming_path()) as temporary:
             with await asyncio.to_thread(temporary.open, "xb", 0) as file:
                 async for data in _coalesce(chunks):
                     actual_size += len(data)
@@ -126,10 +116,6 @@ class FileBlobStore:
             actual_digest = f"{algorithm_of(digest)}:{hasher.hexdigest()}"
             _verify(actual_digest, actual_size, digest, size)
             await finish_in_thread(temporary.rename, self.path(actual_digest))
-        except OSError as error:
-            raise storage_error(error) from error
-        finally:
-            temporary.unlink(missing_ok=True)
         return actual_digest, actual_size
 
     async def ingest_from_writer(self, write: Callable[[int], Awaitable[None]]) -> tuple[str, int]:
@@ -137,33 +123,24 @@ class FileBlobStore:
 
         Returns the blob's digest and size.
         """
-        temporary = self._incoming / secrets.token_hex(8)
-        try:
+        with _discard_after(self._new_incoming_path()) as temporary:
             with await asyncio.to_thread(temporary.open, "xb+", 0) as file:
                 actual_digest, actual_size = await _hash_while_writing(
                     file.fileno(), write(file.fileno())
                 )
             await finish_in_thread(temporary.rename, self.path(actual_digest))
-        except OSError as error:
-            raise storage_error(error) from error
-        finally:
-            temporary.unlink(missing_ok=True)
         return actual_digest, actual_size
 
     async def ingest_uncompressed(self, chunks: AsyncIterator[bytes]) -> tuple[str, int]:
         """Decompress a stream if necessary and store it; return (digest, size)."""
-        temporary = self._incoming / secrets.token_hex(8)
-        try:
-            actual_digest, actual_size = await read_in_thread(
-                chunks, lambda read: _write_decompressed(temporary, read)
-            )
+        with _discard_after(self._new_incoming_path()) as temporary:
+            try:
+                actual_digest, actual_size = await read_in_thread(
+                    chunks, lambda read: _write_decompressed(temporary, read)
+                )
+            except TarError as error:
+                raise InvalidArgument(f"invalid archive: {error}") from error
             await finish_in_thread(temporary.rename, self.path(actual_digest))
-        except TarError as error:
-            raise InvalidArgument(f"invalid archive: {error}") from error
-        except OSError as error:
-            raise storage_error(error) from error
-        finally:
-            temporary.unlink(missing_ok=True)
         return actual_digest, actual_size
 
     async def delete(self, digest: str) -> None:
@@ -172,7 +149,7 @@ class FileBlobStore:
         The blob is renamed before the first await, so that no other task can start using it after
         the caller has checked that it is unused. The file is then unlinked in a thread.
         """
-        trash_path = self._incoming / secrets.token_hex(8)
+        trash_path = self._new_incoming_path()
         with contextlib.suppress(FileNotFoundError):
             self.path(digest).rename(trash_path)
         await finish_in_thread(_unlink, [trash_path, self.partial(digest)[0]])
@@ -189,22 +166,17 @@ class FileBlobStore:
     async def commit_partial(self, digest: str, size: int | None = None, source: str = "") -> int:
         """Turn a complete partial download into the blob; return its size."""
         path, _ = self.partial(digest, source)
-        try:
+        with _discard_after(path):
             actual_digest, actual_size = await asyncio.to_thread(
                 _hash_file, path, algorithm_of(digest)
             )
             _verify(actual_digest, actual_size, digest, size)
             await finish_in_thread(path.rename, self.path(digest))
-        except OSError as error:
-            raise storage_error(error) from error
-        finally:
-            path.unlink(missing_ok=True)
         return actual_size
 
     async def stage(self, chunks: AsyncIterator[bytes]) -> DiskStagedArchive:
         """Unpack an image archive; see `archive_staging`."""
-        directory = self._incoming / secrets.token_hex(8)
-        return await stage_archive(chunks, directory, self._blobs)
+        return await stage_archive(chunks, self._new_incoming_path(), self._blobs)
 
     def digests(self) -> set[str]:
         """Return the digests of all complete blobs."""
@@ -218,6 +190,9 @@ class FileBlobStore:
     async def sweep(self, keep: set[str]) -> None:
         """Delete partial files, truncated blobs and every blob not in `keep`. Called at startup."""
         await finish_in_thread(self._sweep, keep)
+
+    def _new_incoming_path(self) -> Path:
+        return self._incoming / secrets.token_hex(8)
 
     def _sweep(self, keep: set[str]) -> None:
         _unlink(
@@ -236,6 +211,25 @@ class FileBlobStore:
         """Return whether a power loss emptied a blob; a load or pull then replaces it."""
         empty_hex = hashlib.new(algorithm_of(digest)).hexdigest()
         return self.size(digest) == 0 and hex_of(digest) != empty_hex
+
+
+@contextlib.contextmanager
+def _translate_not_found(digest: str) -> Iterator[None]:
+    try:
+        yield
+    except FileNotFoundError as error:
+        raise NotFound(f"blob {digest} not found") from error
+
+
+@contextlib.contextmanager
+def _discard_after(temporary: Path) -> Iterator[Path]:
+    """Delete a temporary file after the block, unless it was renamed; translate disk errors."""
+    try:
+        yield temporary
+    except OSError as error:
+        raise storage_error(error) from error
+    finally:
+        temporary.unlink(missing_ok=True)
 
 
 def storage_error(error: OSError) -> Internal:

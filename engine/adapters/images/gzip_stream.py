@@ -96,9 +96,8 @@ def _deflate(block: bytes, window: bytes, *, is_last: bool) -> tuple[bytes, int]
     else:
         compressor = zlib_ng.compressobj(level, zlib_ng.DEFLATED, -zlib_ng.MAX_WBITS)
     deflated = compressor.compress(block)
-    return deflated + compressor.flush(zlib_ng.Z_FINISH if is_last else zlib_ng.Z_SYNC_FLUSH), len(
-        block
-    )
+    deflated += compressor.flush(zlib_ng.Z_FINISH if is_last else zlib_ng.Z_SYNC_FLUSH)
+    return deflated, len(block)
 
 
 def _is_compressible(block: bytes) -> bool:

@@ -165,7 +165,8 @@ class OverlaySnapshotter:
         """
         links = [self._get_link(chain) for chain in chain_ids]
         self._view_links[container_id] = links
-        await self._run(self._write_views, container_id, links)
+        views_file = self._roots / container_id / "views"
+        await self._run(replace_file, views_file, "\n".join(links).encode())
 
     async def mount_view(
         self, chain_ids: Sequence[str], target: Path, mount_label: str = ""
@@ -224,7 +225,7 @@ class OverlaySnapshotter:
     async def sweep(self, keep: set[str]) -> None:
         """Delete staging directories, and every layer that is not in `keep` or in use."""
         await self._run(self._sweep_staging)
-        await self._run(self._add_docker_paths, self.container_ids())
+        await self._run(self._add_overlay2_paths, self.container_ids())
         for chain in self.layers() - keep:
             await self.remove_layer(chain)
 
@@ -373,9 +374,6 @@ class OverlaySnapshotter:
             raise NotFound(f"layer {chain_id} does not exist")
         return self._link_by_chain[chain_id]
 
-    def _write_views(self, container_id: str, links: Sequence[str]) -> None:
-        replace_file(self._roots / container_id / "views", "\n".join(links).encode())
-
     def _mount_view(self, links: Sequence[str], target: Path, mount_label: str = "") -> None:
         # Without an upper directory, overlayfs requires at least two lower directories.
         lower = ":".join([*(f"l/{link}" for link in links), self._ensure_empty_layer()])
@@ -405,7 +403,7 @@ class OverlaySnapshotter:
             if not link.exists():
                 link.unlink()
 
-    def _add_docker_paths(self, container_ids: set[str]) -> None:
+    def _add_overlay2_paths(self, container_ids: set[str]) -> None:
         try:
             rootfs_directory.create_overlay2_symlinks(self._roots)
             for container_id in container_ids:

@@ -1,4 +1,4 @@
-"""Run the worker that unpacks a layer, and translate its messages."""
+"""Unpack image layers in worker processes, and relay their progress and errors."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class UnpackPool:
         Errors:  InvalidArgument, Unsupported, Internal.
         """
         loop = asyncio.get_running_loop()
-        report = progress and partial(_report_in_loop, loop, progress)
+        report = progress and partial(loop.call_soon_threadsafe, progress)
         arguments = [str(target), "1" if over_lower else "0", self._id_maps, self._zstd_path]
         async with asyncio.timeout(_TIMEOUT_S):
             return await run_with_processes(
@@ -97,12 +97,6 @@ def _unpack(
             if result is None:
                 raise _parse_error(parse_worker_error(process.stderr.read()))
     return UnpackResult(f"sha256:{blob.name if is_diff_id_known else result.diff_id}", result.size)
-
-
-def _report_in_loop(
-    loop: asyncio.AbstractEventLoop, progress: Callable[[int], None], count: int
-) -> None:
-    loop.call_soon_threadsafe(progress, count)
 
 
 def _parse_error(error: str) -> SkepError:

@@ -29,7 +29,7 @@ _READ_BYTES = 1 << 16
 class Inotify:
     """Passes each batch of events to a callback, as pairs of watch descriptor and mask.
 
-    The instance is created lazily, with the first watch, since each user is limited to 128.
+    The instance is created lazily, with the first watch, since Linux allows only 128 per user.
     """
 
     def __init__(self, on_events: Callable[[list[tuple[int, int]]], None]) -> None:

@@ -12,6 +12,7 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -33,12 +34,12 @@ class DiskLogFiles:
     def __init__(self, rename_lock: threading.Lock | None = None) -> None:
         self._rename_lock = rename_lock or threading.Lock()
         self._executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="logs")
-        self._watch = LogDirectoryWatcher()
+        self._watcher = LogDirectoryWatcher()
 
     async def open(self, path: Path, *, follow: bool) -> LogCursor:
         """Open a log at its oldest record; see `LogFiles.open`."""
-        watch = self._watch if follow else None
-        cursor = DiskLogCursor(path, self._executor, watch, self._rename_lock)
+        watcher = self._watcher if follow else None
+        cursor = DiskLogCursor(path, self._executor, watcher, self._rename_lock)
         try:
             await cursor.open()
         except BaseException:
@@ -48,7 +49,7 @@ class DiskLogFiles:
 
     def close(self) -> None:
         """Close the inotify watch and stop the threads."""
-        self._watch.close()
+        self._watcher.close()
         self._executor.shutdown(wait=False, cancel_futures=True)
 
 
@@ -59,13 +60,13 @@ class DiskLogCursor:
         self,
         path: Path,
         executor: ThreadPoolExecutor,
-        watch: LogDirectoryWatcher | None,
+        watcher: LogDirectoryWatcher | None,
         rename_lock: threading.Lock,
     ) -> None:
         self._path = path
         self._rename_lock = rename_lock
         self._executor = executor
-        self._watch = watch
+        self._watcher = watcher
         self._is_watched = False
         self._wakeup = asyncio.Event()
         self._segments: list[Segment] = []
@@ -74,8 +75,8 @@ class DiskLogCursor:
 
     async def open(self) -> None:
         """Start watching before opening the files, so that no write is missed."""
-        if self._watch is not None:
-            self._is_watched = self._watch.add(self._path.parent, self.wake)
+        if self._watcher is not None:
+            self._is_watched = self._watcher.add(self._path.parent, self.wake)
         await self._run(self._open_files)
 
     async def seek_tail(self, lines: int) -> None:
@@ -112,8 +113,8 @@ class DiskLogCursor:
 
     def close(self) -> None:
         """Close the files as soon as any read in progress has finished."""
-        if self._watch is not None:
-            self._watch.remove(self._path.parent, self.wake)
+        if self._watcher is not None:
+            self._watcher.remove(self._path.parent, self.wake)
         if self._pending_call is not None and not self._pending_call.done():
             self._pending_call.add_done_callback(lambda _: self._close_files())
         else:
@@ -138,7 +139,7 @@ class DiskLogCursor:
             segment = self._segments[index]
             segment.read_first_bytes(self._path.parent)
             size = os.fstat(segment.fd).st_size
-            read_at = _create_reader(segment.fd)
+            read_at = partial(_read_at, segment.fd)
             self._offset, count = find_tail_offset(read_at, size, lines, is_continued=is_continued)
             lines -= count
             is_continued = is_continued or size > 0
@@ -203,5 +204,5 @@ def _is_same_file(segment: Segment, path: Path) -> bool:
     return (info.st_dev, info.st_ino) == (segment.device, segment.inode)
 
 
-def _create_reader(fd: int) -> Callable[[int, int], bytes]:
-    return lambda offset, length: os.pread(fd, length, offset)
+def _read_at(fd: int, offset: int, length: int) -> bytes:
+    return os.pread(fd, length, offset)

@@ -93,7 +93,7 @@ class DiskLogRotator:
         self._delete_oldest(path, max_files - 1 if path.exists() else max_files)
 
     def _delete_oldest(self, path: Path, keep: int) -> list[Path]:
-        """Delete all but the newest `keep` rotated files, and return those that remain."""
+        """Delete all but the newest `keep` rotated files, and return the remaining files."""
         with self._rename_lock:
             rotated = list_rotated_files(path)
             ordered = [rotated[number] for number in sorted(rotated)]

@@ -103,12 +103,8 @@ def shift_files(path: Path) -> None:
 def open_segments(path: Path) -> list[Segment]:
     """Open all files of a log, oldest first."""
     rotated = list_rotated_files(path)
-    segments: list[Segment] = []
-    for file in [*(rotated[number] for number in sorted(rotated, reverse=True)), path]:
-        segment = open_segment(file)
-        if segment is not None:
-            segments.append(segment)
-    return segments
+    files = [*(rotated[number] for number in sorted(rotated, reverse=True)), path]
+    return [segment for file in files if (segment := open_segment(file)) is not None]
 
 
 def open_segment(path: Path) -> Segment | None:

@@ -1,6 +1,6 @@
 """Watch for log writes and rotations with inotify, without polling.
 
-One inotify instance serves all readers, since each user is limited to 128. It watches the log's
+One inotify instance serves all readers, since Linux allows only 128 per user. It watches the log's
 directory, so that it also sees the new file after a rotation.
 
 Source:  inotify(7).

@@ -142,12 +142,7 @@ class HostBridges:
 
     def _use_foreign_bridge(self, index: int, spec: BridgeSpec) -> None:
         """Use a bridge that we did not create. It may be the host's uplink, so remove nothing."""
-        current = {
-            address
-            for link_index, address in netlink.list_addresses(self._host)
-            if link_index == index
-        }
-        missing = set(spec.addresses) - current
+        missing = set(spec.addresses) - self._read_addresses(index)
         self._host.send(
             netlink.set_up(index), *(netlink.add_address(index, address) for address in missing)
         )
@@ -164,12 +159,13 @@ class HostBridges:
         if (existing.kind, existing.mac) == ("bridge", spec.mac):
             delete_link(self._host, spec.name)
 
+    def _read_addresses(self, index: int) -> set[str]:
+        addresses = netlink.list_addresses(self._host)
+        return {address for link_index, address in addresses if link_index == index}
+
     def _set_addresses(self, index: int, spec: BridgeSpec) -> None:
-        current = {
-            address
-            for link_index, address in netlink.list_addresses(self._host)
-            if link_index == index and not ip_interface(address).is_link_local
-        }
+        addresses = self._read_addresses(index)
+        current = {address for address in addresses if not ip_interface(address).is_link_local}
         desired = set(spec.addresses)
         if current != desired:
             self._host.send(

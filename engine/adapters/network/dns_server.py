@@ -55,7 +55,7 @@ _PROBE_MESSAGE_ID = 4711
 
 
 class NameServerFailed(Internal):
-    """The kernel refused a socket or a rule of a resolver."""
+    """The kernel refused to create a resolver's socket or DNAT rule."""
 
     def __init__(self, error: OSError) -> None:
         super().__init__(f"failed to set up the container's DNS: {error.strerror or error}")
@@ -97,11 +97,10 @@ class DnsServers:
         try:
             await run_in_new_thread(lambda: _listen(Path(namespace_path), sockets))
             await self.serve(key, sockets, handler, upstreams)
-        except OSError as error:
+        except BaseException as error:
             _close_all(sockets)
-            raise NameServerFailed(error) from error
-        except BaseException:
-            _close_all(sockets)
+            if isinstance(error, OSError):
+                raise NameServerFailed(error) from error
             raise
 
     async def serve(

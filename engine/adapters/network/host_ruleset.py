@@ -137,7 +137,7 @@ class HostRuleset:
         return bool(restored)
 
     def _rewrite(self, names: list[TableName]) -> None:
-        """Write tables in one transaction, so that no port opens before its filter is back."""
+        """Write tables in one transaction, so that no port opens before its filter is restored."""
         if not names:
             return
         try:

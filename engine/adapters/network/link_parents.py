@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 from pathlib import Path
 
@@ -46,16 +45,12 @@ def create_subinterface(
     parent_index = host.index_of(link.parent)
     # Older kernels refuse a name that exists on the host, such as eth0, even for another namespace.
     name = f"sub{secrets.token_hex(4)}"
-    namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        with require_link_kind(link.kind):
-            host.send(
-                netlink.add_subinterface(
-                    link.kind, link.mode, parent_index, name, link.mac, link.mtu, namespace_fd
-                )
+    with path.open("rb") as namespace, require_link_kind(link.kind):
+        host.send(
+            netlink.add_subinterface(
+                link.kind, link.mode, parent_index, name, link.mac, link.mtu, namespace.fileno()
             )
-    finally:
-        os.close(namespace_fd)
+        )
     try:
         sandbox.send(netlink.rename_link(sandbox.index_of(name), link.name))
     except OSError:

@@ -7,6 +7,7 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import closing
 from ipaddress import ip_interface
 from pathlib import Path
 from typing import TypeVar
@@ -257,14 +258,11 @@ class KernelLinks:
                 if owner is not None:
                     enter_network(path)
                 # Opened after the thread has switched namespaces, so it belongs to the new one.
-                sandbox_socket = NetlinkSocket()
-                try:
+                with closing(NetlinkSocket()) as sandbox_socket:
                     sandbox_socket.send(netlink.set_up(netlink.LOOPBACK_INDEX))
                     for link in links:
                         created_names.append(link.host_name)
                         self._create_link(path, sandbox_socket, link)
-                finally:
-                    sandbox_socket.close()
         except BaseException:
             for name in filter(None, created_names):
                 delete_link(self._host, name)
@@ -278,7 +276,7 @@ class KernelLinks:
             try:
                 self._create_link(path, sandbox_socket, link)
             except BaseException:
-                if name := _get_name_to_delete(link):
+                if name := link.name if link.bridge_namespace else link.host_name:
                     delete_link(sandbox_socket if link.bridge_namespace else self._host, name)
                 raise
             finally:
@@ -299,25 +297,19 @@ class KernelLinks:
             connect_to_overlay(path, link)
             return
         bridge_index = self._host.index_of(link.bridge)
-        namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
+        with path.open("rb") as namespace:
             message = netlink.add_veth(
-                link.host_name, bridge_index, link.name, link.mac, link.mtu, namespace_fd
+                link.host_name, bridge_index, link.name, link.mac, link.mtu, namespace.fileno()
             )
             self._host.send(message, *_build_bridge_port_messages(link))
-        finally:
-            os.close(namespace_fd)
 
     def _configure_link(self, sandbox_socket: NetlinkSocket, link: LinkSpec) -> None:
         has_ipv6 = any(ip_interface(address).version == 6 for address in link.addresses)
         # Set before the link is up, to disable SLAAC and router advertisements.
-        for name, value in (
-            ("disable_ipv6", "0" if has_ipv6 else "1"),
-            ("accept_ra", "0"),
-            ("autoconf", "0"),
-        ):
-            if name == "disable_ipv6" or has_ipv6:
-                write_sysctl(f"net/ipv6/conf/{link.name}/{name}", value)
+        write_sysctl(f"net/ipv6/conf/{link.name}/disable_ipv6", "0" if has_ipv6 else "1")
+        if has_ipv6:
+            write_sysctl(f"net/ipv6/conf/{link.name}/accept_ra", "0")
+            write_sysctl(f"net/ipv6/conf/{link.name}/autoconf", "0")
         for path, value in link.sysctls:
             if not write_sysctl(path, value):
                 raise OSError(errno.ENOENT, f"no such setting: {path.replace('/', '.')}")
@@ -352,12 +344,10 @@ class KernelLinks:
     def _read_host_subnets(self, exclude: Collection[str]) -> list[str]:
         with translate_errors("read the host's addresses"):
             names = {link.index: link.name for link in netlink.list_links(self._host)}
-            addresses_and_routes = netlink.list_addresses(self._host) + netlink.list_routes(
-                self._host
-            )
+            addresses, routes = netlink.list_addresses(self._host), netlink.list_routes(self._host)
             subnets = {
                 str(ip_interface(address).network)
-                for index, address in addresses_and_routes
+                for index, address in addresses + routes
                 if names.get(index) not in exclude and not is_default_route(address)
             }
             return sorted(subnets)
@@ -405,10 +395,6 @@ def _build_bridge_port_messages(link: LinkSpec) -> list[NetlinkMessage]:
         *group,
         netlink.set_bridge_port_flags(link.host_name, hairpin=True, isolated=link.is_isolated),
     ]
-
-
-def _get_name_to_delete(link: LinkSpec) -> str:
-    return link.name if link.bridge_namespace else link.host_name
 
 
 def _delete_in_namespace(path: Path, name: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from engine.adapters.network.host_links import translate_errors
@@ -18,18 +18,20 @@ def list_pinned(directory: Path) -> Iterator[str]:
         yield from os.listdir(directory)
 
 
-def recover_pins(directory: Path, witnesses: Sequence[int], pids: Mapping[str, int]) -> list[str]:
+def recover_pins(
+    directory: Path, monitor_pids: Sequence[int], pids: Mapping[str, int]
+) -> list[str]:
     """Remount the namespaces in `directory` that have lost their mounts; return their names.
 
-    witnesses:  processes that may still see the mounts, from an earlier daemon's mount namespace.
-    pids:       maps a network namespace's name to a process inside it, if one exists.
+    monitor_pids:  processes in an earlier daemon's mount namespace, which may still see the mounts.
+    pids:          maps a network namespace's name to a process inside it, if one exists.
     """
     recovered = []
     for name in list_pinned(directory):
         path = directory.resolve() / name
         if is_pinned(path):
             continue
-        sources = [Path(f"/proc/{pid}/root{path}") for pid in witnesses]
+        sources = [Path(f"/proc/{pid}/root{path}") for pid in monitor_pids]
         if name in pids:
             sources.insert(0, Path(f"/proc/{pids[name]}/ns/net"))
         if repin_namespace(path, sources):
@@ -45,8 +47,5 @@ def enter_namespace(path: Path, action: str) -> Iterator[NetlinkSocket]:
     """
     with translate_errors(action):
         enter_network(path)
-        socket = NetlinkSocket()
-        try:
+        with closing(NetlinkSocket()) as socket:
             yield socket
-        finally:
-            socket.close()

@@ -28,6 +28,9 @@ NEW_ADDRESS, DELETE_ADDRESS, GET_ADDRESS = 20, 21, 22
 NEW_ROUTE, DELETE_ROUTE, GET_ROUTE = 24, 25, 26
 NEW_RULE = 32
 LOOPBACK_INDEX = 1
+# struct rtmsg: family, destination and source prefix lengths, TOS, table, protocol, scope, type,
+# flags. The header of a routing rule has the same layout.
+RTMSG = struct.Struct("=BBBBBBBBI")
 
 _REQUEST, _ACK = 0x1, 0x4
 _CREATE, _EXCLUSIVE = 0x400, 0x200
@@ -88,8 +91,7 @@ def add_bridge(name: str, mac: str, mtu: int) -> NetlinkMessage:
     """Create a bridge and set it up. A fixed MAC keeps it from changing as ports are added."""
     kind = pack_attribute(_INFO_KIND, b"bridge")
     body = (
-        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        pack_link_header(name, is_up=True)
         + pack_attribute(_IFLA_ADDRESS, pack_mac(mac))
         + pack_attribute(_IFLA_MTU, pack_u32(mtu))
         + pack_attribute(_IFLA_LINKINFO, kind)
@@ -105,8 +107,7 @@ def add_veth(
     `name` is added to the bridge and set up. `peer` is created in the namespace and stays down.
     """
     peer_attributes = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(peer))
+        pack_link_header(peer)
         + pack_attribute(_IFLA_ADDRESS, pack_mac(peer_mac))
         + pack_attribute(_IFLA_MTU, pack_u32(mtu))
         + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
@@ -115,8 +116,7 @@ def add_veth(
         _INFO_DATA, pack_attribute(_VETH_INFO_PEER, peer_attributes)
     )
     body = (
-        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        pack_link_header(name, is_up=True)
         + pack_attribute(_IFLA_MTU, pack_u32(mtu))
         + pack_attribute(_IFLA_MASTER, pack_u32(bridge_index))
         + pack_attribute(_IFLA_LINKINFO, info)
@@ -136,8 +136,7 @@ def add_subinterface(
         _INFO_DATA, pack_attribute(mode_attribute, mode_value)
     )
     body = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        pack_link_header(name)
         + (pack_attribute(_IFLA_ADDRESS, pack_mac(mac)) if mac else b"")
         + (pack_attribute(_IFLA_MTU, pack_u32(mtu)) if mtu else b"")
         + pack_attribute(_IFLA_LINK, pack_u32(parent_index))
@@ -152,8 +151,7 @@ def add_vlan(name: str, parent_index: int, vlan_id: int) -> NetlinkMessage:
     data = pack_attribute(_VLAN_ID, struct.pack("=H", vlan_id))
     info = pack_attribute(_INFO_KIND, b"vlan") + pack_attribute(_INFO_DATA, data)
     body = (
-        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        pack_link_header(name, is_up=True)
         + pack_attribute(_IFLA_LINK, pack_u32(parent_index))
         + pack_attribute(_IFLA_LINKINFO, info)
     )
@@ -162,10 +160,8 @@ def add_vlan(name: str, parent_index: int, vlan_id: int) -> NetlinkMessage:
 
 def add_dummy(name: str) -> NetlinkMessage:
     """Create a dummy interface and set it up."""
-    body = (
-        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
-        + pack_attribute(_IFLA_LINKINFO, pack_attribute(_INFO_KIND, b"dummy"))
+    body = pack_link_header(name, is_up=True) + pack_attribute(
+        _IFLA_LINKINFO, pack_attribute(_INFO_KIND, b"dummy")
     )
     return NetlinkMessage(NEW_LINK, _CREATE_FLAGS, body)
 
@@ -176,21 +172,13 @@ def set_bridge_port_flags(name: str, *, hairpin: bool, isolated: bool) -> Netlin
         _BRPORT_ISOLATED, bytes([isolated])
     )
     info = pack_attribute(_INFO_SLAVE_KIND, b"bridge") + pack_attribute(_INFO_SLAVE_DATA, data)
-    body = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
-        + pack_attribute(_IFLA_LINKINFO, info)
-    )
+    body = pack_link_header(name) + pack_attribute(_IFLA_LINKINFO, info)
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
 def set_group(name: str, group: int) -> NetlinkMessage:
     """Put an interface into a group, which firewall rules can match."""
-    body = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
-        + pack_attribute(_IFLA_GROUP, pack_u32(group))
-    )
+    body = pack_link_header(name) + pack_attribute(_IFLA_GROUP, pack_u32(group))
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
@@ -201,19 +189,14 @@ def set_up(index: int) -> NetlinkMessage:
 
 def set_master(name: str, bridge_index: int) -> NetlinkMessage:
     """Add an interface to a bridge, and set it up."""
-    body = (
-        IFINFOMSG.pack(0, 0, 0, _IFF_UP, _IFF_UP)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
-        + pack_attribute(_IFLA_MASTER, pack_u32(bridge_index))
-    )
+    body = pack_link_header(name, is_up=True) + pack_attribute(_IFLA_MASTER, pack_u32(bridge_index))
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
 def move_link(index: int, name: str, mac: str, namespace_fd: int) -> NetlinkMessage:
     """Move an interface to a namespace, which sets it down, and rename it. `mac` is optional."""
     body = (
-        IFINFOMSG.pack(0, 0, index, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        pack_link_header(name, index=index)
         + (pack_attribute(_IFLA_ADDRESS, pack_mac(mac)) if mac else b"")
         + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
     )
@@ -222,13 +205,13 @@ def move_link(index: int, name: str, mac: str, namespace_fd: int) -> NetlinkMess
 
 def rename_link(index: int, name: str) -> NetlinkMessage:
     """Rename an interface that is down."""
-    body = IFINFOMSG.pack(0, 0, index, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
+    body = pack_link_header(name, index=index)
     return NetlinkMessage(NEW_LINK, _CHANGE_FLAGS, body)
 
 
 def delete_link(name: str) -> NetlinkMessage:
     """Delete an interface. Deleting a veth removes both ends."""
-    body = IFINFOMSG.pack(0, 0, 0, 0, 0) + pack_attribute(_IFLA_IFNAME, pack_string(name))
+    body = pack_link_header(name)
     return NetlinkMessage(DELETE_LINK, _CHANGE_FLAGS, body)
 
 
@@ -245,7 +228,7 @@ def delete_address(index: int, address: str) -> NetlinkMessage:
 def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> NetlinkMessage:
     """Add a default route to the gateway, over this interface."""
     family, packed = get_family(gateway), ip_address(gateway).packed
-    header = struct.pack("=BBBBBBBBI", family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
+    header = RTMSG.pack(family, 0, 0, 0, table, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0)
     body = header + pack_attribute(_RTA_GATEWAY, packed) + pack_attribute(_RTA_OIF, pack_u32(index))
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
@@ -253,9 +236,7 @@ def add_default_route(index: int, gateway: str, table: int = _TABLE_MAIN) -> Net
 def add_source_rule(source: str, table: int) -> NetlinkMessage:
     """Add a policy routing rule (`ip rule add from SOURCE table TABLE`)."""
     packed = ip_address(source).packed
-    header = struct.pack(
-        "=BBBBBBBBI", get_family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0
-    )
+    header = RTMSG.pack(get_family(source), 0, 8 * len(packed), 0, table, 0, 0, _RULE_TO_TABLE, 0)
     body = (
         header + pack_attribute(_FRA_SRC, packed) + pack_attribute(_FRA_PRIORITY, pack_u32(table))
     )
@@ -264,27 +245,17 @@ def add_source_rule(source: str, table: int) -> NetlinkMessage:
 
 def add_onlink_route(index: int, subnet: str) -> NetlinkMessage:
     """Add a route to a directly connected subnet, in CIDR form, over this interface."""
-    network = ip_network(subnet)
-    address = network.network_address
-    header = struct.pack(
-        "=BBBBBBBBI", get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN,
-        _PROTOCOL_BOOT, _SCOPE_LINK if network.version == 4 else 0, _TYPE_UNICAST, 0,
-    )  # fmt: skip
-    body = (
-        header
-        + pack_attribute(_RTA_DST, address.packed)
-        + pack_attribute(_RTA_OIF, pack_u32(index))
-    )
+    scope = _SCOPE_LINK if ip_network(subnet).version == 4 else 0
+    body = _pack_route_body(index, subnet, _PROTOCOL_BOOT, scope, _TYPE_UNICAST)
     return NetlinkMessage(NEW_ROUTE, _CREATE_FLAGS, body)
 
 
 def add_route(index: int, subnet: str, next_hop: str) -> NetlinkMessage:
     """Add a route to a subnet, in CIDR form, through a router on this interface."""
-    network = ip_network(subnet)
-    header = struct.pack(
-        "=BBBBBBBBI", get_family(next_hop), network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT,
-        0, _TYPE_UNICAST, 0,
-    )  # fmt: skip
+    network, family = ip_network(subnet), get_family(next_hop)
+    header = RTMSG.pack(
+        family, network.prefixlen, 0, 0, _TABLE_MAIN, _PROTOCOL_BOOT, 0, _TYPE_UNICAST, 0
+    )
     body = (
         header
         + pack_attribute(_RTA_DST, network.network_address.packed)
@@ -296,23 +267,13 @@ def add_route(index: int, subnet: str, next_hop: str) -> NetlinkMessage:
 
 def delete_route(index: int, subnet: str) -> NetlinkMessage:
     """Remove the route to a subnet, in CIDR form, over this interface."""
-    network = ip_network(subnet)
-    address = network.network_address
-    header = struct.pack(
-        "=BBBBBBBBI", get_family(str(address)), network.prefixlen, 0, 0, _TABLE_MAIN, 0,
-        _ANY_SCOPE, 0, 0,
-    )  # fmt: skip
-    body = (
-        header
-        + pack_attribute(_RTA_DST, address.packed)
-        + pack_attribute(_RTA_OIF, pack_u32(index))
-    )
+    body = _pack_route_body(index, subnet, protocol=0, scope=_ANY_SCOPE, kind=0)
     return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, body)
 
 
 def delete_default_route(family: int) -> NetlinkMessage:
     """Remove the first default route of a family, AF_INET or AF_INET6."""
-    header = struct.pack("=BBBBBBBBI", family, 0, 0, 0, _TABLE_MAIN, 0, 0, 0, 0)
+    header = RTMSG.pack(family, 0, 0, 0, _TABLE_MAIN, 0, 0, 0, 0)
     return NetlinkMessage(DELETE_ROUTE, _CHANGE_FLAGS, header)
 
 
@@ -355,7 +316,7 @@ def list_addresses(connection: NetlinkSocket) -> list[tuple[int, str]]:
 def list_routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
     """Return (interface index, destination CIDR) for the main table's non-default routes."""
     routes = []
-    for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
+    for payload in connection.dump(GET_ROUTE, bytes(RTMSG.size)):
         prefix, table = payload[1], payload[4]
         attributes = dict(parse_attributes(payload[12:]))
         if table == _TABLE_MAIN and prefix and _RTA_DST in attributes:
@@ -367,13 +328,30 @@ def list_routes(connection: NetlinkSocket) -> list[tuple[int, str]]:
 def list_unicast_destinations(connection: NetlinkSocket) -> list[str]:
     """Return non-default route destinations from all tables, since VPNs use separate tables."""
     destinations = []
-    for payload in connection.dump(GET_ROUTE, struct.pack("=BBBBBBBBI", *[0] * 9)):
-        family, prefix, *_, kind, flags = struct.unpack_from("=BBBBBBBBI", payload)
+    for payload in connection.dump(GET_ROUTE, bytes(RTMSG.size)):
+        family, prefix, *_, kind, flags = RTMSG.unpack_from(payload)
         is_route = kind == _TYPE_UNICAST and not flags & _ROUTE_CLONED
         if is_route and prefix and family in {socket.AF_INET, socket.AF_INET6}:
             packed = dict(parse_attributes(payload[12:]))[_RTA_DST]
             destinations.append(f"{ip_address(packed)}/{prefix}")
     return destinations
+
+
+def pack_link_header(name: str, *, index: int = 0, is_up: bool = False) -> bytes:
+    """Return the start of a link message: its ifinfomsg and the interface's name."""
+    flags = _IFF_UP if is_up else 0
+    return IFINFOMSG.pack(0, 0, index, flags, flags) + pack_attribute(
+        _IFLA_IFNAME, pack_string(name)
+    )
+
+
+def _pack_route_body(index: int, subnet: str, protocol: int, scope: int, kind: int) -> bytes:
+    network = ip_network(subnet)
+    address = network.network_address
+    family = get_family(str(address))
+    header = RTMSG.pack(family, network.prefixlen, 0, 0, _TABLE_MAIN, protocol, scope, kind, 0)
+    destination = pack_attribute(_RTA_DST, address.packed)
+    return header + destination + pack_attribute(_RTA_OIF, pack_u32(index))
 
 
 def _pack_address_body(index: int, address: str) -> bytes:

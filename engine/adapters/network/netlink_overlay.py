@@ -12,12 +12,11 @@ from ipaddress import ip_address
 
 from msgspec import Struct
 
-from engine.adapters.network.netlink import NEW_LINK, set_master
+from engine.adapters.network.netlink import NEW_LINK, pack_link_header, set_master
 from engine.adapters.network.netlink_attributes import (
     IFINFOMSG,
     pack_attribute,
     pack_mac,
-    pack_string,
     pack_u32,
     parse_attributes,
 )
@@ -74,8 +73,7 @@ def add_vxlan(
     )
     info = pack_attribute(_INFO_KIND, b"vxlan") + pack_attribute(_INFO_DATA, data)
     body = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
+        pack_link_header(name)
         + pack_attribute(_IFLA_MTU, pack_u32(mtu))
         + pack_attribute(_IFLA_NET_NS_FD, pack_u32(namespace_fd))
         + pack_attribute(_IFLA_LINKINFO, info)
@@ -87,11 +85,7 @@ def add_bridge_port(name: str, bridge_index: int) -> list[NetlinkMessage]:
     """Add a link to the bridge and set it up, with learning and unicast flooding disabled."""
     data = pack_attribute(_BRPORT_LEARNING, b"\0") + pack_attribute(_BRPORT_UNICAST_FLOOD, b"\0")
     info = pack_attribute(_INFO_SLAVE_KIND, b"bridge") + pack_attribute(_INFO_SLAVE_DATA, data)
-    body = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(name))
-        + pack_attribute(_IFLA_LINKINFO, info)
-    )
+    body = pack_link_header(name) + pack_attribute(_IFLA_LINKINFO, info)
     return [set_master(name, bridge_index), NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)]
 
 
@@ -99,11 +93,7 @@ def disable_snooping(bridge: str) -> NetlinkMessage:
     """Disable multicast snooping, so that neighbour discovery works without memberships."""
     data = pack_attribute(_BR_MCAST_SNOOPING, b"\0")
     info = pack_attribute(_INFO_KIND, b"bridge") + pack_attribute(_INFO_DATA, data)
-    body = (
-        IFINFOMSG.pack(0, 0, 0, 0, 0)
-        + pack_attribute(_IFLA_IFNAME, pack_string(bridge))
-        + pack_attribute(_IFLA_LINKINFO, info)
-    )
+    body = pack_link_header(bridge) + pack_attribute(_IFLA_LINKINFO, info)
     return NetlinkMessage(NEW_LINK, _REQUEST | _ACK, body)
 
 

@@ -66,7 +66,7 @@ class NetlinkWatch:
 
     def start(self, on_readable: Callable[[], None]) -> None:
         """Call `on_readable` on the running event loop whenever notifications are pending."""
-        # An overflow is a socket error, after which uvloop stops watching a descriptor for good.
+        # An overflow is a socket error, after which uvloop never watches the descriptor again.
         # So watch an intermediate epoll descriptor, which reports the error as readability.
         loop, poller = asyncio.get_running_loop(), select.epoll()
         poller.register(self._socket, select.EPOLLIN)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ctypes
+from contextlib import closing
 
 from skep.api.errors import Internal
 
@@ -19,11 +20,8 @@ class FirewallFailed(Internal):
 
 def run_in_current_namespace(script: str) -> None:
     """Run one transaction in the network namespace of the calling thread. Errors: Internal."""
-    context = NftContext()
-    try:
+    with closing(NftContext()) as context:
         context.run(script)
-    finally:
-        context.close()
 
 
 class NftContext:

@@ -1,4 +1,4 @@
-"""The nftables implementation of the firewall."""
+"""The host firewall, built on nftables: network isolation, masquerading and published ports."""
 
 from __future__ import annotations
 

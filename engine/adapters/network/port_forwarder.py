@@ -6,7 +6,7 @@ import asyncio
 import os
 import socket
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from subprocess import DEVNULL, Popen
@@ -70,7 +70,7 @@ class PortForwarder:
         """Close a socket and its connections; call `on_closed` when the process has closed it."""
         listener = self._listeners.pop(key)
         if self._is_running:
-            self._submit(self._send_command, f"drop {key}", None).add_done_callback(
+            self._executor.submit(self._send_command, f"drop {key}", None).add_done_callback(
                 lambda _: on_closed()
             )
         else:
@@ -84,7 +84,7 @@ class PortForwarder:
         for listener in self._listeners.values():
             loop.remove_reader(listener.socket)
         self._listeners.clear()
-        self._submit(self._disconnect)
+        self._executor.submit(self._disconnect)
         self._executor.shutdown(wait=True)
         self._close_pidfd()
 
@@ -92,7 +92,7 @@ class PortForwarder:
         """Start the process for the first client."""
         loop = asyncio.get_running_loop()
         self._is_running = True
-        self._submit(self._start, loop)
+        self._executor.submit(self._start, loop)
         for key, listener in self._listeners.items():
             loop.remove_reader(listener.socket)
             self._send_listener(key, listener)
@@ -102,7 +102,9 @@ class PortForwarder:
         sock = listener.socket.dup()
         address, port = listener.target
         command = f"{FORWARD_COMMAND} {key} {listener.protocol} {address} {port}"
-        self._submit(self._send_command, command, sock).add_done_callback(lambda _: sock.close())
+        self._executor.submit(self._send_command, command, sock).add_done_callback(
+            lambda _: sock.close()
+        )
 
     def _watch_pidfd(self, pidfd: int) -> None:
         self._pidfd = pidfd
@@ -127,9 +129,6 @@ class PortForwarder:
         self._is_running = False
         for listener in self._listeners.values():
             asyncio.get_running_loop().add_reader(listener.socket, self._on_first_client)
-
-    def _submit(self, work: Callable[..., None], *arguments: object) -> Future[None]:
-        return self._executor.submit(work, *arguments)
 
     def _start(self, loop: asyncio.AbstractEventLoop) -> None:
         self._disconnect()

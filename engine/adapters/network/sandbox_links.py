@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -59,24 +58,19 @@ def _create_socket(namespace_path: str, family: socket.AddressFamily) -> socket.
 def connect_to_overlay(path: Path, link: LinkSpec) -> None:
     """Create a veth pair between the container's namespace at `path` and the overlay's bridge.
 
-    The container's end stays down.
-    The thread is in the container's namespace before and after.
+    The container's end stays down. The thread must be in the container's namespace, and returns
+    to it.
     Errors:  OSError; no interface is left behind.
     """
-    namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
+    with path.open("rb") as namespace:
         enter_network(Path(link.bridge_namespace))
         try:
             # A socket stays in the namespace where it was opened.
             overlay_socket = NetlinkSocket()
         finally:
             enter_network(path)
-        try:
-            _create_veth(overlay_socket, link, namespace_fd)
-        finally:
-            overlay_socket.close()
-    finally:
-        os.close(namespace_fd)
+        with closing(overlay_socket):
+            _create_veth(overlay_socket, link, namespace.fileno())
 
 
 def _create_veth(overlay_socket: NetlinkSocket, link: LinkSpec, namespace_fd: int) -> None:

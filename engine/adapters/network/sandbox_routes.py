@@ -14,7 +14,7 @@ from pathlib import Path
 from engine.adapters.network import namespaces, netlink
 from engine.adapters.network.host_links import link_exists
 from engine.adapters.network.namespaces import enter_namespace
-from engine.adapters.network.netlink import GET_ROUTE, NEW_ROUTE
+from engine.adapters.network.netlink import GET_ROUTE, NEW_ROUTE, RTMSG
 from engine.adapters.network.netlink_attributes import pack_attribute, pack_u32, parse_attributes
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkMessage, NetlinkSocket
 from engine.ports.network import DefaultRoute
@@ -61,7 +61,6 @@ def _delete_default_routes(connection: NetlinkSocket, family: int) -> None:
 #
 # Source:  linux/rtnetlink.h (struct rtmsg, RTA_METRICS, RTAX_*).
 
-_ROUTE = struct.Struct("=BBBBBBBBI")
 _REPLACE_FLAGS = 0x1 | 0x4 | 0x100  # request, acknowledge, replace
 _TYPE_UNICAST = 1
 _ON_LINK, _CLONED = 0x4, 0x200
@@ -84,7 +83,7 @@ def set_route_mtu(path: Path, link: str, mtus: Mapping[int, int], *, may_increas
         index = pack_u32(connection.index_of(link))
         messages = [
             message
-            for route in connection.dump(GET_ROUTE, bytes(_ROUTE.size))
+            for route in connection.dump(GET_ROUTE, bytes(RTMSG.size))
             if (message := _build_mtu_update(route, index, mtus, may_increase=may_increase))
             is not None
         ]
@@ -96,8 +95,8 @@ def _build_mtu_update(
     route: bytes, index: bytes, mtus: Mapping[int, int], *, may_increase: bool
 ) -> NetlinkMessage | None:
     """Return a message to replace a route, or None if it needs no change or uses another link."""
-    family, *middle, kind, flags = _ROUTE.unpack_from(route)
-    attributes = dict(parse_attributes(route[_ROUTE.size :]))
+    family, *middle, kind, flags = RTMSG.unpack_from(route)
+    attributes = dict(parse_attributes(route[RTMSG.size :]))
     version = _VERSIONS.get(family)
     if version is None or kind != _TYPE_UNICAST or flags & _CLONED or attributes.get(_OIF) != index:
         return None
@@ -116,7 +115,7 @@ def _build_mtu_update(
     kept = {key: attributes[key] for key in _KEPT_ATTRIBUTES if key in attributes}
     if metrics:
         kept[_METRICS] = _pack_attributes(metrics)
-    header = _ROUTE.pack(family, *middle, kind, flags & _ON_LINK)
+    header = RTMSG.pack(family, *middle, kind, flags & _ON_LINK)
     return NetlinkMessage(NEW_ROUTE, _REPLACE_FLAGS, header + _pack_attributes(kept))
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager
 from ipaddress import ip_address
 from pathlib import Path
 from typing import NamedTuple
@@ -107,10 +106,8 @@ class Conntrack:
         addresses = dict(parse_attributes(reply.get(_TUPLE_IP, b"")))
         transport = dict(parse_attributes(reply.get(_TUPLE_PROTO, b"")))
         target_port = int.from_bytes(transport.get(_PROTO_SOURCE_PORT, b""))
-        if addresses.get(_SOURCE_ATTRIBUTES[family], b"") not in packed_targets or port not in {
-            0,
-            target_port,
-        }:
+        target_address = addresses.get(_SOURCE_ATTRIBUTES[family], b"")
+        if target_address not in packed_targets or port not in {0, target_port}:
             return None
         status = int.from_bytes(attributes.get(_STATUS, b""))
         protocol_info = dict(parse_attributes(attributes.get(_PROTOINFO, b"")))
@@ -127,16 +124,6 @@ class Conntrack:
             unacked_s=self._unacked_timeout_s - remaining_s if is_unacked else None,
             is_established=is_established,
         )
-
-
-@contextmanager
-def open_conntrack() -> Iterator[Conntrack]:
-    """Open the conntrack table of the calling thread's namespace. Errors: OSError."""
-    table = Conntrack()
-    try:
-        yield table
-    finally:
-        table.close()
 
 
 def _read_unacked_timeout_s() -> int:

@@ -7,7 +7,7 @@ import json
 import secrets
 import socket
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from engine.adapters.network import netlink_xfrm
@@ -178,7 +178,5 @@ def _open_xfrm_socket(action: str) -> Iterator[NetlinkSocket | None]:
                 raise
             yield None
             return
-        try:
+        with closing(connection):
             yield connection
-        finally:
-            connection.close()

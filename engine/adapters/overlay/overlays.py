@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
 from itertools import product
@@ -40,7 +39,7 @@ _BATCH_SIZE = 128
 _ADDR_GEN_MODE_NONE = "1"
 _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
 # All namespaces share the kernel's neighbour tables, which by default hold 1,024 learned entries.
-# A node learns one for each node and task that it talks to. Higher limits reserve no memory.
+# A node learns an entry for each peer node and task. Higher limits reserve no memory.
 _NEIGHBOUR_LIMITS = {"gc_thresh2": 49152, "gc_thresh3": 65536}
 
 
@@ -109,11 +108,8 @@ class KernelOverlayNamespaces:
                     unshare_network(path)
                 else:
                     enter_network(path)
-                connection = NetlinkSocket()
-                try:
+                with closing(NetlinkSocket()) as connection:
                     self._set_up_links(path, connection, spec)
-                finally:
-                    connection.close()
         except BaseException:
             if is_new:
                 self._close(spec.key)
@@ -158,16 +154,13 @@ class KernelOverlayNamespaces:
         bridge_index: int,
     ) -> None:
         name = f"vx{tunnel.vni}"
-        namespace_fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            with translate_errors(f"create the tunnel {tunnel.vni} on UDP port {spec.port}"):
-                message = netlink_overlay.add_vxlan(
-                    name, tunnel.vni, spec.local, spec.port, spec.mtu, namespace_fd
-                )
-                with require_link_kind("vxlan"):
-                    self._send_create_tunnel(message, path, spec, tunnel)
-        finally:
-            os.close(namespace_fd)
+        action = f"create the tunnel {tunnel.vni} on UDP port {spec.port}"
+        with path.open("rb") as namespace, translate_errors(action):
+            message = netlink_overlay.add_vxlan(
+                name, tunnel.vni, spec.local, spec.port, spec.mtu, namespace.fileno()
+            )
+            with require_link_kind("vxlan"):
+                self._send_create_tunnel(message, path, spec, tunnel)
         try:
             connection.send(*netlink_overlay.add_bridge_port(name, bridge_index))
         except NetlinkError as error:
@@ -210,14 +203,11 @@ class KernelOverlayNamespaces:
                 if error.errno not in {*netlink_overlay.NOT_FOUND_ERRNOS, errno.EINVAL}:
                     raise
             else:
-                connection = NetlinkSocket()
-                try:
+                with closing(NetlinkSocket()) as connection:
                     # The kernel destroys namespaces asynchronously, so delete the tunnels now to
                     # free their VXLAN ids.
                     for tunnel in netlink_overlay.list_tunnels(connection):
                         delete_link(connection, tunnel.name)
-                finally:
-                    connection.close()
             unpin_namespace(path)
 
 

@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
@@ -171,25 +171,19 @@ def _format_element(element: object) -> str:
 
 
 def _list_table(path: Path, table: str, family: str = INET) -> list[dict[str, Any]]:
-    context = _open_context(path)
-    try:
+    with closing(_open_context(path)) as context:
         return _query(context, f"list table {family} {table}")
-    finally:
-        context.close()
 
 
 def _list_sets(path: Path, table: str, sets: Sequence[str]) -> dict[str, list[dict[str, Any]]]:
     """Return the elements of these sets only; the table's other sets may be large."""
-    context = _open_context(path)
-    try:
+    with closing(_open_context(path)) as context:
         return {
             item["set"]["name"]: [element["elem"] for element in item["set"].get("elem", [])]
             for name in sets
             for item in _query(context, f"list set {BRIDGE} {table} {name}")
             if "set" in item
         }
-    finally:
-        context.close()
 
 
 def _query(context: NftContext, command: str) -> list[dict[str, Any]]:

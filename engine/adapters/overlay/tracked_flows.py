@@ -9,13 +9,13 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.netns import enter_network
-from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow, open_conntrack
+from engine.adapters.overlay.conntrack import Conntrack, TrackedFlow
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.dns import ADDRESS
 from engine.core.overlay.stuck_flows import StuckFlowDetector, build_syn_ack
@@ -54,7 +54,7 @@ class KernelFlows:
         *,
         skip_idle: bool = False,
     ) -> dict[str, SkepError]:
-        """Delete flows to these addresses; their next packets are balanced again or refused."""
+        """Delete flows to these addresses; their next packets are rebalanced or refused."""
         return await self._run_in_namespaces(
             namespace_paths,
             lambda path: self._delete(path, targets, kinds, port, skip_idle=skip_idle),
@@ -107,7 +107,7 @@ class KernelFlows:
         if not kinds:
             return
         only_datagrams = kinds is FlowKind.DATAGRAMS
-        with open_conntrack() as table:
+        with closing(Conntrack()) as table:
             protocol = socket.IPPROTO_UDP if only_datagrams else 0
             _delete_matching(
                 table, [*table.list_flows(targets, port, protocol=protocol)], kinds, state
@@ -115,7 +115,7 @@ class KernelFlows:
 
 
 def _reset(targets: Collection[str], ports: Collection[int]) -> None:
-    with open_conntrack() as table:
+    with closing(Conntrack()) as table:
         for flow in [*table.list_flows(targets)]:
             client, server = flow.endpoints()
             _, server_port = server

@@ -23,10 +23,7 @@ def read_specs(directories: Iterable[Path]) -> list[CdiSpec]:
             files = sorted(directory.iterdir())
         except OSError:
             continue
-        for file in files:
-            spec = _read(file)
-            if spec is not None:
-                specs.append(spec)
+        specs += [spec for file in files if (spec := _read(file)) is not None]
     return specs
 
 

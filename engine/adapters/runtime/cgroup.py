@@ -1,4 +1,4 @@
-"""Locate and freeze cgroups under v1 and v2, detect OOM kills, and move monitors."""
+"""Locate and freeze cgroups (v1 and v2), detect OOM kills, and move processes between cgroups."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ def count_slice_oom_kills(cgroup: str) -> int:
 def was_oom_killed_in_scope(
     cgroup: str, pid: int, kills_at_start: int, log_path: str = "/dev/kmsg"
 ) -> bool:
-    """Return whether an OOM kill in the slice has hit the container since it started.
+    """Return whether the OOM killer has killed a process in the container's systemd scope.
 
     systemd removes an empty scope immediately, along with its OOM counter. The slice's counter
     still includes those kills, and the kernel log names the victims.

@@ -113,7 +113,7 @@ class ChrootArchiver:
             # The worker reads the client's socket itself if it can, which saves three copies.
             body = await chunks.detach() if isinstance(chunks, RequestBody) else None
             owner = "{}:{}".format(*request.owner) if request.owner else ""
-            namespace = "" if handle.user is None else f"{NAMESPACE_PREFIX}{handle.user}"
+            namespace = "" if handle.userns_fd is None else f"{NAMESPACE_PREFIX}{handle.userns_fd}"
             worker = ArchiveWorker(
                 "place", namespace or _format_id_maps(view.ids), str(handle.root), request.path,
                 "1" if request.no_overwrite_dir_non_dir else "0", owner, self._zstd_path,
@@ -141,8 +141,7 @@ class ChrootArchiver:
 
     async def write_changes(self, layers: LayerPaths, file: int) -> None:
         """Write the diff to the descriptor `file` as a layer tar (OCI image spec, layer.md)."""
-        is_written = await run_in_new_thread(lambda: _write_small_layer(layers, file))
-        if is_written:
+        if await run_in_new_thread(lambda: _write_small_layer(layers, file)):
             return
         arguments = _format_id_maps(layers.ids), *_format_layer_arguments(layers)
         async with aclosing(ArchiveWorker("layer", *arguments, output=file)) as worker:

@@ -90,7 +90,7 @@ class Conmon:
         async def create() -> MonitoredProcess:
             nonlocal is_waiting
             is_waiting = False
-            self._warmup.prepare()  # the first warm-up may have worn off by now
+            self._warmup.prepare()  # the effect of the first warm-up may have expired by now
             spawned.resume()
             sync_message = await self._read_sync_message(spawned)
             check_create(spec, sync_message)

@@ -65,11 +65,7 @@ class ConmonStream:
         """Return (stream, payload), None at the end. One reader at a time."""
         while not self._chunks:
             if self._at_eof or self._is_closed:
-                return (
-                    await self._post_exit_output.read()
-                    if self._post_exit_output is not None
-                    else None
-                )
+                return await self._post_exit_output.read() if self._post_exit_output else None
             self._read_waiter = self._loop.create_future()
             try:
                 await self._read_waiter

@@ -37,12 +37,7 @@ _INIT_SEARCH_PATH = (
 class DiskContainerFiles:
     """Implements `ContainerFiles` under `<data root>/containers`."""
 
-    def __init__(
-        self,
-        data_root: Path,
-        *,
-        owner: tuple[int, int] = (0, 0),
-    ) -> None:
+    def __init__(self, data_root: Path, *, owner: tuple[int, int] = (0, 0)) -> None:
         """`owner` is the host uid and gid of the containers' root user, who owns the files."""
         self._owner = owner
         self._root = data_root / "containers"

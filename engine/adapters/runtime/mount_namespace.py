@@ -31,24 +31,24 @@ class ContainerGone(OSError):
 class RootfsHandle(Struct, frozen=True):
     """File descriptors that keep a rootfs and its mounts accessible until `close`.
 
-    `user` refers to the user namespace of a running container, if it has its own.
+    `userns_fd` refers to the user namespace of a running container, if it has its own.
     """
 
     root: int
-    namespace: int
-    user: int | None = None
+    mntns_fd: int
+    userns_fd: int | None = None
 
     @property
     def inherited(self) -> list[int]:
         """The descriptors that a worker process needs to enter the rootfs."""
-        return [self.root] if self.user is None else [self.root, self.user]
+        return [self.root] if self.userns_fd is None else [self.root, self.userns_fd]
 
     def close(self) -> None:
         """Release the mounts."""
         os.close(self.root)
-        os.close(self.namespace)
-        if self.user is not None:
-            os.close(self.user)
+        os.close(self.mntns_fd)
+        if self.userns_fd is not None:
+            os.close(self.userns_fd)
 
 
 def open_rootfs(view: RootfsView) -> RootfsHandle:
@@ -65,9 +65,9 @@ def open_rootfs(view: RootfsView) -> RootfsHandle:
             _enter_running_rootfs(view)
         else:
             _enter_stopped_rootfs(view)
-        flags = os.O_CLOEXEC
-        mntns_fd = os.open("thread-self/ns/mnt", os.O_RDONLY | flags, dir_fd=proc_fd)
-        return RootfsHandle(os.open("/", os.O_PATH | os.O_DIRECTORY | flags), mntns_fd, userns_fd)
+        mntns_fd = os.open("thread-self/ns/mnt", os.O_RDONLY | os.O_CLOEXEC, dir_fd=proc_fd)
+        root_fd = os.open("/", os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        return RootfsHandle(root_fd, mntns_fd, userns_fd)
     except BaseException:
         if userns_fd is not None:
             os.close(userns_fd)

@@ -94,22 +94,16 @@ def _make_mount_point(
     if not is_file:
         _make_directory(root, path, owner)
         return
-    root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
-    try:
-        parent = _open_or_create_all(root_fd, posixpath.dirname(path), owner)
-        try:
-            flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
-            fd = os.open(posixpath.basename(path), flags, mode, dir_fd=parent)
-            try:
-                os.fchown(fd, *owner)
-            finally:
-                os.close(fd)
-        except FileExistsError:
-            return
-        finally:
-            os.close(parent)
-    finally:
-        os.close(root_fd)
+    with ExitStack() as descriptors:
+        root_fd = os.open(root, _DIRECTORY_FLAGS | os.O_CLOEXEC)
+        descriptors.callback(os.close, root_fd)
+        parent_fd = _open_or_create_all(root_fd, posixpath.dirname(path), owner)
+        descriptors.callback(os.close, parent_fd)
+        flags = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_NOFOLLOW | os.O_CLOEXEC
+        with suppress(FileExistsError):
+            fd = os.open(posixpath.basename(path), flags, mode, dir_fd=parent_fd)
+            descriptors.callback(os.close, fd)
+            os.fchown(fd, *owner)
 
 
 def _open_or_create_all(root_fd: int, path: str, owner: tuple[int, int]) -> int:

@@ -219,7 +219,8 @@ def _apply_block_io_limits(cgroup_paths: Mapping[str, str], block_io: Mapping[st
 
 def _remove_cgroups(cgroup_paths: Mapping[str, str]) -> bool:
     for path in set(cgroup_paths.values()):
-        # A controller that the container has not joined is listed with its root cgroup.
+        # A controller that the container has not joined is listed with its root cgroup. Removing
+        # that fails, and the caller then falls back to the runtime.
         try:
             os.rmdir(path)
         except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""The command line of an OCI runtime: binary, arguments, state directory."""
+"""Build the command line of an OCI runtime: its binary, global options and state directory."""
 
 from __future__ import annotations
 

@@ -180,8 +180,5 @@ def _open_in_lowers(lowers: list[int], filename: str) -> list[int]:
 
 
 def _has_different_mode_or_owner(first: os.stat_result, second: os.stat_result) -> bool:
-    return (first.st_mode, first.st_uid, first.st_gid) != (
-        second.st_mode,
-        second.st_uid,
-        second.st_gid,
-    )
+    mode_and_owner = first.st_mode, first.st_uid, first.st_gid
+    return mode_and_owner != (second.st_mode, second.st_uid, second.st_gid)

@@ -51,7 +51,7 @@ def encode_header(member: TarMember) -> bytes:
     records += _encode_overflow_records(member)
     for key, value in member.xattrs.items():
         records += _encode_pax_record(b"SCHILY.xattr." + os.fsencode(key), value)
-    header = _pack_header(member, name, link)
+    header = _pack_header(member)
     if not records:
         return header
     pax_header = _pack_pax_header(len(records))
@@ -71,11 +71,11 @@ def _encode_overflow_records(member: TarMember) -> bytes:
     return records
 
 
-def _pack_header(member: TarMember, name: bytes, link: bytes) -> bytes:
+def _pack_header(member: TarMember) -> bytes:
     major, minor = member.device
     return _with_checksum(
         _HEADER.pack(
-            name[:_NAME_BYTES],
+            member.name[:_NAME_BYTES],
             b"%07o" % member.mode,
             b"%07o" % (member.uid if member.uid <= _MAX_ID else 0),
             b"%07o" % (member.gid if member.gid <= _MAX_ID else 0),
@@ -83,7 +83,7 @@ def _pack_header(member: TarMember, name: bytes, link: bytes) -> bytes:
             b"%011o" % (member.mtime_s if 0 <= member.mtime_s <= _MAX_SIZE else 0),
             _BLANK_CHECKSUM,
             member.kind,
-            link[:_NAME_BYTES],
+            member.link[:_NAME_BYTES],
             b"ustar\x0000",
             b"",
             b"",

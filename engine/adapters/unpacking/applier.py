@@ -20,7 +20,7 @@ from engine.core.runtime.id_maps import IdMaps, UnmappedId
 
 TYPE_CHECKING = False  # importing `typing` would slow down the worker's startup
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
     from typing import Protocol
 else:
     Protocol = object
@@ -340,9 +340,8 @@ def _create_hard_link(path: bytes, target: bytes) -> None:
         raise TarError(f"hard link to {format_name(target)}, which is a directory") from None
 
 
-def _create_or_replace(path: bytes, create: object) -> None:
+def _create_or_replace(path: bytes, create: Callable[[], None]) -> None:
     """Call `create`, replacing an existing entry at the path."""
-    assert callable(create)
     try:
         create()
     except FileExistsError:

@@ -157,14 +157,9 @@ def _parse_number(field: bytes) -> int:
         return 0
     if not digits.isdigit():
         digits = digits.partition(b"\0")[0].strip(b" ")
-    try:
-        return int(digits, 8) if digits.isdigit() else _raise_not_a_number(digits)
-    except ValueError:
-        return _raise_not_a_number(digits)
-
-
-def _raise_not_a_number(text: bytes) -> int:
-    raise TarError(f"invalid tar header: {text[:24]!r} is not a number")
+    if not digits or digits.strip(b"01234567"):
+        raise TarError(f"invalid tar header: {digits[:24]!r} is not a number")
+    return int(digits, 8)
 
 
 def _round_up_to_block(size: int) -> int:

@@ -8,12 +8,12 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
-from engine.adapters.overlay.conntrack import open_conntrack
+from engine.adapters.overlay.conntrack import Conntrack
 from engine.networks.sandbox import INGRESS_SANDBOX
 from engine.overlay.flows import delete_unanswered_flows
 from engine.overlay.ingress import close_ingress, open_ingress, set_published_services
@@ -191,7 +191,7 @@ def has_flow_to(netns_path: Path, address: str) -> bool:
     """Return whether a conntrack flow in a namespace is translated to `address`."""
 
     def check() -> bool:
-        with open_conntrack() as table:
+        with closing(Conntrack()) as table:
             return any(table.list_flows([address]))
 
     return in_namespace(netns_path, check)
