@@ -22,8 +22,9 @@ from skep.api.errors import PermissionDenied
 class BuildAccess:
     """The access restrictions on one user's builds.
 
-    `stacks` holds one representative stack per scope in which the user may build. A build does not
-    name a stack, so it is admitted if any single scope meets all of its requirements.
+    A scope is a named group of stacks in the access policy. `stacks` holds one representative stack
+    per scope in which the user may build. A build does not name a stack, so it is admitted if any
+    single scope meets all of its requirements.
     """
 
     guard: ContainerGuard
@@ -63,8 +64,8 @@ class BuildAccess:
             try:
                 self.guard.check_node(stack, "builds")
                 self.guard.rights.require_entitlements(stack, requirements)
-            except PermissionDenied as refusal:
-                denials.append(refusal)
+            except PermissionDenied as denial:
+                denials.append(denial)
             else:
                 return stack
         raise denials[0]

@@ -1,5 +1,6 @@
-"""The visibility classes of the fields in BuildKit's responses, as in `response_fields.py`.
+"""Redact the fields of BuildKit's responses that a restricted user may not see.
 
+Each text field has a visibility class, as the Engine API's fields do in `response_fields.py`.
 Build arguments, steps and errors appear in a build's log, so they require the `logs` permission.
 Unclassified fields are omitted from responses, and a test checks that there are none.
 """

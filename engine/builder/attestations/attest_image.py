@@ -57,13 +57,11 @@ class Attester:
         """
         if descriptor.digest not in self._manifests:
             platform = self._image.target.platform
-            names = [format_image_purl(str(name), platform) for name in self._names] or [
-                _UNNAMED_SUBJECT
-            ]
+            purls = [format_image_purl(str(name), platform) for name in self._names]
             attestations = await create_attestations(
                 self._env, self._result, self._image, is_inline=True, layers=image_manifest.layers
             )
-            subjects = [to_subject(name, descriptor.digest) for name in names]
+            subjects = [to_subject(name, descriptor.digest) for name in purls or [_UNNAMED_SUBJECT]]
             self._manifests[descriptor.digest] = create_attestation_manifest(attestations, subjects)
         return self._manifests[descriptor.digest]
 

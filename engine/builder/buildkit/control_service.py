@@ -28,7 +28,7 @@ from skep.transport.h2.call import Call
 from skep.transport.h2.server import Handler, server_streaming_handler, unary_handler
 from skep.transport.h2.status import CANCELLED
 
-# Each message costs both sides a window update and a ping, so progress is sent in batches.
+# Each message costs both peers an HTTP/2 window update and a ping, so progress is sent in batches.
 _STATUS_INTERVAL_S = 0.05
 
 _FILTER = re.compile(r"([a-z]+)(?:(==|~=)(.*))?")

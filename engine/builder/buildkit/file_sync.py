@@ -260,11 +260,10 @@ class DirectorySync:
 
 def _is_unchanged(existing: os.stat_result | None, entry: Stat, mode: int) -> bool:
     """Return whether the copy of a file has the client's size, mtime and mode."""
-    return existing is not None and (existing.st_size, existing.st_mtime_ns, existing.st_mode) == (
-        entry.size,
-        entry.modTime,
-        mode,
-    )
+    if existing is None:
+        return False
+    listed = entry.size, entry.modTime, mode
+    return listed == (existing.st_size, existing.st_mtime_ns, existing.st_mode)
 
 
 def _create_special_file(

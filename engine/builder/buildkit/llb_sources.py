@@ -7,7 +7,6 @@ Source:  the definitions that buildx sends; BuildKit's `solver/pb` for the attri
 
 from __future__ import annotations
 
-import hashlib
 import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -19,6 +18,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 from engine.builder.plan.git_url import is_http_url
 from protos.buildkit.operations_pb2 import Definition, FileActionCopy, Op, SourceOp
 from skep.api.errors import InvalidArgument, Unsupported
+from skep.registry.core.digest import digest_of
 
 _SCRATCH = -1  # LLB's input index for an empty file system
 _MAX_DEPTH = 4
@@ -55,10 +55,7 @@ def parse_remote_source(definition: Definition) -> RemoteSource:
     Errors:  InvalidArgument (malformed), Unsupported (any other definition).
     """
     try:
-        ops = [
-            (_compute_digest(encoded), Op.FromString(encoded))
-            for encoded in getattr(definition, "def")
-        ]
+        ops = [(digest_of(data), Op.FromString(data)) for data in getattr(definition, "def")]
     except DecodeError as error:
         raise InvalidArgument("malformed LLB definition") from error
     if not ops or not ops[-1][1].inputs:
@@ -158,7 +155,3 @@ def _unsupported_error() -> Unsupported:
         "unsupported LLB definition: only Dockerfiles, and single Git or HTTP sources, "
         "can be solved"
     )
-
-
-def _compute_digest(op: bytes) -> str:
-    return f"sha256:{hashlib.sha256(op).hexdigest()}"

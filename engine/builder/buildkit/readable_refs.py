@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from engine.adapters.openat2 import open_in_root
 from engine.builder.buildkit.file_modes import to_go_mode
@@ -15,8 +15,6 @@ from protos.buildkit.files_pb2 import Stat
 from skep.api.errors import InvalidArgument, NotFound
 
 _MAX_READ_BYTES = 15 << 20  # clients accept messages of 16 MiB
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,25 +30,21 @@ class ReadableRef:
 
     def stat(self, path: str) -> Stat:
         """Return a file's metadata. Errors: NotFound."""
-
-        def to_stat(fd: int) -> Stat:
+        with self._open(path) as fd:
             file_stat = os.fstat(fd)
-            return Stat(
-                path=os.fsencode(os.path.basename(path)),
-                mode=to_go_mode(file_stat.st_mode),
-                size=file_stat.st_size,
-                modTime=file_stat.st_mtime_ns,
-            )
-
-        return self._with_open_file(path, to_stat)
+        return Stat(
+            path=os.fsencode(os.path.basename(path)),
+            mode=to_go_mode(file_stat.st_mode),
+            size=file_stat.st_size,
+            modTime=file_stat.st_mtime_ns,
+        )
 
     def read(self, path: str, offset: int, length: int) -> bytes:
         """Read part of a file; a length of 0 reads to the end.
 
         Errors:  NotFound, InvalidArgument (not a regular file, or too large for a message).
         """
-
-        def read(fd: int) -> bytes:
+        with self._open(path) as fd:
             file_stat = os.fstat(fd)
             if not stat.S_ISREG(file_stat.st_mode):
                 raise InvalidArgument(f"{path[:200]} is not a regular file")
@@ -60,10 +54,9 @@ class ReadableRef:
             with open(f"/proc/self/fd/{fd}", "rb") as file:
                 return os.pread(file.fileno(), size, offset)
 
-        return self._with_open_file(path, read)
-
-    def _with_open_file(self, path: str, callback: Callable[[int], T]) -> T:
-        """Call `callback` with an O_PATH descriptor, which is safe even for a device node."""
+    @contextmanager
+    def _open(self, path: str) -> Iterator[int]:
+        """Yield an O_PATH descriptor, which is safe to open even for a device node."""
         if self.name and path.strip("/") == self.name:
             [path] = os.listdir(self.root)
         root_fd = os.open(self.root, os.O_PATH | os.O_DIRECTORY)
@@ -74,6 +67,6 @@ class ReadableRef:
         finally:
             os.close(root_fd)
         try:
-            return callback(fd)
+            yield fd
         finally:
             os.close(fd)

@@ -1,4 +1,4 @@
-"""Receive a client's files over DiffCopy: a whole build context, or a few small files."""
+"""Receive a client's files over fsutil's DiffCopy protocol: a build context, or a few files."""
 
 from __future__ import annotations
 
@@ -145,13 +145,18 @@ async def _receive_contents(
 async def _read_packets(call: Call) -> AsyncGenerator[Packet, None]:
     while messages := await call.receive():
         for message in messages:
-            try:
-                packet = Packet.FromString(message)
-            except DecodeError as error:
-                raise InvalidArgument("the client sent a malformed packet") from error
-            if packet.type == Packet.PACKET_ERR:
-                raise InvalidArgument(packet.data.decode(errors="replace"))
-            yield packet
+            yield decode_packet(message)
+
+
+def decode_packet(message: bytes) -> Packet:
+    """Decode a DiffCopy packet. Errors: InvalidArgument (malformed, or the client's own error)."""
+    try:
+        packet = Packet.FromString(message)
+    except DecodeError as error:
+        raise InvalidArgument("the client sent a malformed packet") from error
+    if packet.type == Packet.PACKET_ERR:
+        raise InvalidArgument(packet.data.decode(errors="replace"))
+    return packet
 
 
 def _list_prefixes(path: str) -> list[str]:

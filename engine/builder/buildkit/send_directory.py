@@ -9,9 +9,8 @@ from collections import deque
 from collections.abc import Iterator
 from pathlib import Path
 
-from google.protobuf.message import DecodeError
-
 from engine.builder.buildkit.file_modes import to_go_mode
+from engine.builder.buildkit.receive_files import decode_packet
 from protos.buildkit.files_pb2 import Packet, Stat
 from skep.api.errors import InvalidArgument
 from skep.process.notifier import Notifier
@@ -35,13 +34,11 @@ async def send_directory(call: Call, root: Path, subdirectory: str = "") -> None
     try:
         while messages := await call.receive():
             for message in messages:
-                packet = _decode(message)
+                packet = decode_packet(message)
                 if packet.type == Packet.PACKET_REQ:
                     sender.requested.append(packet.ID)
                 elif packet.type == Packet.PACKET_FIN:
                     sender.is_finished = True
-                elif packet.type == Packet.PACKET_ERR:
-                    raise InvalidArgument(packet.data.decode(errors="replace"))
             wakeup.notify()
             if send_task.done():
                 await send_task
@@ -75,13 +72,6 @@ def _next_batch(packets: Iterator[bytes]) -> list[bytes]:
         if size >= _BATCH_BYTES:
             break
     return batch
-
-
-def _decode(message: bytes) -> Packet:
-    try:
-        return Packet.FromString(message)
-    except DecodeError as error:
-        raise InvalidArgument("the client sent a malformed packet") from error
 
 
 class DirectorySender:
@@ -147,10 +137,8 @@ class DirectorySender:
             else:
                 entry.linkname = first_path
         elif not stat.S_ISDIR(file_stat.st_mode):
-            entry.devmajor, entry.devminor = (
-                os.major(file_stat.st_rdev),
-                os.minor(file_stat.st_rdev),
-            )
+            entry.devmajor = os.major(file_stat.st_rdev)
+            entry.devminor = os.minor(file_stat.st_rdev)
         self._files.append(content_path)
         return entry
 

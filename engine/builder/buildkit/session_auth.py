@@ -81,18 +81,16 @@ async def _request_credentials(session: Session, host: str) -> RegistryCredentia
 async def _verify_token_authority(session: Session, host: str) -> str:
     """Return the verified public key. Errors: Forbidden if the client lacks the private key."""
     request = wire.GetTokenAuthorityRequest(Host=host, Salt=_SALT)
-    key = (
-        await session.call_unary(_GET_TOKEN_AUTHORITY, request, wire.GetTokenAuthorityResponse)
-    ).PublicKey
-    payload = secrets.token_bytes(32)
+    response = await session.call_unary(
+        _GET_TOKEN_AUTHORITY, request, wire.GetTokenAuthorityResponse
+    )
+    key, payload = response.PublicKey, secrets.token_bytes(32)
     challenge = wire.VerifyTokenAuthorityRequest(Host=host, Payload=payload, Salt=_SALT)
-    signed = (
-        await session.call_unary(
-            _VERIFY_TOKEN_AUTHORITY, challenge, wire.VerifyTokenAuthorityResponse
-        )
-    ).Signed
+    proof = await session.call_unary(
+        _VERIFY_TOKEN_AUTHORITY, challenge, wire.VerifyTokenAuthorityResponse
+    )
     try:
-        Ed25519PublicKey.from_public_bytes(key).verify(signed[:_SIGNATURE_BYTES], payload)
+        Ed25519PublicKey.from_public_bytes(key).verify(proof.Signed[:_SIGNATURE_BYTES], payload)
     except (InvalidSignature, ValueError) as error:
         raise Forbidden(f"token authority verification failed for {host}") from error
     return key.hex()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
@@ -34,6 +33,7 @@ from protos.buildkit.control_pb2 import CacheOptions, CacheOptionsEntry, SolveRe
 from protos.buildkit.gateway_pb2 import Ref, RefMap, Result
 from protos.buildkit.operations_pb2 import Definition, Input, Op, OpMetadata, SourceOp
 from skep.api.errors import InvalidArgument
+from skep.registry.core.digest import digest_of
 
 _CONFIG_KEY = "containerimage.config"
 
@@ -122,9 +122,7 @@ class BuildKitSolver:
         Errors:  see `exporters.export.export`.
         """
         selected_ids = {ref.id for ref in (result.ref, *result.refs.refs.values()) if ref.id}
-        result_ids = [
-            *(result_id for result_id in build.results_by_id if result_id in selected_ids)
-        ]
+        result_ids = [result_id for result_id in build.results_by_id if result_id in selected_ids]
         result_ids += sorted(selected_ids.difference(result_ids))
         exports = parse_exporters(build.request)
         results = [self.builds.get_result(result_id) for result_id in result_ids]
@@ -260,6 +258,6 @@ def _parse_result_id(definition: Definition) -> str:
 
 def _to_definition(result_id: str) -> Definition:
     source = Op(source=SourceOp(identifier=_RESULT_SCHEME + result_id)).SerializeToString()
-    digest = f"sha256:{hashlib.sha256(source).hexdigest()}"
+    digest = digest_of(source)
     terminal = Op(inputs=[Input(digest=digest)]).SerializeToString()
     return Definition(**{"def": [source, terminal]}, metadata={digest: OpMetadata()})

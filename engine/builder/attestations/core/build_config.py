@@ -107,7 +107,7 @@ def _encode_source_op(source: Source) -> Json:
                 {"path": f"/{name}", "mode": mode, "data": base64.b64encode(content).decode()}
                 for name, content in files
             ]
-            return _encode_file_op([{"mkfile": mkfile} for mkfile in mkfiles], _NO_INDEX)
+            return _encode_file_op([(_NO_INDEX, {"mkfile": file}) for file in mkfiles], _NO_INDEX)
         case StepFiles():
             raise AssertionError("a step is listed before the steps that read it")
 
@@ -128,15 +128,15 @@ def _encode_action_op(
         case CopyFiles():
             return _encode_copy_op(action, base_input, source_inputs)
         case MakeDirectory(path=path):
-            return _encode_file_op(
-                [{"mkdir": {"path": path, "mode": 0o755, "makeParents": True}}], base_input
-            )
+            mkdir = {"path": path, "mode": 0o755, "makeParents": True}
+            return _encode_file_op([(_NO_INDEX, {"mkdir": mkdir})], base_input)
 
 
-def _encode_file_op(actions: Sequence[Json], base_input: int) -> Json:
+def _encode_file_op(actions: Sequence[tuple[int, Json]], base_input: int) -> Json:
+    """Encode file actions, each paired with the index of the input that it copies from."""
     entries = [
-        {"input": base_input, "secondaryInput": _NO_INDEX, "output": 0, "Action": action}
-        for action in actions
+        {"input": base_input, "secondaryInput": source_input, "output": 0, "Action": action}
+        for source_input, action in actions
     ]
     return {"file": {"actions": entries}}
 
@@ -148,20 +148,12 @@ def _encode_copy_op(action: CopyFiles, base_input: int, source_inputs: Sequence[
         "attemptUnpackDockerCompatibility": action.unpack is not False,
     }  # fmt: skip
     non_empty = {name: value for name, value in options.items() if value}
-    return {
-        "file": {
-            "actions": [
-                {
-                    "input": base_input,
-                    "secondaryInput": input_index,
-                    "output": 0,
-                    "Action": {"copy": {"src": path, "dest": action.destination, **non_empty}},
-                }
-                for part, input_index in zip(action.parts, source_inputs, strict=True)
-                for path in part.paths
-            ]
-        }
-    }
+    copies = [
+        (input_index, {"copy": {"src": path, "dest": action.destination, **non_empty}})
+        for part, input_index in zip(action.parts, source_inputs, strict=True)
+        for path in part.paths
+    ]
+    return _encode_file_op(copies, base_input)
 
 
 def _encode_owner(owner: str) -> Json:

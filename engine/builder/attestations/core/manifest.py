@@ -1,6 +1,9 @@
 """In-toto statements about an image, and the attestation manifest that lists them.
 
-Source:  BuildKit's documentation, "Image attestation storage".
+A statement binds a provenance or an SBOM to its subjects.
+
+Source:  BuildKit's documentation, "Image attestation storage"; the in-toto attestation framework,
+         Statement v1.
 """
 
 from __future__ import annotations
@@ -32,10 +35,6 @@ IN_TOTO_MEDIA_TYPE = "application/vnd.in-toto+json"
 PREDICATE_TYPE_ANNOTATION = "in-toto.io/predicate-type"
 _UNKNOWN = "unknown"
 
-
-# Encode and parse in-toto statements, which bind a provenance or an SBOM to its subjects.
-#
-# Source:  the in-toto attestation framework, Statement v1.
 
 SPDX_PREDICATE_TYPE = "https://spdx.dev/Document"
 

@@ -122,14 +122,12 @@ def _add_command(materials: Materials, capture: ProvenanceCapture, command: RunC
     materials.uses_network |= (command.network or capture.network) != "none"
     for mount in command.mounts:
         if mount.kind == "secret":
-            materials.secrets[mount.id] = (
-                materials.secrets.get(mount.id, True) and not mount.is_required
-            )
+            is_optional = materials.secrets.get(mount.id, True)
+            materials.secrets[mount.id] = is_optional and not mount.is_required
         elif mount.kind == "ssh":
             name = mount.id or "default"
-            materials.ssh_agents[name] = (
-                materials.ssh_agents.get(name, True) and not mount.is_required
-            )
+            is_optional = materials.ssh_agents.get(name, True)
+            materials.ssh_agents[name] = is_optional and not mount.is_required
 
 
 def format_image_purl(reference: str, platform: OciPlatform | None) -> str:
