@@ -1,4 +1,7 @@
-"""Stop and delete the one-off tasks that have lost their client, their node or their service."""
+"""Stop and delete one-off tasks (`skep run`) whose client, node or service is gone.
+
+A client holds a lease on its task, and renews it for as long as the client runs.
+"""
 
 from __future__ import annotations
 
@@ -73,14 +76,14 @@ class OneOffLoop:
         cleaned = clean_up(view, task, is_abandoned=is_abandoned)
         if cleaned != task:
             log.info("one_off.cleaned_up", task=task.name, is_abandoned=is_abandoned)
-            await self._store.update(partial(_write, task, cleaned))
+            await self._store.update(partial(_apply_cleanup, task, cleaned))
 
 
-def _write(planned: Task, cleaned: Task | None, tx: Transaction) -> None:
+def _apply_cleanup(original: Task, cleaned: Task | None, tx: Transaction) -> None:
     """Update or delete a task, unless it changed concurrently; it is then checked again."""
-    if tx.tasks.get(planned.id) != planned:
+    if tx.tasks.get(original.id) != original:
         return
     if cleaned is None:
-        tx.tasks.remove(planned.id)
+        tx.tasks.remove(original.id)
     else:
         tx.tasks.update(cleaned)

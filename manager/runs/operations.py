@@ -11,7 +11,7 @@ from manager.orchestrator.core.new_task import with_wire_version
 from manager.routing.env import ClusterEnv
 from manager.runs.core.job import describe_run, require_run, start_run
 from manager.runs.core.one_off import build_one_off, check_node, check_request, describe_task
-from manager.runs.core.placement import choose_position
+from manager.runs.core.placement import choose_location
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
@@ -41,8 +41,8 @@ async def create_one_off(env: RunsEnv, ref: str, request: OneOffRequest) -> RunT
         service = resolve_service(tx.services, ref)
         if service.spec.TaskTemplate.ContainerSpec is None:
             raise InvalidArgument(f"service {service.spec.Name} runs no containers")
-        position = choose_position(tx, service, request.Slot)
-        task = build_one_off(service, request, position, task_id, tx.now_ns)
+        location = choose_location(tx, service, request.Slot)
+        task = build_one_off(service, request, location, task_id, tx.now_ns)
         return tx.tasks.create(with_wire_version(tx, task))
 
     task = await env.store.update(change)

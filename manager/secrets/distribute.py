@@ -1,6 +1,6 @@
 """Roll out the current version of a secret or config to the services that use an older one.
 
-A service in a canary or blue-green rollout has two sides, stable and canary, and both are updated.
+During a canary or blue-green rollout, both the stable and the canary revision are updated.
 `new_ids` maps the id of each older version to the id of the current version.
 """
 
@@ -99,14 +99,14 @@ def _uses_old_version(tx: Transaction, service: Service, new_ids: Mapping[str, s
     """Return whether the service, or its rollout's stable revision, uses an old version."""
     specs = [service.spec]
     rollout = active_rollout(tx, service.id)
-    if rollout is not None and _has_distinct_sides(tx, service, rollout):
+    if rollout is not None and _canary_differs_from_stable(tx, service, rollout):
         specs.append(stable_service(tx, service, rollout).spec)
     return any(
         id_ in new_ids for spec in specs for id_ in list_secret_and_config_ids(spec.TaskTemplate)
     )
 
 
-def _has_distinct_sides(tx: Transaction, service: Service, rollout: Rollout) -> bool:
+def _canary_differs_from_stable(tx: Transaction, service: Service, rollout: Rollout) -> bool:
     return differs_beyond_versions(service.spec, stable_service(tx, service, rollout).spec)
 
 
@@ -114,8 +114,8 @@ def _rotate_service(
     tx: Transaction, service: Service, new_ids: Mapping[str, str], author: str
 ) -> None:
     rollout = active_rollout(tx, service.id)
-    if rollout is not None and _has_distinct_sides(tx, service, rollout):
-        _rotate_both_sides(tx, service, rollout, new_ids)
+    if rollout is not None and _canary_differs_from_stable(tx, service, rollout):
+        _rotate_stable_and_canary(tx, service, rollout, new_ids)
         return
     # Do not run a job again: repeating a migration or a restore could destroy data.
     updated = replace(
@@ -142,10 +142,8 @@ def _keep_rollback_target(
     """Make a rollback undo the unfinished update, and not the rotation that interrupted it."""
     if original.previous_spec is None:
         return updated
-    previous_spec, previous_version = (
-        _with_new_ids(original.previous_spec, new_ids),
-        _secondary_spec_version(updated.spec_version),
-    )
+    previous_spec = _with_new_ids(original.previous_spec, new_ids)
+    previous_version = _secondary_spec_version(updated.spec_version)
     if previous_spec == updated.spec:  # the unfinished update is a rotation too
         previous_spec, previous_version = original.previous_spec, original.previous_spec_version
     return replace(
@@ -156,13 +154,13 @@ def _keep_rollback_target(
     )
 
 
-def _rotate_both_sides(
+def _rotate_stable_and_canary(
     tx: Transaction, service: Service, rollout: Rollout, new_ids: Mapping[str, str]
 ) -> None:
     """Update a rollout's stable and canary revisions in place.
 
     The rollout continues, and the new version stays in use even if it is aborted. The orchestrator
-    then replaces the tasks of both sides.
+    then replaces the tasks of both revisions.
     """
     version = next_spec_version(service)
     spec_versions = {rollout.canary: version, rollout.stable: _secondary_spec_version(version)}

@@ -56,11 +56,11 @@ def list_expiring_versions(view: View) -> list[ExpiringVersion]:
     """Return the current versions that have an expiry, and the older ones that are still in use."""
     versions = list_visible_versions(view)
     expiries = [(version, expiry) for version in versions if (expiry := get_expiry(version))]
-    users = _find_users(view) if expiries else {}
+    consumers = _find_consumers(view) if expiries else {}
     return [
-        ExpiringVersion(version, expiry, users.get(version.id, ()))
+        ExpiringVersion(version, expiry, consumers.get(version.id, ()))
         for version, expiry in expiries
-        if version.id in users or not is_older_version(version)
+        if version.id in consumers or not is_older_version(version)
     ]
 
 
@@ -87,11 +87,11 @@ def _report(item: ExpiringVersion, now_ns: int) -> Finding:
     return subject.report(level, "expired" if has_expired else "expiring", message, command)
 
 
-def _find_users(view: View) -> Mapping[str, Sequence[str]]:
+def _find_consumers(view: View) -> Mapping[str, Sequence[str]]:
     """Map the id of each version in use to the names of its services."""
-    users: dict[str, list[str]] = {}
+    consumers: dict[str, list[str]] = {}
     for service in view.services.scan():
         specs = task_specs_in_use(view, service)
         for version_id in {id_ for spec in specs for id_ in list_secret_and_config_ids(spec)}:
-            users.setdefault(version_id, []).append(service.spec.Name)
-    return users
+            consumers.setdefault(version_id, []).append(service.spec.Name)
+    return consumers

@@ -43,11 +43,11 @@ def build_secret_gauges(view: View, now_ns: int) -> list[Gauge]:
         for name, problem in problems
     }
     gauges = {
-        "sync_failing": ("1 while a synced secret cannot follow Vault.", failing),
-        "rotation_timestamp_seconds": ("When the current version became current.", rotations),
-        "renewal_timestamp_seconds": ("When a generated secret is due for renewal.", renewals),
-        "expiry_timestamp_seconds": ("The first expiry of a current or used version.", ends),
-        "expiring": ("1 if that expiry is near or past.", expiring),
+        "sync_failing": ("1 if syncing the secret from Vault is failing.", failing),
+        "rotation_timestamp_seconds": ("Unix time of the last rotation.", rotations),
+        "renewal_timestamp_seconds": ("Unix time of a generated secret's next renewal.", renewals),
+        "expiry_timestamp_seconds": ("Earliest expiry of the current and in-use versions.", ends),
+        "expiring": ("1 if a current or in-use version expires soon or has expired.", expiring),
     }
     return [
         Gauge(f"skep_secret_{name}", help_text, [*values.items()], _LABELS)

@@ -22,7 +22,7 @@ from manager.secrets.core.versions import create_first_version, make_current, re
 from manager.secrets.distribute import check_gateway_tls_use, distribute_version
 from manager.secrets.kinds import SECRET, SecretOrConfigKind, Spec, check_changed_labels
 from manager.secrets.rotate import rotate_secret_or_config
-from manager.state.core.secret_references import list_secret_and_config_ids
+from manager.state.core.secret_references import references_any
 from manager.state.core.transaction import Transaction
 from manager.state.listing import NameFilters, select_rows
 from manager.state.objects.config import Config
@@ -129,7 +129,7 @@ async def remove_object(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) 
     def change(tx: Transaction) -> None:
         rows = tx.rows(kind.table)
         stored: T = resolve(kind.table, rows, ref)
-        ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
+        ids = _collect_version_ids(tx, kind, stored)
         check_unused(tx, kind, stored, list_referring_revisions(tx, ids))
         remove_version(tx, kind.table, stored)
         check_ca_references(tx, stored.spec.Name)
@@ -141,16 +141,16 @@ def check_unused(
     tx: Transaction, kind: SecretOrConfigKind[T], stored: T, other_referrers: Sequence[str] = ()
 ) -> None:
     """Reject the removal of an object that is in use. Errors: UsedByServices."""
-    ids = {stored.id, *_find_older_version_ids(tx, kind, stored.spec.Name)}
-    referrers = [service.spec.Name for service in tx.services if _uses_any(tx, service, ids)]
+    ids = _collect_version_ids(tx, kind, stored)
+    referrers = [service.spec.Name for service in tx.services if _uses_any_of(tx, service, ids)]
     referrers += sorted(_find_referrer_names(tx, stored).difference(referrers))
     if referrers or other_referrers:
         raise UsedByServices(kind.table.kind, stored.spec.Name, referrers or other_referrers)
 
 
-def _find_older_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], name: str) -> list[str]:
-    """Return the ids of the versions of a secret or config that rotations have replaced."""
-    return [version.id for version in list_older_versions(tx.rows(kind.table), name)]
+def _collect_version_ids(tx: Transaction, kind: SecretOrConfigKind[T], stored: T) -> set[str]:
+    """Return the ids of a secret or config and of the older versions that it has replaced."""
+    return {stored.id, *(v.id for v in list_older_versions(tx.rows(kind.table), stored.spec.Name))}
 
 
 def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
@@ -165,11 +165,8 @@ def _find_referrer_names(tx: Transaction, stored: Secret | Config) -> set[str]:
     }
 
 
-def _uses_any(tx: Transaction, service: Service, ids: set[str]) -> bool:
-    return any(
-        not ids.isdisjoint(list_secret_and_config_ids(spec))
-        for spec in task_specs_in_use(tx, service)
-    )
+def _uses_any_of(tx: Transaction, service: Service, ids: set[str]) -> bool:
+    return any(references_any(spec, ids) for spec in task_specs_in_use(tx, service))
 
 
 def _is_data_unchanged(current: Secret | Config, data: bytes) -> bool:
@@ -187,7 +184,7 @@ async def update_secret_or_config(
 ) -> None:
     """Update the labels. New data or changed driver settings may create a new version.
 
-    Errors:  those of `update_object`, of a rotation, and of the secret's source.
+    Errors:  any error of `update_object`, `rotate_secret_or_config` or the secret's source.
     """
     view = await env.store.read_current()
     stored = resolve(kind.table, view.rows(kind.table), ref)

@@ -11,7 +11,7 @@ from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import get_expiry
 from manager.secrets.core.progress import assess_rotation
 from manager.secrets.core.sync_problems import describe_current_problem
-from manager.secrets.core.usage import collect_label_uses, list_users, list_uses
+from manager.secrets.core.usage import collect_label_uses, list_consumers, list_uses
 from manager.secrets.core.versions import list_retaining_referrers
 from manager.secrets.kinds import SecretOrConfigKind
 from manager.state.core.query import View
@@ -33,7 +33,7 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
     view = env.store.view()
     versions = resolve_versions(view, kind, ref)
     label_uses = collect_label_uses(view)
-    users = {version.id: list_users(view, version.id, label_uses) for version in versions}
+    consumers = {version.id: list_consumers(view, version.id, label_uses) for version in versions}
     entries = []
     for version in versions:
         expiry = get_expiry(version)
@@ -53,9 +53,11 @@ def list_history(env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str) -> list
             entries[-1],
             IsCurrent=not is_older_version(version),
             SyncProblem=describe_current_problem(view, version),
-            UsedBy=sorted(users[version.id]),
+            UsedBy=sorted(consumers[version.id]),
             KeptFor=[
-                n for n in list_retaining_referrers(view, version.id) if n not in users[version.id]
+                n
+                for n in list_retaining_referrers(view, version.id)
+                if n not in consumers[version.id]
             ],
         )
     return sorted(entries, key=lambda entry: -entry.Version)

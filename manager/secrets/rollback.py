@@ -71,6 +71,7 @@ async def roll_back_secret_or_config(
 
 
 def _list_siblings(tx: Transaction, newest: Secret, target: Secret) -> list[Secret]:
+    """Return the versions of other secrets that must be rolled back together with `target`."""
     source = find_source(newest.spec)
     if source is None or source.list_rollback_siblings is None:
         return []

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.reload_planning import is_reload
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.expiry import has_date, inherit_labels
+from manager.secrets.core.expiry import has_expiry_date, inherit_labels
 from manager.secrets.core.usage import is_active
 from manager.secrets.core.versions import make_current
 from manager.secrets.distribute import distribute_version
@@ -51,7 +51,7 @@ async def rotate_secret_or_config(
 ) -> RotateResponse:
     """Store `data` as a new version; if it is None, fetch the value from the secret's source.
 
-    Errors:  InvalidArgument, Conflict, those of `_store_version`, and those of the source.
+    Errors:  InvalidArgument, Conflict, and any error of `_store_version` or the source.
     """
     rotation = await prepare_rotation(
         env, kind, ref, data, principal.author, labels, expires=expires
@@ -116,7 +116,7 @@ def _store_version(
 
     labels:   the labels of the new version; None keeps the current labels, except an expiry date.
     expires:  a new value for the label `skep.expires`.
-    Errors:   a NotFound subclass, AmbiguousRef, InvalidSpec, and those of a service update.
+    Errors:   a NotFound subclass, AmbiguousRef, InvalidSpec, and any error of a service update.
     """
     rows = tx.rows(kind.table)
     newest = resolve_newest(kind, rows, ref)
@@ -137,7 +137,7 @@ def _store_version(
         new = kind.factory(new_object_id(), spec)
         current = make_current(tx, kind.table, new, new_labels, author=author, cause=cause)
     response: RotateResponse = distribute_version(tx, current, author, is_new=not is_unchanged)
-    if has_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
+    if has_expiry_date(newest.spec.Labels) and not EXPIRES.is_set(new_labels):
         warning = f"the date in {EXPIRES} stays with the old version: --expires sets a new one"
         return replace(response, Warnings=[*response.Warnings, warning])
     return response
@@ -150,8 +150,10 @@ async def _choose_value(
     subject = f"{kind.table.kind} {get_original_name(newest)}"
     source = find_source(newest.spec)
     if data is not None:
-        if source is not None and source.refusal:
-            raise InvalidArgument(f"{subject} takes no content from a file: {source.refusal}")
+        if source is not None and source.no_data_reason:
+            raise InvalidArgument(
+                f"{subject} takes no content from a file: {source.no_data_reason}"
+            )
         if source is not None and not data:
             raise InvalidArgument(f"the new content of {subject} is empty")
         return data, Cause.ROTATED
@@ -170,7 +172,7 @@ def _has_same_data(version: T, data: bytes) -> bool:
 async def plan_rotation(
     env: ClusterEnv, kind: SecretOrConfigKind[T], ref: str, data: bytes | None, expires: str = ""
 ) -> RotationPlan:
-    """Return the effects of a rotation, and change nothing. Errors: those of the rotation."""
+    """Return the effects of a rotation, and change nothing. Raises if the rotation would fail."""
     rotate = await prepare_rotation(env, kind, ref, data, "", expires=expires)
 
     def change(tx: Transaction) -> RotationPlan:

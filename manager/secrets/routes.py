@@ -1,4 +1,4 @@
-"""Routes under /secrets and /configs: Docker's, and those for history, usage and rollbacks."""
+"""Routes under /secrets and /configs: Docker's API, plus history, usage and rollbacks."""
 
 from __future__ import annotations
 

@@ -75,7 +75,7 @@ class SecretSource:
     fetch:           returns the next value. It writes nothing, because a dry run calls it too.
                      None if each task gets its own value, which the cluster does not store.
     cause:           the cause of a new version, in the history and in events.
-    refusal:         why a user-supplied value is rejected; empty if it is accepted.
+    no_data_reason:  why the source accepts no data from users; empty if it does accept data.
     is_external:     the value is kept outside the cluster, and the spec says where.
     has_same_value:  returns whether a new spec asks for the same value as the stored spec.
     collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
@@ -93,7 +93,7 @@ class SecretSource:
     validate: Callable[[SecretSpec], object]
     fetch: Callable[[ClusterEnv, Secret], Awaitable[bytes]] | None
     cause: Cause
-    refusal: str = ""
+    no_data_reason: str = ""
     is_external: bool = True
     has_same_value: Callable[[SecretSpec, SecretSpec], bool] = _has_same_driver
     collect_labels: Callable[[SecretSpec], Mapping[str, str]] | None = None
@@ -133,7 +133,7 @@ SOURCES: Final[tuple[SecretSource, ...]] = (
         validate=check_leased_secret,
         fetch=None,
         cause=Cause.RENEWED,
-        refusal="each task gets its own value from Vault",
+        no_data_reason="each task gets its own value from Vault",
         has_same_value=vault_labels.has_same_lease,
         collect_labels=vault_labels.validate_labels,
     ),
@@ -143,7 +143,7 @@ SOURCES: Final[tuple[SecretSource, ...]] = (
         validate=vault_labels.parse_source,
         fetch=sync.fetch_value,
         cause=Cause.SYNCED,
-        refusal="it follows Vault. Change the value there, or omit the file to sync now",
+        no_data_reason="it follows Vault. Change the value there, or omit the file to sync now",
         has_same_value=sync_groups.has_same_value,
         collect_labels=vault_labels.validate_labels,
         check_labels=vault_labels.check_vault_driver,
@@ -159,7 +159,7 @@ SOURCES: Final[tuple[SecretSource, ...]] = (
         validate=check_plugin_secret,
         fetch=None,
         cause=Cause.RENEWED,
-        refusal="its driver supplies the value",
+        no_data_reason="its driver supplies the value",
         run_loop=lambda env: DriverLoop(env.store, env.clock, env.dispatcher).run(),
     ),
 )

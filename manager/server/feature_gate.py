@@ -80,8 +80,8 @@ def _parse_write_request(request: Request, body: bytes, view: View) -> WriteRequ
         )
     if _ROTATE_PATH.fullmatch(path) and body:
         return WriteRequest(path, lacks_data=_VERSION_DECODER(body).Data is None)
-    if "/revisions/" in path and (restores := request.query_params.get("restoreSecrets")):
-        return WriteRequest(path, keeps_secrets=restores.lower() not in ("1", "t", "true"))
+    if "/revisions/" in path and (restore_secrets := request.query_params.get("restoreSecrets")):
+        return WriteRequest(path, keeps_secrets=restore_secrets.lower() not in ("1", "t", "true"))
     if _STACK_PATH.fullmatch(path) and body:
         fields = _FIELDS_DECODER(body) or {}
         members = (

@@ -18,13 +18,13 @@ def read_disk_gauges(state_dir: Path) -> list[Gauge]:
     disk = os.statvfs(state_dir)
     size_bytes, free_bytes = disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize
     return [
-        Gauge("skep_raft_disk_size_bytes", "Size of the log's disk.", [((), size_bytes)]),
-        Gauge("skep_raft_disk_free_bytes", "Free space on the log's disk.", [((), free_bytes)]),
+        Gauge("skep_raft_disk_size_bytes", "Size of the Raft log's disk.", [((), size_bytes)]),
+        Gauge("skep_raft_disk_free_bytes", "Free space for the Raft log.", [((), free_bytes)]),
     ]
 
 
 def collect_gauges(consensus: RaftNode, store: ReplicatedStore) -> Iterable[Gauge]:
-    """Yield the current values."""
+    """Yield the gauges of the Raft state and of the store's object counts."""
     status = consensus.status()
     # Maps each gauge's name to its help text and value.
     unlabelled = {
@@ -34,24 +34,24 @@ def collect_gauges(consensus: RaftNode, store: ReplicatedStore) -> Iterable[Gaug
             status.leader_state.is_ready_leader,
         ),
         "skep_raft_has_leader": (
-            "1 while this manager knows of a leader.",
+            "1 if this manager knows of a leader.",
             status.leader_state.leader != 0,
         ),
-        "skep_raft_commit_index": ("The last committed entry.", status.commit_index),
-        "skep_raft_applied_index": ("The last applied entry.", status.applied_index),
-        "skep_raft_last_index": ("The last entry of the log.", status.last_index),
+        "skep_raft_commit_index": ("Index of the last committed entry.", status.commit_index),
+        "skep_raft_applied_index": ("Index of the last applied entry.", status.applied_index),
+        "skep_raft_last_index": ("Index of the last log entry.", status.last_index),
         "skep_raft_snapshot_index": (
-            "The last entry of the newest snapshot.",
+            "Index of the last entry in the newest snapshot.",
             status.snapshot_index,
         ),
-        "skep_raft_members": ("Managers, learners included.", len(status.members)),
-        "skep_store_version": ("The log index of the last change.", store.view().version),
+        "skep_raft_members": ("Number of managers, including learners.", len(status.members)),
+        "skep_store_version": ("Log index of the last change.", store.view().version),
     }
     for name, (help_text, value) in unlabelled.items():
         yield Gauge(name, help_text, [((), float(value))])
     view = store.view()
     object_samples = [((kind,), float(len(view.rows(table)))) for kind, table in TABLES.items()]
-    yield Gauge("skep_store_objects", "Objects by kind.", object_samples, ("kind",))
+    yield Gauge("skep_store_objects", "Number of objects, by kind.", object_samples, ("kind",))
     states = Counter(node.status.State or "unknown" for node in view.nodes)
     node_samples = [((state,), float(count)) for state, count in sorted(states.items())]
-    yield Gauge("skep_nodes", "Nodes by state.", node_samples, ("state",))
+    yield Gauge("skep_nodes", "Number of nodes, by state.", node_samples, ("state",))

@@ -1,4 +1,4 @@
-"""Membership, status and leadership of the managers, read from consensus."""
+"""Report the managers' membership, status and leadership, as the local Raft node sees them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tell the other managers that a client has seen the cluster's unlock key."""
+"""Ask the other managers to lock their state with the unlock key, once a client has seen it."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ import asyncio
 import math
 from typing import Any
 
-from manager.secrets.vault.core.reading import VaultReading
+from manager.secrets.vault.core.reading import VaultReadResult
 from skep.vault.errors import VaultError, VaultNotFound
 
 
@@ -21,14 +21,14 @@ class FakeVault:
         self.reread_s = math.inf
         self.reads: list[tuple[float, str, str]] = []
 
-    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReadResult:
         """Return the fields at a path, and record the time, the stack and the path."""
         self.reads.append((asyncio.get_running_loop().time(), stack, path))
         error, fields = self.error, self.values.get(path)
         await asyncio.sleep(self.delay_s)
         if error is not None or fields is None:
             raise error or VaultNotFound(f"Vault has no value at {path}")
-        return VaultReading(fields, self.is_stored, self.reread_s)
+        return VaultReadResult(fields, self.is_stored, self.reread_s)
 
     async def close(self) -> None:
         """Do nothing: there is no connection."""

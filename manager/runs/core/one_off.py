@@ -1,4 +1,4 @@
-"""The lifecycle of a one-off task: derive it from its service, describe, stop and delete it."""
+"""One-off tasks (`skep run`): derive a task from its service, describe, stop and delete it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
-from manager.runs.core.placement import Position
+from manager.runs.core.placement import TaskLocation
 from manager.state.core.query import View
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
@@ -63,7 +63,7 @@ def check_node(task: Task, node: Node) -> None:
 
 
 def build_one_off(
-    service: Service, request: OneOffRequest, position: Position, task_id: str, now_ns: int
+    service: Service, request: OneOffRequest, location: TaskLocation, task_id: str, now_ns: int
 ) -> Task:
     """Return a new task, which its node prepares but does not start yet."""
     return Task(
@@ -73,9 +73,9 @@ def build_one_off(
         spec_version=-1 - crc32(task_id.encode()),
         service_id=service.id,
         service_name=service.spec.Name,
-        service_labels=_build_labels(service, request) | position.labels,
-        slot=position.slot,
-        node_id=position.node_id,
+        service_labels=_build_labels(service, request) | location.labels,
+        slot=location.slot,
+        node_id=location.node_id,
         desired_state=TaskState.READY,
         status=TaskStatus(Timestamp=to_api_time(now_ns), State=TaskState.NEW, Message="created"),
         log_driver=_NONE_LOG_DRIVER,
@@ -173,7 +173,7 @@ def _get_exit_code(task: Task) -> int | None:
 def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
     """Return a one-off task, marked to stop if necessary; None if it should be deleted.
 
-    A task stopped by the managers is kept while its client is there to read the stop reason.
+    A task stopped by the managers is kept until its client leaves, so it can read the stop reason.
     """
     if is_abandoned or task.desired_state is TaskState.REMOVE:
         return None if _may_delete(view, task) else replace(task, desired_state=TaskState.REMOVE)

@@ -29,15 +29,15 @@ from skep.api.types.tasks import TaskState
 _STARTED_STATES = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE, TaskState.FAILED)
 
 
-class Position(Struct, frozen=True):
-    """A task's placement: API slot number, node ("" for any), and labels for claimed volumes."""
+class TaskLocation(Struct, frozen=True):
+    """Where a task runs: its API slot number, node ("" for any), and labels for claimed volumes."""
 
     slot: int = 0
     node_id: str = ""
     labels: dict[str, str] = field(default_factory=dict)
 
 
-def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
+def choose_location(tx: Transaction, service: Service, suffix: str) -> TaskLocation:
     """Return where a one-off task runs. `suffix` is the slot or node in `SERVICE.SUFFIX`, or "".
 
     Errors:  InvalidArgument for a wrong or missing slot; Conflict if the data is unreachable.
@@ -47,25 +47,29 @@ def choose_position(tx: Transaction, service: Service, suffix: str) -> Position:
     named_node = _find_node(tx, service, suffix) if suffix and not is_slot else None
     slot_text = suffix if is_slot else ""
     slot = None if is_global(service) else _choose_slot(tx, service, slot_text, tasks)
-    started = [task for task in tasks if _has_started(task) and slot in (None, task.api_slot)]
-    started.sort(key=lambda task: _task_sort_key(tx, task))
+    started_tasks = [task for task in tasks if _has_started(task) and slot in (None, task.api_slot)]
+    started_tasks.sort(key=lambda task: _task_sort_key(tx, task))
     if slot is None:
-        slot = started[0].api_slot if started else int(service.spec.Mode.Replicated is not None)
-    position = _locate_claimed_data(tx, service, slot)
+        slot = (
+            started_tasks[0].api_slot
+            if started_tasks
+            else int(service.spec.Mode.Replicated is not None)
+        )
+    location = _locate_claimed_data(tx, service, slot)
     if named_node is not None:
-        _check_node_has_data(tx, service, slot, named_node, position, started)
-        position = position or Position(slot, named_node.id)
-    position = position or _locate_unclaimed_data(tx, service, slot, started)
-    if position is not None:
-        return _require_active_node(tx, service, position)
-    for task in started:
+        _check_node_has_data(tx, service, slot, named_node, location, started_tasks)
+        location = location or TaskLocation(slot, named_node.id)
+    location = location or _locate_unclaimed_data(tx, service, slot, started_tasks)
+    if location is not None:
+        return _require_active_node(tx, service, location)
+    for task in started_tasks:
         node = tx.nodes.get(task.node_id)
         if node is not None and is_schedulable(node) and meets_constraints(service, node):
-            return Position(task.api_slot, node.id)
-    return Position(slot)
+            return TaskLocation(task.api_slot, node.id)
+    return TaskLocation(slot)
 
 
-def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> Position | None:
+def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> TaskLocation | None:
     """Locate a slot's claimed volumes, if any. Errors: Conflict if they are on several nodes."""
     volume_user = get_service_user(tx, service)
     pinning = Home() if volume_user is None else find_home(tx, volume_user.in_slot(slot))
@@ -74,21 +78,25 @@ def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> Positi
     if pinning.node_id == NO_NODE:
         raise Conflict(f"service {service.spec.Name} {explain_split(tx, pinning.claims)}")
     volumes = dict.fromkeys(volume for claim in pinning.claims for volume in claim.volumes)
-    return Position(slot, pinning.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
+    return TaskLocation(slot, pinning.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
 
 
 def _locate_unclaimed_data(
-    tx: Transaction, service: Service, slot: int, started: list[Task]
-) -> Position | None:
+    tx: Transaction, service: Service, slot: int, started_tasks: list[Task]
+) -> TaskLocation | None:
     """Locate the service's unclaimed volumes or writable bind mounts; None if any node will do.
 
     Errors:  Conflict if several nodes have a volume, and no task shows which one is in use.
     """
     volumes = _list_node_volumes(service, slot)
-    if started and _is_running(tx, started[0]) and (volumes or _has_writable_bind_mount(service)):
-        return Position(slot, started[0].node_id)
+    if (
+        started_tasks
+        and _is_running(tx, started_tasks[0])
+        and (volumes or _has_writable_bind_mount(service))
+    ):
+        return TaskLocation(slot, started_tasks[0].node_id)
     for volume in volumes:
-        copies = locate_volume(tx, get_owner(service), volume.name, started)
+        copies = locate_volume(tx, get_owner(service), volume.name, started_tasks)
         if len(copies) > 1 and not copies[0].used_ns and copies[0].is_local:
             names = sorted(tx.nodes.require(copy.node_id).display_name for copy in copies)
             raise Conflict(
@@ -96,11 +104,11 @@ def _locate_unclaimed_data(
                 f"shows which one has the data: name the node, as in {service.spec.Name}.{names[0]}"
             )
         if copies and (copies[0].is_local or is_up(tx.nodes.get(copies[0].node_id))):
-            return Position(slot, copies[0].node_id)
-    if started and (
-        _has_writable_bind_mount(service) or (volumes and started[0].node_id not in tx.nodes)
+            return TaskLocation(slot, copies[0].node_id)
+    if started_tasks and (
+        _has_writable_bind_mount(service) or (volumes and started_tasks[0].node_id not in tx.nodes)
     ):
-        return Position(slot, started[0].node_id)
+        return TaskLocation(slot, started_tasks[0].node_id)
     return None
 
 
@@ -109,15 +117,16 @@ def _check_node_has_data(
     service: Service,
     slot: int,
     node: Node,
-    claimed: Position | None,
-    started: list[Task],
+    claimed: TaskLocation | None,
+    started_tasks: list[Task],
 ) -> None:
     """Reject a node on which the task would get an empty volume. Errors: Conflict."""
     if claimed is not None and claimed.node_id != node.id:
         raise Conflict(f"the data of service {service.spec.Name} is not on {node.display_name}")
     for volume in _list_node_volumes(service, slot):
         node_ids = {
-            copy.node_id for copy in locate_volume(tx, get_owner(service), volume.name, started)
+            copy.node_id
+            for copy in locate_volume(tx, get_owner(service), volume.name, started_tasks)
         }
         if node_ids and node.id not in node_ids:
             raise Conflict(f"node {node.display_name} does not have the volume {volume.name}")
@@ -190,11 +199,11 @@ def _task_sort_key(tx: Transaction, task: Task) -> tuple[int, int, int]:
     return 1, 0, -task.meta.created_ns
 
 
-def _require_active_node(tx: Transaction, service: Service, position: Position) -> Position:
-    """Return `position` unchanged if its node accepts tasks. Errors: Conflict."""
-    node = tx.nodes.get(position.node_id)
+def _require_active_node(tx: Transaction, service: Service, location: TaskLocation) -> TaskLocation:
+    """Return `location` unchanged if its node accepts tasks. Errors: Conflict."""
+    node = tx.nodes.get(location.node_id)
     if node is None:
-        name, problem = position.node_id, "has left the swarm"
+        name, problem = location.node_id, "has left the swarm"
     elif not is_up(node):
         name, problem = node.display_name, "is down"
     elif node.spec.Availability != NodeAvailability.ACTIVE:
@@ -204,5 +213,5 @@ def _require_active_node(tx: Transaction, service: Service, position: Position) 
             f"use `docker node update --availability active {name}`"
         )
     else:
-        return position
+        return location
     raise Conflict(f"the data of service {service.spec.Name} is on node {name}, which {problem}")

@@ -131,7 +131,7 @@ def _get_validity(version: Secret | Config) -> tuple[int, int] | None:
         return validity
 
 
-def has_date(labels: Mapping[str, str]) -> bool:
+def has_expiry_date(labels: Mapping[str, str]) -> bool:
     """Return whether `skep.expires` is an absolute date, which applies to only one version."""
     return bool(EXPIRES.read(labels).date_ns)
 
@@ -142,6 +142,6 @@ def inherit_labels(current: Mapping[str, str], own: Mapping[str, str]) -> dict[s
     A duration in `skep.expires` is inherited, but a date is not. Only a date is taken from `own`.
     """
     labels = dict(current)
-    if has_date(current):
+    if has_expiry_date(current):
         del labels[EXPIRES.name]
-    return {**labels, EXPIRES.name: own[EXPIRES.name]} if has_date(own) else labels
+    return {**labels, EXPIRES.name: own[EXPIRES.name]} if has_expiry_date(own) else labels

@@ -57,7 +57,7 @@ def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels
     Errors:  InvalidSpec.
     """
     for label, name in _iter_references(labels):
-        if _related_values(labels, label) == _related_values(stored, label):
+        if _get_related_values(labels, label) == _get_related_values(stored, label):
             continue
         secret = find_secret(view, labels, name)
         if secret is None:
@@ -78,18 +78,20 @@ def check_new_version(view: View | Transaction, secret: Secret) -> None:
         check_volume_secret(volume.name, secret)
 
 
-def _validate(label: str, secret: Secret, labels: Labels, owner: str = "") -> None:
+def _validate(label: str, secret: Secret, labels: Labels, referrer_suffix: str = "") -> None:
     if not secret.spec.Data:
-        raise InvalidSpec(f"label {label}{owner}: secret {secret.spec.Name} {NO_DATA_REASON}")
+        raise InvalidSpec(
+            f"label {label}{referrer_suffix}: secret {secret.spec.Name} {NO_DATA_REASON}"
+        )
     try:
         SECRET_LABELS[label](secret.spec.Data, labels)
     except ValueError as error:
         raise InvalidSpec(
-            f"label {label}{owner}: cannot use secret {secret.spec.Name}: {error}"
+            f"label {label}{referrer_suffix}: cannot use secret {secret.spec.Name}: {error}"
         ) from None
 
 
-def _related_values(labels: Labels, label: str) -> tuple[str | None, ...]:
+def _get_related_values(labels: Labels, label: str) -> tuple[str | None, ...]:
     """Return the values of a label such as `a.b.secret`, and of its parent label `a.b`."""
     return labels.get(label), labels.get(label.rpartition(".")[0])
 

@@ -87,14 +87,14 @@ def _compute_state(
         return _get_rollout_state(rollout), describe(rollout)
     if rollout is None and is_paused:
         return RotationState.HALTED, message
-    ready = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
-    summary = _summarize(tasks, ready)
+    ready_count = sum(_is_ready(service, task, other_ids, now_ns) for task in tasks)
+    summary = _summarize(tasks, ready_count)
     awaits_first_task = (
         not view.tasks.count(service=service.id) and count_wanted_tasks(view, service) > 0
     )
     # Do not wait for an unrelated rollout to end, only for its tasks to get the new version.
     if (
-        ready == len(tasks)
+        ready_count == len(tasks)
         and not awaits_first_task
         and (rollout is not None or not is_updating(service))
     ):
@@ -106,7 +106,7 @@ def _compute_state(
     return state, "; ".join(filter(None, (summary, reason)))
 
 
-def _summarize(tasks: list[Task], ready: int) -> str:
+def _summarize(tasks: list[Task], ready_count: int) -> str:
     """Describe the progress, counting each slot once even if it has stopping or waiting tasks."""
     running = [task for task in tasks if task.desired_state is TaskState.RUNNING]
     running_slots = {task.slot or task.node_id for task in running}
@@ -116,8 +116,8 @@ def _summarize(tasks: list[Task], ready: int) -> str:
     )
     if not tasks:
         return "no tasks"
-    summary = f"{min(ready, desired)} of {desired} tasks run with this version"
-    return f"{summary}; old tasks are stopping" if desired <= ready < len(tasks) else summary
+    summary = f"{min(ready_count, desired)} of {desired} tasks run with this version"
+    return f"{summary}; old tasks are stopping" if desired <= ready_count < len(tasks) else summary
 
 
 def _get_rollout_state(rollout: Rollout) -> RotationState:

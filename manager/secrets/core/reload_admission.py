@@ -1,4 +1,4 @@
-"""Admission checks for services that get new secrets and configs without a restart."""
+"""Validate services that reload: their tasks get new secrets and configs without a restart."""
 
 from __future__ import annotations
 
@@ -60,8 +60,8 @@ def check_variable_templates(tx: Transaction, spec: ServiceSpec) -> None:
     Errors:  InvalidSpec.
     """
     for source in _list_variable_sources(spec) if is_reloadable(spec.Labels) else ():
-        content = tx.secrets.get(source.id) or tx.configs.get(source.id)
-        if content is not None and content.spec.Templating and content.spec.Templating.Name:
+        stored = tx.secrets.get(source.id) or tx.configs.get(source.id)
+        if stored is not None and stored.spec.Templating and stored.spec.Templating.Name:
             raise InvalidSpec(
                 f"{source.kind} {source.name} is a template and an environment variable, so it "
                 f"could not follow the files that it includes: use {CHANGE_MODE}=restart"

@@ -1,4 +1,7 @@
-"""Find the tasks, services and labels that use the versions of a secret or config."""
+"""Find the tasks, services and labels that use the versions of a secret or config.
+
+The store's `content` index looks up objects by the secret or config id that they reference.
+"""
 
 from __future__ import annotations
 
@@ -91,7 +94,7 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
     return sorted(uses, key=lambda use: (-use.Version, use.Service, use.Use))
 
 
-def list_users(view: View, version_id: str, label_uses: LabelUses) -> set[str]:
+def list_consumers(view: View, version_id: str, label_uses: LabelUses) -> set[str]:
     """Return the names of a version's referrers, as `list_uses` does, but without a task scan."""
     names = {referrer for referrer, _ in label_uses.get(version_id, ())}
     task_ids = set(view.tasks.list_ids(content=version_id))
@@ -149,5 +152,5 @@ def _iter_label_uses(view: View | Transaction) -> Iterator[tuple[str, str, str]]
                 yield named.id, f"(the volume {volume.name})", f"plugin key {reference.Key}"
     for label_def in CA_LABELS:
         name = label_def.read(get_swarm_labels(view))
-        if content := view.secrets.find(name=name) or view.configs.find(name=name):
-            yield content.id, SWARM_REFERRER, f"label {label_def}"
+        if ca := view.secrets.find(name=name) or view.configs.find(name=name):
+            yield ca.id, SWARM_REFERRER, f"label {label_def}"

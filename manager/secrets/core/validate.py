@@ -1,10 +1,8 @@
 """Validate specs of secrets and configs.
 
-The ownership checks prevent name squatting: an access scope must not obtain an administrator's
-secret or config by taking its name first.
-A scope may take any name that no other scope reserves. Without the ownership checks here, an
-administrator's new value would inherit the scope's owner, and a rotation would give that value to
-the scope's services.
+The ownership checks prevent name squatting. An access scope may take any name that no other scope
+reserves. Without the checks, an administrator's new value of that name would inherit the scope's
+owner, and a rotation would give the value to the scope's services.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Validate a service's secret variables, and compare the versions of an env-file secret.
+"""Validate environment variables that come from secrets, and diff an env-file secret's versions.
 
 Comparisons return only variable names, never values.
 """
@@ -79,19 +79,11 @@ def _find_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
 
 
 def _find_env_file_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
-    targets = SECRET_ENV_FILES.read(spec.Labels)
+    label, targets = SECRET_ENV_FILES.name, SECRET_ENV_FILES.read(spec.Labels)
     if len(targets) > _MAX_ENV_FILES:
-        return {
-            (
-                SECRET_ENV_FILES.name,
-                "",
-            ): f"label {SECRET_ENV_FILES}: name at most {_MAX_ENV_FILES} targets"
-        }
+        return {(label, ""): f"label {label}: name at most {_MAX_ENV_FILES} targets"}
     return {
-        (
-            SECRET_ENV_FILES.name,
-            target,
-        ): f"label {SECRET_ENV_FILES}: {_explain_unknown_target(spec, target)}"
+        (label, target): f"label {label}: {_explain_unknown_target(spec, target)}"
         for target in targets
         if find_source(spec.TaskTemplate, target) is None
     }
@@ -168,13 +160,8 @@ def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: 
         and (is_credential_name(name) or _URL_WITH_PASSWORD.search(value))
     }
     earlier = (v for v in versions if changed and v.meta.created_ns < current.meta.created_ns)
-    return sorted(
-        {
-            name
-            for v in earlier
-            for name, _ in _parse_or_empty(v.spec.Data).items() & changed.items()
-        }
-    )
+    earlier_items = {item for v in earlier for item in _parse_or_empty(v.spec.Data).items()}
+    return sorted(name for name, _ in changed.items() & earlier_items)
 
 
 def join_variable_names(names: list[str]) -> str:

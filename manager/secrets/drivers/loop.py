@@ -101,9 +101,9 @@ class DriverLoop:
             self._worker_wakeups[scope].set()
         elif self._values.list_waiting(scope):
             self._worker_wakeups[scope] = asyncio.Event()
-            self._group.create_task(self._serve(scope), name=f"driver:{scope.secret_id}")
+            self._group.create_task(self._run_worker(scope), name=f"driver:{scope.secret_id}")
 
-    async def _serve(self, scope: ReuseScope) -> None:
+    async def _run_worker(self, scope: ReuseScope) -> None:
         """Call the driver until no task in the scope is waiting for a value."""
         changed, failures, last_reason = self._worker_wakeups[scope], 0, ""
         try:
@@ -130,10 +130,10 @@ class DriverLoop:
         try:
             response = await self._fetch(secret, task)
         except PluginError as error:
-            await self._report(scope, secret, error.message)
+            await self._report_error(scope, secret, error.message)
             return error.message
         # Clear the error before resending the task: the node would adopt the stale status.
-        await self._report(scope, secret, "")
+        await self._report_error(scope, secret, "")
         is_reusable = not response.DoNotReuse
         for served_id in self._values.put(scope, task_id, response.Value, is_reusable=is_reusable):
             self._dispatch.resend(scope.node_id, served_id)
@@ -152,7 +152,7 @@ class DriverLoop:
             )
         return response
 
-    async def _report(self, scope: ReuseScope, secret: Secret, reason: str) -> None:
+    async def _report_error(self, scope: ReuseScope, secret: Secret, reason: str) -> None:
         """Show an error in the status of a scope's waiting tasks, or clear it."""
         tasks = map(self._store.view().tasks.get, self._values.list_waiting(scope))
         changes = [

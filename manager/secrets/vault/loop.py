@@ -30,7 +30,7 @@ from manager.secrets.vault.core.problems import (
     select_changed,
     store_problems,
 )
-from manager.secrets.vault.core.reading import FieldSource, VaultReading
+from manager.secrets.vault.core.reading import FieldSource, VaultReadResult
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
@@ -104,7 +104,7 @@ class SyncLoop:
         stale_problem_ids = [format_problem_id(name) for name in names if name not in self._groups]
         stale_problem_ids += [] if self._groups else [SERVER_PROBLEM_ID]
         with suppress(Unavailable):  # the next leader removes them
-            await self._record(dict.fromkeys(stale_problem_ids))
+            await self._store_problems(dict.fromkeys(stale_problem_ids))
         return NEVER
 
     def _update_member(self, view: View, name: str) -> list[SyncGroup]:
@@ -155,37 +155,37 @@ class SyncLoop:
                 members = load_members(self._store.view(), sources)
                 # Ignore a lost quorum: the failure could not be recorded anyway.
                 with suppress(Unavailable), isolate("secret", min(sources)):
-                    if reading := await self._read(group, members, is_retry=failures > 0):
-                        reread_s = reading.reread_s
-                        is_success = await self._sync(members, reading)
+                    if result := await self._read(group, members, is_retry=failures > 0):
+                        reread_s = result.reread_s
+                        is_success = await self._sync(members, result)
             failures = 0 if is_success else failures + 1
             due_s = min(compute_next_read_s(started_s, interval_s, failures), started_s + reread_s)
 
     async def _read(
         self, group: SyncGroup, members: Sequence[SyncMember], *, is_retry: bool
-    ) -> VaultReading | None:
+    ) -> VaultReadResult | None:
         """Read a group's path; on failure, record the problem and return None."""
         response_count = self._response_count
         try:
-            reading = await self._vault.read(*group, is_polling=True)
+            result = await self._vault.read(*group, is_polling=True)
         except (VaultError, InvalidSpec) as error:
             if isinstance(error, VaultUnavailable) and not is_retry:
                 return None  # one lost connection is not worth a report
             is_outage = isinstance(error, VaultSealed | VaultUnreachable | InvalidSpec)
             if is_outage and response_count == self._response_count:
-                await self._record(describe_outage(_format_reason(error)))
+                await self._store_problems(describe_outage(_format_reason(error)))
             else:
                 await self._record_failure(members, error)
             return None
         self._response_count += 1
-        return reading
+        return result
 
-    async def _sync(self, members: Sequence[SyncMember], reading: VaultReading) -> bool:
+    async def _sync(self, members: Sequence[SyncMember], result: VaultReadResult) -> bool:
         """Store the result of a read; return whether the sync succeeded."""
-        plan = plan_sync(self._store.view(), members, reading.fields, keeps_rollbacks=True)
+        plan = plan_sync(self._store.view(), members, result.fields, keeps_rollbacks=True)
         if plan.values:
             return await self._store_versions(members, plan)
-        await self._record(describe_problems((secret for secret, _ in members), plan))
+        await self._store_problems(describe_problems((secret for secret, _ in members), plan))
         return not plan.failures
 
     async def _store_versions(self, members: Sequence[SyncMember], plan: SyncPlan) -> bool:
@@ -202,9 +202,9 @@ class SyncLoop:
     async def _record_failure(self, members: Sequence[SyncMember], error: SkepError) -> None:
         secrets = [secret for secret, _ in members]
         plan = SyncPlan(failures={secret.spec.Name: _format_reason(error) for secret in secrets})
-        await self._record(describe_problems(secrets, plan))
+        await self._store_problems(describe_problems(secrets, plan))
 
-    async def _record(self, problems: Problems) -> None:
+    async def _store_problems(self, problems: Problems) -> None:
         changed = select_changed(self._store.view(), problems)
         if not changed:
             return

@@ -11,7 +11,7 @@ from manager.identity.core.claims import build_sync_request
 from manager.identity.core.settings import get_vault_cache_key, load_vault_settings
 from manager.identity.keys import issue_token
 from manager.identity.vault import create_client
-from manager.secrets.vault.core.reading import VaultReading, to_reading
+from manager.secrets.vault.core.reading import VaultReadResult, to_read_result
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.labels.table.vault import VAULT_MODE
 from skep.process.clock import Clock
@@ -37,8 +37,8 @@ class _Login:
     stack: str
     role: str
     token: str = ""
-    since_s: float = 0.0
-    until_s: float = 0.0
+    issued_s: float = 0.0
+    refresh_at_s: float = 0.0
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
@@ -46,7 +46,7 @@ class _Login:
 class _Connection:
     """A Vault client and its tokens, valid until the swarm's Vault settings change."""
 
-    inputs: object
+    cache_key: object
     settings: VaultSettings
     client: VaultClient
     logins: dict[tuple[str, str], _Login] = field(default_factory=dict)
@@ -62,7 +62,7 @@ class VaultReader:
         self._checked_version = 0
         self._connect_lock = asyncio.Lock()
 
-    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReading:
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReadResult:
         """Return the fields at a path. Refuse a response with a lease, and revoke the lease."""
         connection = await self._connect()
         key = stack, role or connection.settings.sync_role
@@ -81,7 +81,7 @@ class VaultReader:
                 f"({outcome}): use the label {VAULT_MODE}=leased"
             )
         check_version(path, response)
-        return to_reading(response, self._clock.now_ns() / 1e9)
+        return to_read_result(response, self._clock.now_ns() / 1e9)
 
     async def close(self) -> None:
         """Close the client and discard the tokens, which expire on their own."""
@@ -94,11 +94,11 @@ class VaultReader:
             return self._connection
         async with self._connect_lock:
             view = self._store.view()
-            inputs = get_vault_cache_key(view)
-            if self._connection is None or self._connection.inputs != inputs:
+            cache_key = get_vault_cache_key(view)
+            if self._connection is None or self._connection.cache_key != cache_key:
                 await self.close()
                 settings = load_vault_settings(view)
-                self._connection = _Connection(inputs, settings, create_client(settings))
+                self._connection = _Connection(cache_key, settings, create_client(settings))
             self._checked_version = view.version
             return self._connection
 
@@ -113,14 +113,14 @@ class VaultReader:
             try:
                 return token, await connection.client.read(token, *split_query(path))
             except VaultRefused as error:
-                is_stale = login.token != token or login.since_s < stale_before_s
+                is_stale = login.token != token or login.issued_s < stale_before_s
                 if has_retried or not is_stale or not isinstance(error, VaultDenied):
                     raise explain_read_error(error, path, login.stack, login.role) from None
             token, has_retried = await self._get_token(connection, login, denied=token), True
 
     async def _get_token(self, connection: _Connection, login: _Login, denied: str = "") -> str:
         async with login.lock:
-            if login.token not in ("", denied) and self._clock.now_s() < login.until_s:
+            if login.token not in ("", denied) and self._clock.now_s() < login.refresh_at_s:
                 return login.token
             if denied and login.token == denied:
                 login.token = ""
@@ -135,11 +135,8 @@ class VaultReader:
             max_age_s = min(
                 token.ttl_s * _REFRESH_TTL_FRACTION or _MAX_TOKEN_AGE_S, _MAX_TOKEN_AGE_S
             )
-            login.token, login.since_s, login.until_s = (
-                token.value,
-                started_s,
-                started_s + max_age_s,
-            )
+            login.token = token.value
+            login.issued_s, login.refresh_at_s = started_s, started_s + max_age_s
             return token.value
 
 

@@ -1,4 +1,7 @@
-"""Read a group of synced secrets from Vault, and store their new versions together."""
+"""Read a group of synced secrets from Vault, and store their new versions together.
+
+A group consists of a stack's secrets that read the same Vault path with the same role.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ from manager.secrets.vault.core.groups import (
 )
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
-from manager.secrets.vault.core.reading import FieldSource, VaultReading
+from manager.secrets.vault.core.reading import FieldSource, VaultReadResult
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction
@@ -52,9 +55,9 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
     group, source = parse_member(secret)
     previous: bytes | None = None
     for _ in range(_MAX_READ_ATTEMPTS):
-        reading = await _read(env, secret, group)
-        data = build_data(secret.spec, source, reading.fields)
-        if reading.is_stored or data == previous:
+        result = await _read(env, secret, group)
+        data = build_data(secret.spec, source, result.fields)
+        if result.is_static or data == previous:
             return data
         previous = data
     raise UnusableValue(
@@ -94,7 +97,7 @@ def apply_plan(
     """Store a plan's versions and problems, and update each service once.
 
     requested: the secret to report on. Its services are updated even without a new version.
-    Errors:  SyncOutdated, and those of a service update.
+    Errors:  SyncOutdated, and any error of a service update.
     """
     current_versions = []
     for secret, source in members:
@@ -123,7 +126,7 @@ def apply_plan(
     return replace(response, Warnings=[*response.Warnings, *notes])
 
 
-async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReading:
+async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReadResult:
     """Read a secret's path, after checking that the user is authorized to store the value."""
     if env.rights is not UNRESTRICTED:
         await _authorize_secret(env, secret.spec)

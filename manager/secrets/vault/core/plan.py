@@ -1,4 +1,7 @@
-"""Plan the new versions of a group of synced secrets, from the fields that Vault has returned."""
+"""Plan the new versions of a group of synced secrets, from the fields that Vault has returned.
+
+The secrets of a group share one Vault path, and change together or not at all.
+"""
 
 from __future__ import annotations
 

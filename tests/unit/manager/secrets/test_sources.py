@@ -72,7 +72,7 @@ def notebook(monkeypatch: pytest.MonkeyPatch) -> Notebook:
         validate=notebook.validate,
         fetch=notebook.fetch,
         cause=Cause.SYNCED,
-        refusal="write it into the notebook",
+        no_data_reason="write it into the notebook",
         list_findings=notebook.list_findings,
         run_loop=notebook.run_loop,
     )
