@@ -19,7 +19,7 @@ from manager.state.objects.network import Network
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
-from manager.state.queries.targets import is_member
+from manager.state.queries.targets import is_live_task
 from skep.api.errors import SkepError
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.types.gateway import gateway_id
@@ -59,7 +59,9 @@ class GatewayAllocator:
         is_deleted = event.action is Action.REMOVE
         match event.object:
             case Task() as task if task.networks:
-                has_joined = is_member(task) and (event.old is None or not is_member(event.old))
+                has_joined = is_live_task(task) and (
+                    event.old is None or not is_live_task(event.old)
+                )
                 if has_joined and self._networks.is_client(task):
                     self._dirty_nodes.add(task.node_id)
             case Service() as service:
@@ -136,7 +138,7 @@ class GatewayAllocator:
 
 def _iter_live_tasks(view: View, node: Node) -> Iterator[Task]:
     """Yield a node's live tasks lazily, since in most clusters the caller never reads them."""
-    yield from filter(is_member, view.tasks.by(node=node.id))
+    yield from filter(is_live_task, view.tasks.by(node=node.id))
 
 
 def _save_attachments(tx: Transaction, node_id: str, attachments: list[TaskNetwork]) -> None:

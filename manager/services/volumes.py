@@ -8,9 +8,9 @@ from typing import Final
 from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
 from manager.orchestrator.claims.core.consumers import (
-    get_service_user,
-    has_home,
-    list_followed_claims,
+    get_service_consumer,
+    is_volume_protected,
+    list_consumer_claims,
 )
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.orchestrator.core.replicated import get_replicas
@@ -50,8 +50,8 @@ def describe_volumes(view: View, service: Service) -> ServiceVolumes:
 
 def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount) -> ServiceVolume:
     copies = locate_volume(view, get_owner(service), mount.name, view.tasks.by(service=service.id))
-    volume_user = get_service_user(view, service)
-    claims = [] if volume_user is None else list_followed_claims(view, volume_user.in_slot(slot))
+    volume_user = get_service_consumer(view, service)
+    claims = [] if volume_user is None else list_consumer_claims(view, volume_user.in_slot(slot))
     claim = next((claim for claim in claims if mount.name in claim.sources), None)
     storage_types = {copy.storage for copy in copies} or {mount.storage}
     if claim is not None:
@@ -61,7 +61,7 @@ def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount
     elif volume_user is None or mount.is_cache or storage_types == {VolumeStorage.MEMORY}:
         placement = VolumePlacement.PER_NODE
     else:
-        will_be_pinned = has_home(view, service, mount.name, slot)
+        will_be_pinned = is_volume_protected(view, service, mount.name, slot)
         placement = VolumePlacement.HOME if will_be_pinned else VolumePlacement.NONE
     return ServiceVolume(
         Name=mount.name,

@@ -2,7 +2,7 @@
 
     deploy.py        plan and start a deploy; rollback.py does the same for rollbacks
     forecast.py      simulate task scheduling, and predict downtime
-    homes.py         pin volumes to nodes, and report risks to their data
+    claims.py        pin volumes to nodes, and report risks to their data
     apply.py         write a stack's spec, or an earlier snapshot, into a transaction
     services.py      write a stack's services
     contents.py      write a stack's secrets and configs

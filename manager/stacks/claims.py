@@ -1,7 +1,7 @@
 """Prepare a deploy's claims: adopt existing volumes, check placement, and report hazards.
 
-A claim pins a volume or bind mount to a node, its *home*. *Sharers* are the services that mount the
-same data, and must therefore run on one node. A *hazard* is a risk that the plan shows to the user.
+A claim pins a volume or bind mount to a node. The services that mount the same data (its consumers)
+form a *group*, which must run on one node. A *hazard* is a risk that the plan shows to the user.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.adoption import (
-    join_nodes,
+    format_node_names,
     list_mounting_tasks,
     list_nodes_with_copy,
     list_running_node_ids,
@@ -21,14 +21,15 @@ from manager.orchestrator.claims.core.adoption import (
 from manager.orchestrator.claims.core.binding import build_claim, store_claim
 from manager.orchestrator.claims.core.consumers import (
     State,
-    VolumeUser,
-    build_volume_user,
+    VolumeConsumer,
+    build_consumer,
     find_mount_claims,
-    has_homes,
+    has_auto_claims,
     is_on_shared_storage,
-    list_sharers,
+    list_colocation_group,
+    list_group_claims,
     list_slots,
-    needs_home,
+    needs_claim,
 )
 from manager.orchestrator.claims.core.hazards import (
     iter_global_hazards,
@@ -42,10 +43,10 @@ from manager.orchestrator.claims.core.node_choice import (
     list_suitable_nodes,
 )
 from manager.orchestrator.claims.core.placement import (
-    advise,
     explain_no_common_node,
     explain_split,
-    list_group_claims,
+    suggest_per_node_copies,
+    suggest_remedy,
 )
 from manager.orchestrator.core.overlap import check_overlap, find_exclusive_source
 from manager.scheduler.core.constraint import is_met, parse_constraints
@@ -60,19 +61,19 @@ from skep.api.types.stacks import StackDefaults
 class _ServiceChanges:
     """A stack's services by name, before and after a deploy; None marks a stateless service.
 
-    is_switch: this deploy enables volume pinning, by moving the stack to newer defaults.
+    enables_pinning: this deploy enables volume pinning, by moving the stack to newer defaults.
     """
 
-    before: dict[str, VolumeUser | None]
-    after: dict[str, VolumeUser | None]
-    is_switch: bool
+    before: dict[str, VolumeConsumer | None]
+    after: dict[str, VolumeConsumer | None]
+    enables_pinning: bool
 
-    def is_unchanged(self, user: VolumeUser) -> bool:
-        old = self.before.get(user.name)
+    def is_unchanged(self, consumer: VolumeConsumer) -> bool:
+        old = self.before.get(consumer.name)
         return (
-            not self.is_switch
+            not self.enables_pinning
             and old is not None
-            and _get_placement_key(old) == _get_placement_key(user)
+            and _get_placement_key(old) == _get_placement_key(consumer)
         )
 
 
@@ -84,27 +85,30 @@ def prepare_volume_claims(
     Returns the old specs of renamed services, scaled to zero so that they release their data.
     """
     tx, stack = changeset.tx, changeset.stack
-    was_pinned, pins_volumes = has_homes(tx, stack), changeset.defaults is not StackDefaults.V0_3
+    was_pinned, pins_volumes = (
+        has_auto_claims(tx, stack),
+        changeset.defaults is not StackDefaults.V0_3,
+    )
     stored = {service.spec.Name: service.spec for service in list_services(tx, stack)}
     declared = {spec.Name: _with_default_mode(spec) for spec in specs}
     change = _ServiceChanges(
         before={
-            name: build_volume_user(s, stack, has_homes=was_pinned) for name, s in stored.items()
+            name: build_consumer(s, stack, has_auto_claims=was_pinned) for name, s in stored.items()
         },
         after={
-            name: build_volume_user(spec, stack, has_homes=pins_volumes)
+            name: build_consumer(spec, stack, has_auto_claims=pins_volumes)
             for name, spec in (declared if prunes else stored | declared).items()
         },
-        is_switch=pins_volumes and not was_pinned,
+        enables_pinning=pins_volumes and not was_pinned,
     )
     changeset.hazards += _iter_stack_hazards(changeset, change, specs)
     changeset.hazards += iter_hazards(tx, change.before, change.after, declared)
     planned = dict.fromkeys(stored) | change.after
     seen: set[str] = set()
-    for user in filter(None, map(change.after.get, declared)):
-        with changeset.attempt("service", user.name):
-            if pins_volumes and user.name not in seen:
-                group = list_sharers(tx, user, planned)
+    for consumer in filter(None, map(change.after.get, declared)):
+        with changeset.attempt("service", consumer.name):
+            if pins_volumes and consumer.name not in seen:
+                group = list_colocation_group(tx, consumer, planned)
                 seen.update(member.name for member in group)
                 _place_group(changeset, change, group)
     stopped = [*_iter_renamed_services(changeset, change, declared.keys(), prunes=prunes)]
@@ -117,8 +121,8 @@ def check_new_services(changeset: Changeset) -> None:
     tx, pins_volumes = changeset.tx, changeset.defaults is not StackDefaults.V0_3
     for service in filter(None, map(tx.services.get, changeset.created_ids)):
         with changeset.attempt("service", service.spec.Name):
-            user = build_volume_user(service.spec, changeset.stack, has_homes=pins_volumes)
-            changeset.warn("service", service.spec.Name, check_overlap(tx, service, user))
+            consumer = build_consumer(service.spec, changeset.stack, has_auto_claims=pins_volumes)
+            changeset.warn("service", service.spec.Name, check_overlap(tx, service, consumer))
 
 
 def _iter_stack_hazards(
@@ -128,7 +132,7 @@ def _iter_stack_hazards(
     if changeset.defaults is not StackDefaults.V0_3:
         yield from iter_global_hazards(tx, specs, change.after)
         yield from iter_old_node_hazards(tx, stack, change.after)
-        if change.is_switch and change.before:
+        if change.enables_pinning and change.before:
             yield Hazard(
                 Kind=HazardKind.DATA.value,
                 Object=f"stack {stack}",
@@ -137,7 +141,7 @@ def _iter_stack_hazards(
                 Remedy="look for such volumes with `docker inspect SERVICE.1`, and copy their data "
                 "out first: `docker cp SERVICE.1:PATH .`",
             )
-    elif has_homes(tx, stack):
+    elif has_auto_claims(tx, stack):
         yield Hazard(
             Kind=HazardKind.DATA.value,
             Object=f"stack {stack}",
@@ -147,19 +151,19 @@ def _iter_stack_hazards(
 
 
 def _place_group(
-    changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeUser]
+    changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeConsumer]
 ) -> None:
-    """Adopt the existing data of a group of sharers, or check that one node can run them all."""
+    """Adopt the existing data of a group of consumers, or check that one node can run them all."""
     tx, first = changeset.tx, group[0]
-    members = [user for user in group if user.name in change.after]
+    members = [consumer for consumer in group if consumer.name in change.after]
     if all(map(change.is_unchanged, members)):
         return
     faults = [
         fault
-        for user, mount in _iter_new_mounts(tx, change, members)
-        if not find_mount_claims(tx, user, mount)
+        for consumer, mount in _iter_new_mounts(tx, change, members)
+        if not find_mount_claims(tx, consumer, mount)
         and not is_on_shared_storage(tx, mount.source)
-        and (fault := _adopt(changeset, group, user, mount))
+        and (fault := _adopt(changeset, group, consumer, mount))
     ]
     if not faults and first.mounts and count_tasks(group) > 1:
         faults = [*filter(None, [_explain_unplaceable(changeset, change, group)])]
@@ -167,64 +171,61 @@ def _place_group(
 
 
 def _iter_new_mounts(
-    state: State, change: _ServiceChanges, members: Sequence[VolumeUser]
-) -> Iterator[tuple[VolumeUser, DataMount]]:
+    state: State, change: _ServiceChanges, members: Sequence[VolumeConsumer]
+) -> Iterator[tuple[VolumeConsumer, DataMount]]:
     for member in members:
-        old = None if change.is_switch else change.before.get(member.name)
-        for user in list_slots(state, member):
-            known = [] if old is None else old.in_slot(user.slot).mounts
-            for mount in user.mounts:
-                if mount not in known and (mount.is_per_slot or user.slot <= 1):
-                    yield user, mount
+        old = None if change.enables_pinning else change.before.get(member.name)
+        for consumer in list_slots(state, member):
+            known = [] if old is None else old.in_slot(consumer.slot).mounts
+            for mount in consumer.mounts:
+                if mount not in known and (mount.is_per_slot or consumer.slot <= 1):
+                    yield consumer, mount
 
 
 def _adopt(
-    changeset: Changeset, group: Sequence[VolumeUser], user: VolumeUser, mount: DataMount
+    changeset: Changeset,
+    group: Sequence[VolumeConsumer],
+    consumer: VolumeConsumer,
+    mount: DataMount,
 ) -> str:
     """Pin a mount's existing data to its node; return an error if it is on several nodes."""
     tx = changeset.tx
-    tasks = [] if mount.kind is DataKind.UNNAMED else list_mounting_tasks(tx, user, mount)
+    tasks = [] if mount.kind is DataKind.ANONYMOUS else list_mounting_tasks(tx, consumer, mount)
     if not mount.is_written:
         # Pin read-only data only if it is a volume that exists on exactly one node.
-        is_single = len(list_nodes_with_copy(tx, user, mount, tasks)) == 1
-        if mount.kind is DataKind.FOLDER or not is_single:
+        is_single = len(list_nodes_with_copy(tx, consumer, mount, tasks)) == 1
+        if mount.kind is DataKind.BIND or not is_single:
             return ""
     node_ids = in_use = list_running_node_ids(tx, tasks)
     if not in_use:
         node_ids = [
             node_id
-            for node_id in list_nodes_with_copy(tx, user, mount, tasks)
-            if not predates_claim_release(tx, user.stack, mount.source, node_id)
+            for node_id in list_nodes_with_copy(tx, consumer, mount, tasks)
+            if not predates_claim_release(tx, consumer.stack, mount.source, node_id)
         ]
         allowed = [id_ for id_ in node_ids if _meets_constraints(changeset, group, id_)]
         node_ids = allowed if len(allowed) == 1 else node_ids
     if len(node_ids) == 1:
-        claim = build_claim(tx, user, mount.source, node_ids[0], is_bound=True)
+        claim = build_claim(tx, consumer, mount.source, node_ids[0], is_bound=True)
         changeset.adopted.append(store_claim(tx, claim))
     if len(node_ids) <= 1:
         return ""
-    is_bind_mount = mount.kind is DataKind.FOLDER
-    label_hint = (
-        "the service the label skep.stateful=false"
-        if is_bind_mount
-        else "the volume the label skep.volume=cache"
-    )
+    name = consumer.name if mount.kind is DataKind.BIND else mount.source
     return (
         f"{describe_data(mount.source)} {'is in use' if in_use else 'exists'} on "
-        f"{join_nodes(tx, node_ids)}: name the node that has the data with `skep claim adopt "
-        f"{user.name if is_bind_mount else mount.source} NODE`; or, if each node may have its own "
-        f"copy, give {label_hint}"
+        f"{format_node_names(tx, node_ids)}: name the node that has the data with "
+        f"`skep claim adopt {name} NODE`; or, {suggest_per_node_copies(mount.source)}"
     )
 
 
-def _meets_constraints(changeset: Changeset, group: Sequence[VolumeUser], node_id: str) -> bool:
-    placements = filter(None, (user.spec.TaskTemplate.Placement for user in group))
+def _meets_constraints(changeset: Changeset, group: Sequence[VolumeConsumer], node_id: str) -> bool:
+    placements = filter(None, (consumer.spec.TaskTemplate.Placement for consumer in group))
     constraints = [text for placement in placements for text in placement.Constraints]
     return is_met(parse_constraints(constraints), changeset.tx.nodes.require(node_id))
 
 
 def _explain_unplaceable(
-    changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeUser]
+    changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeConsumer]
 ) -> str:
     """Return why a group cannot share a node. A pinned group's capacity is checked by dry run."""
     tx = changeset.tx
@@ -233,14 +234,15 @@ def _explain_unplaceable(
             return explain_split(tx, claims)
         # Check constraints here if this deploy enables volume pinning: the scheduler's dry run does
         # not see that change yet, and pins only the services that use the claim directly.
-        node = tx.nodes.get(claims[0].node_id) if change.is_switch else None
+        node = tx.nodes.get(claims[0].node_id) if change.enables_pinning else None
         if node is None or _meets_constraints(changeset, group, node.id):
             return ""
+        names = ", ".join(consumer.name for consumer in group)
         return (
             f"it shares data that is on {node.display_name}, which the constraints of "
-            f"{', '.join(user.name for user in group)} do not all allow: {advise(node, claims)}"
+            f"{names} do not all allow: {suggest_remedy(node, claims)}"
         )
-    if not any(needs_home(tx, user, mount) for user in group for mount in user.mounts):
+    if not any(needs_claim(tx, consumer, mount) for consumer in group for mount in consumer.mounts):
         return ""
     nodes = list_suitable_nodes(tx, group)
     if next(iter_nodes_with_capacity(tx, group, nodes), None) is not None:
@@ -253,7 +255,11 @@ def _iter_renamed_services(
     changeset: Changeset, change: _ServiceChanges, declared: Collection[str], *, prunes: bool
 ) -> Iterator[ServiceSpec]:
     """Yield a scaled-to-zero spec per renamed service: pruning would free its data too late."""
-    new = [user for name in declared if name not in change.before and (user := change.after[name])]
+    new = [
+        consumer
+        for name in declared
+        if name not in change.before and (consumer := change.after[name])
+    ]
     for name, old in change.before.items():
         replicated = old and old.spec.Mode.Replicated
         if old is None or not replicated or not replicated.Replicas or name in declared:
@@ -261,9 +267,10 @@ def _iter_renamed_services(
         (service,) = changeset.tx.services.by(name=name)
         source = find_exclusive_source(changeset.tx, service)
         old_mounts = {(m.source, m.target) for m in old.in_slot(1).mounts if m.source == source}
-        for user in (user for user in new if user.spec.Mode.Replicated is not None):
+        for consumer in (consumer for consumer in new if consumer.spec.Mode.Replicated is not None):
             if not any(
-                m.is_written and (m.source, m.target) in old_mounts for m in user.in_slot(1).mounts
+                m.is_written and (m.source, m.target) in old_mounts
+                for m in consumer.in_slot(1).mounts
             ):
                 continue
             if prunes:
@@ -271,7 +278,7 @@ def _iter_renamed_services(
                 yield replace(old.spec, Mode=mode)
             else:
                 changeset.faults.append(
-                    f"service {user.name}: it would write to {describe_data(source)} beside "
+                    f"service {consumer.name}: it would write to {describe_data(source)} beside "
                     f"{name}, which is not in the file: deploy with --prune, which stops it first"
                 )
             break
@@ -279,15 +286,16 @@ def _iter_renamed_services(
 
 def _with_default_mode(spec: ServiceSpec) -> ServiceSpec:
     """Return the spec with the default mode (one replica) if it has none."""
-    has_mode = spec.Mode != ServiceMode()
-    return (
-        spec
-        if has_mode
-        else replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=1)))
-    )
+    if spec.Mode != ServiceMode():
+        return spec
+    return replace(spec, Mode=ServiceMode(Replicated=ReplicatedService(Replicas=1)))
 
 
-def _get_placement_key(user: VolumeUser) -> object:
+def _get_placement_key(consumer: VolumeConsumer) -> object:
     """Return the parts of a service that decide where it can run."""
-    placement = user.spec.TaskTemplate.Placement
-    return user.in_slot(1).mounts, user.spec.Mode, placement.Constraints if placement else []
+    placement = consumer.spec.TaskTemplate.Placement
+    return (
+        consumer.in_slot(1).mounts,
+        consumer.spec.Mode,
+        placement.Constraints if placement else [],
+    )

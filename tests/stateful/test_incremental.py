@@ -19,7 +19,7 @@ from manager.orchestrator.service_views import build_service_view
 from manager.rollouts.core.machine import InvalidTransition, RolloutCommand
 from manager.rollouts.operations import NoRollout, control_rollout
 from manager.services.remove import remove_service
-from manager.state.queries.targets import is_member, is_target_of
+from manager.state.queries.targets import is_live_task, is_target_of
 from skep.api.cluster_errors import StaleVersion
 from skep.api.types.services import ServiceSpec, UpdateConfig
 from skep.api.types.tasks import Placement
@@ -113,7 +113,7 @@ def list_misinformed_nodes(cluster: Operator) -> list[str]:
     """Return the connected nodes that lack a peer or a target on `ingress`, or have a stale one."""
     view, service_id = cluster.view, cluster.service().id
     (ingress,) = view.networks
-    tasks = [task for task in view.tasks if task.networks and is_member(task)]
+    tasks = [task for task in view.tasks if task.networks and is_live_task(task)]
     task_ids = {task.id for task in tasks}
     target_ids = {task.id for task in tasks if is_target_of(view, task, service_id, ingress.id)}
     node_ids = {node.id for node in view.nodes}

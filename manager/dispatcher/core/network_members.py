@@ -29,7 +29,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task, TaskNetwork
 from manager.state.queries.node_status import is_up, may_get_traffic
 from manager.state.queries.scopes import find_hidden_alias
-from manager.state.queries.targets import is_member
+from manager.state.queries.targets import is_live_task
 from skep.api.labels.ingress import health_port, is_local_only
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.networks import DNS_EARLY
@@ -74,7 +74,7 @@ def build_network_member(view: View, network_id: str, member_id: str) -> Member 
     task = view.tasks.get(member_id)
     if task is not None:
         node = view.nodes.get(task.node_id)
-        if node is None or not is_member(task):
+        if node is None or not is_live_task(task):
             return None
         network = view.networks.get(network_id)
         # Every node receives the ingress network's members, and DNS never uses them: omit names.

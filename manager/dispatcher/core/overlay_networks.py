@@ -41,7 +41,7 @@ from manager.state.objects.task import Task
 from manager.state.queries.cluster_network import network_to_api
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout
-from manager.state.queries.targets import is_member, is_target_of
+from manager.state.queries.targets import is_live_task, is_target_of
 from skep.api.node_networks import is_node_local
 from skep.api.types.overlay import Member, probe_partner_id
 
@@ -129,7 +129,7 @@ class OverlayNetworks:
             attachment.network_id: True
             for task in view.tasks.by(node=node_id)
             for attachment in task.networks
-            if attachment.network_id not in NODE_LOCAL_NETWORKS and is_member(task)
+            if attachment.network_id not in NODE_LOCAL_NETWORKS and is_live_task(task)
         }
         self._subscriptions[node_id] = networks
         for network_id, reads_node_members in networks.items():

@@ -19,7 +19,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up, may_get_traffic
-from manager.state.queries.targets import is_member, is_target
+from manager.state.queries.targets import is_live_task, is_target
 from skep.api.labels.table.networks import DNS_EARLY
 from skep.api.types.gateway import gateway_id
 
@@ -153,7 +153,7 @@ def find_all_dirty(view: View, ingress_id: str) -> Iterator[dict[str, DirtySet]]
 
 def _get_overlay_fields(task: Task | None) -> tuple[object, ...]:
     """Return the task fields that affect overlay networks, for detecting a change."""
-    if task is None or not is_member(task):
+    if task is None or not is_live_task(task):
         return ()
     attachments = [(network.addresses, network.aliases) for network in task.networks]
     names = get_container_id(task), has_hostname(task), has_slot_names(task)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from manager.orchestrator.core.immediate import is_immediate
+from manager.orchestrator.core.immediate import has_rollback_status, is_immediate
 from manager.state.core.query import View
 from manager.state.objects.service import Service
 from manager.state.queries.compatibility import is_withheld
@@ -13,16 +13,10 @@ from skep.api.compatibility import TRAEFIK_DELAY
 from skep.api.labels.http import http_settings
 from skep.api.labels.stop_delay import get_stop_delay_ns
 from skep.api.labels.table.http import HTTP_DRAIN
-from skep.api.types.services import UpdateState
 from skep.api.types.tasks import TaskState
 from skep.process.times import SECOND_NS
 
 _IMMEDIATE_DRAIN_NS = 2 * SECOND_NS
-_ROLLBACK_STATES = (
-    UpdateState.ROLLBACK_STARTED,
-    UpdateState.ROLLBACK_PAUSED,
-    UpdateState.ROLLBACK_COMPLETED,
-)
 
 
 class DrainPolicy(Struct, frozen=True):
@@ -53,9 +47,7 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     if task is None or service is None or task.one_off or task.desired_state <= TaskState.RUNNING:
         return DrainPolicy()
     settings = http_settings(service.spec.Labels)
-    status = service.update_status
-    is_rollback = status is not None and status.State in _ROLLBACK_STATES
-    is_rolled_back = is_rollback and task.spec_version != service.spec_version
+    is_rolled_back = has_rollback_status(service) and task.spec_version != service.spec_version
     if is_rolled_back and is_immediate(service):
         timeout_ns = 0 if settings is None else min(settings.drain_ns, _IMMEDIATE_DRAIN_NS)
         return DrainPolicy(timeout_s=timeout_ns / SECOND_NS, waits_for_streams=False)

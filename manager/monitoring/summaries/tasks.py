@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from manager.monitoring.summaries.services import find_services
 from manager.monitoring.summaries.steps import iter_timed_batches, render_page, select_by_name
-from manager.orchestrator.core.dirty import SideClassifier
+from manager.orchestrator.core.dirty import CanaryClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.reporting.search import SummaryQuery, get_image
 from manager.routing.env import ClusterEnv
@@ -102,16 +102,16 @@ async def _filter(
     return matches
 
 
-def _build_canary_classifier(view: View, service_id: str) -> SideClassifier | None:
+def _build_canary_classifier(view: View, service_id: str) -> CanaryClassifier | None:
     if (rollout := active_rollout(view, service_id)) is None:
         return None
     service = view.services.require(service_id)
-    return SideClassifier(service, stable_service(view, service, rollout).spec, view.nodes.get)
+    return CanaryClassifier(service, stable_service(view, service, rollout).spec, view.nodes.get)
 
 
 def _render(
     view: View,
-    get_classifier: Callable[[str], SideClassifier | None],
+    get_classifier: Callable[[str], CanaryClassifier | None],
     versions: Mapping[str, int],
     task: Task,
 ) -> TaskSummary:

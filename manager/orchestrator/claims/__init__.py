@@ -1,10 +1,10 @@
-"""Data locality: a claim binds a volume, a host directory or a stateful slot to its *home* node.
+"""Data locality: a claim pins a volume, a host directory or a stateful slot to a node.
 
     core/mounts.py       lists the mounts that hold data; core/labels.py reads `skep.stateful`
-    core/homes.py        finds a slot's claims, and the services that share its data
-    core/choice.py       chooses the initial home node for new data
+    core/consumers.py    finds a slot's claims, and the services that share its data
+    core/node_choice.py  chooses the node for new data
     core/binding.py      creates and completes claims, in the transactions that change their tasks
-    core/placement.py    pins a pending task to its home, and explains a wait
+    core/placement.py    pins a pending task to its data's node, and explains why it waits
     core/admission.py    checks the labels, refuses a database's second replica, and warns
     core/hazards.py      predicts data left behind, for plans
     core/adoption.py     finds existing data, for adopt.py and for manager/stacks/claims.py
@@ -12,7 +12,8 @@
     operations.py        lists, moves and releases claims
 
 A service creates claims if it is stateful, or if its stack uses the 0.4.0 defaults. A claim applies
-to every service that mounts the volume, so the home node is never written into a spec.
+to every service that mounts the volume, so the pinned node is never written into a spec. The manual
+and the messages call that node the data's *home*.
 
 Invariants:
 - A claim is written in the transaction that first assigns a task with its data to a node, so no

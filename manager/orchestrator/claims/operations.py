@@ -1,4 +1,4 @@
-"""List, move and release claims."""
+"""List, move and release claims, which pin volumes and stateful slots to nodes."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.binding import has_container, store_claim
 from manager.orchestrator.claims.core.consumers import (
     State,
-    get_service_user,
-    get_task_user,
+    get_service_consumer,
+    get_task_consumer,
     list_claim_services,
-    list_followed_claims,
-    list_task_claims,
+    list_consumer_claims,
+    uses_claim,
 )
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.placement import (
@@ -33,7 +33,7 @@ from manager.state.objects.claim import Claim, claim_id, source_claim_id
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
-from manager.state.queries.targets import is_member
+from manager.state.queries.targets import is_live_task
 from manager.state.refs import resolve
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.claims import ClaimState, ClaimStatus
@@ -159,11 +159,11 @@ def _list_slot_claims(state: State, name: str) -> list[Claim]:
     if not service_name or not digits.isdecimal() or len(digits) > _MAX_SLOT_DIGITS:
         return []
     slot, service = int(digits), state.services.find(name=service_name)
-    user = None if service is None else get_service_user(state, service)
-    if user is None:
+    consumer = None if service is None else get_service_consumer(state, service)
+    if consumer is None:
         claims = state.claims.by(unnamed=f"{service_name}.{slot}")
     else:
-        claims = list_followed_claims(state, user.in_slot(slot))
+        claims = list_consumer_claims(state, consumer.in_slot(slot))
     slot_claim = state.claims.get(claim_id(service_name, slot))
     return [*filter(None, [slot_claim]), *(claim for claim in claims if claim.source)]
 
@@ -248,10 +248,10 @@ def _stop_claim_tasks(tx: Transaction, claim: Claim) -> list[str]:
         task
         for service in list_claim_services(tx, claim)
         for task in tx.tasks.by(one_off=service.id)
-        if _uses_claim(tx, task, claim)
+        if uses_claim(tx, task, claim)
     )
     stopped = []
-    for task in filter(is_member, [*_list_tasks(tx, claim), *one_offs]):
+    for task in filter(is_live_task, [*_list_tasks(tx, claim), *one_offs]):
         if has_container(task) and not _has_mounted(tx, task, claim):
             continue
         if has_container(task) and is_up(tx.nodes.get(task.node_id)):
@@ -275,8 +275,8 @@ def _has_mounted(state: State, task: Task, claim: Claim) -> bool:
     """
     if not (claim.source and claim.slot) or claim.source in (task.status.UnnamedVolumes or ()):
         return True
-    user = get_task_user(state, task)
-    return user is not None and any(mount.source == claim.source for mount in user.mounts)
+    consumer = get_task_consumer(state, task)
+    return consumer is not None and any(mount.source == claim.source for mount in consumer.mounts)
 
 
 def _list_tasks(state: State, claim: Claim) -> list[Task]:
@@ -288,9 +288,5 @@ def _list_tasks(state: State, claim: Claim) -> list[Task]:
         task
         for service in services
         for task in state.tasks.by(service=service.id)
-        if _uses_claim(state, task, claim)
+        if uses_claim(state, task, claim)
     ]
-
-
-def _uses_claim(state: State, task: Task, claim: Claim) -> bool:
-    return any(other.id == claim.id for other in list_task_claims(state, task))

@@ -36,7 +36,7 @@ async def get_claims(env: Cluster) -> JsonResponse:
     ),
 )
 async def post_adopt(env: Cluster, query: Query) -> JsonResponse:
-    """Make the node that has a service's volumes their home."""
+    """Pin a service's volumes to the node that already has them."""
     if not (name := query.text("name")):
         raise InvalidArgument("the parameter name is missing")
     return JsonResponse(await adopt(env, name, query.text("node")))

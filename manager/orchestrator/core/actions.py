@@ -72,7 +72,7 @@ class RollBack(Struct, frozen=True):
 
 
 class RecordRelease(Struct, frozen=True):
-    """Record that a release of a service has run."""
+    """Record that a service's tasks have started with a release (see dependencies.py)."""
 
     service_id: str
     release: str

@@ -64,9 +64,8 @@ def describe_awaited_node(view: View | Transaction, service: Service) -> str:
     if is_service_scan_cheaper and not _has_outdated_tasks(view, service):
         return ""
     reason = _describe_anchored_peer(view, service, nodes)
-    return (
-        reason if reason and (is_service_scan_cheaper or _has_outdated_tasks(view, service)) else ""
-    )
+    is_waiting = reason and (is_service_scan_cheaper or _has_outdated_tasks(view, service))
+    return reason if is_waiting else ""
 
 
 def _describe_anchored_peer(view: View | Transaction, service: Service, nodes: list[Node]) -> str:

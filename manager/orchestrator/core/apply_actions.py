@@ -28,7 +28,7 @@ from manager.orchestrator.core.dependencies import with_started_release
 from manager.orchestrator.core.kept_secrets import find_rollback_spec
 from manager.orchestrator.core.new_task import with_wire_version
 from manager.orchestrator.core.reload_progress import request_reload
-from manager.orchestrator.core.spec_versions import keep_count
+from manager.orchestrator.core.spec_versions import keep_count, next_spec_version
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.revisions import delete_revisions, record_revision
@@ -78,7 +78,8 @@ def apply_action(tx: Transaction, action: Action) -> None:
             if task is not None and task.status.State is TaskState.READY:
                 tx.tasks.update(replace(task, status=replace(task.status, Err=reason)))
         case DeleteTask(task_id):
-            _delete_task(tx, task_id)
+            if task_id in tx.tasks:
+                tx.tasks.remove(task_id)
         case _:
             _apply_service_action(tx, action)
 
@@ -107,11 +108,6 @@ def _reload_task(tx: Transaction, action: ReloadTask) -> None:
         tx.tasks.update(request_reload(task, action.spec, action.spec_version, action.requested_ns))
 
 
-def _delete_task(tx: Transaction, task_id: str) -> None:
-    if task_id in tx.tasks:
-        tx.tasks.remove(task_id)
-
-
 def _apply_service_action(
     tx: Transaction, action: DeleteService | SetUpdateStatus | RollBack | RecordRelease
 ) -> None:
@@ -136,7 +132,7 @@ def _apply_service_action(
                 spec=keep_count(service, previous),
                 spec_version=service.previous_spec_version
                 if previous == service.previous_spec
-                else max(service.meta.version_index, service.spec_version + 1),
+                else next_spec_version(service),
                 registry_auth=service.previous_registry_auth,
                 previous_spec=None,
                 update_status=status,

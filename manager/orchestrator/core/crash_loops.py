@@ -18,7 +18,7 @@ STABLE_NS: Final = 10 * MINUTE_NS
 """How long a slot must run without a crash until its earlier crashes are forgotten."""
 
 MAX_CRASHES: Final = 3
-"""The number of consecutive crashes that counts as a slow crash loop."""
+"""The number of consecutive crashes that counts as a slow crash loop (see `is_in_slow_loop`)."""
 
 CRASH_LOOP_EXITS: Final = 2
 """The number of consecutive early exits that counts as a crash loop."""

@@ -192,9 +192,8 @@ def run_if_forced(
     if run is None or (schedule := find_schedule(new)) is None:
         return new, []
     if new.spec.TaskTemplate.ForceUpdate <= old.spec.TaskTemplate.ForceUpdate:
-        is_changed = (old.spec.TaskTemplate, old.spec.Mode) != (
-            new.spec.TaskTemplate,
-            new.spec.Mode,
+        is_changed = (
+            old.spec.TaskTemplate != new.spec.TaskTemplate or old.spec.Mode != new.spec.Mode
         )
         warning = "the job has a schedule, so it does not run now: --force starts a run"
         return new, [warning] if is_changed else []

@@ -63,9 +63,9 @@ def update_policy(
     spec: ServiceSpec, *, is_rollback: bool, overlaps_by_default: bool = False
 ) -> UpdateSettings:
     """Return a service's policy for updates or rollbacks."""
-    own = spec.RollbackConfig if is_rollback else spec.UpdateConfig
-    config = own or DEFAULT_UPDATE
-    overlaps = overlaps_by_default and not (own and own.Order)
+    configured = spec.RollbackConfig if is_rollback else spec.UpdateConfig
+    config = configured or DEFAULT_UPDATE
+    overlaps = overlaps_by_default and not (configured and configured.Order)
     return UpdateSettings(
         config.Parallelism,
         config.Delay,

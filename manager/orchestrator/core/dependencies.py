@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from manager.orchestrator.core.anchors import describe_awaited_node
 from manager.orchestrator.core.completion import has_completed
+from manager.orchestrator.core.immediate import has_rollback_status
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import View
 from manager.state.core.secret_references import clear_version_ids
@@ -35,19 +36,12 @@ from skep.api.labels.table.services import (
     parse_dependency,
     split_dependencies,
 )
-from skep.api.types.services import ServiceSpec, UpdateState
+from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec, TaskState
 
-_STACK_LABEL: Final = "com.docker.stack.namespace"
-
 _MAX_RECORDED_RELEASES: Final = 12
 _DIGEST_LENGTH: Final = 16
-_ROLLBACK_STATES: Final = (
-    UpdateState.ROLLBACK_STARTED,
-    UpdateState.ROLLBACK_PAUSED,
-    UpdateState.ROLLBACK_COMPLETED,
-)
 
 
 def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
@@ -122,6 +116,7 @@ def check_cycles(tx: Transaction, service: Service) -> None:
 class DependencyWait(NamedTuple):
     """The reason why a service's new tasks wait; "" if they do not.
 
+    is_for_node:           the tasks wait for a down node, rather than for a dependency.
     has_unmet_conditions:  a dependency is not ready, whether or not the new tasks wait for it.
     """
 
@@ -164,7 +159,7 @@ def find_service(view: View | Transaction, spec: ServiceSpec, name: str) -> Serv
 
 
 def _list_full_names(spec: ServiceSpec, name: str) -> tuple[str, ...]:
-    stack = spec.Labels.get(_STACK_LABEL, "")
+    stack = spec.Labels.get(NAMESPACE_LABEL, "")
     return (f"{stack}_{name}", name) if stack else (name,)
 
 
@@ -237,8 +232,7 @@ def has_started(view: View | Transaction, service: Service) -> bool:
     if service.job is not None and not SCHEDULE.is_set(service.spec.Labels):
         return any(t.running_ns and t.job_iteration == service.job.iteration for t in tasks)
     started = _list_started_releases(service, tasks)
-    status = service.update_status
-    if started and status is not None and status.State in _ROLLBACK_STATES:
+    if started and has_rollback_status(service):
         return True
     return compute_release_digest(service.spec.TaskTemplate) in started
 

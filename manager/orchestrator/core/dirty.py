@@ -89,7 +89,7 @@ def is_canary_task(
     return differs_beyond_versions(service.spec, stable)
 
 
-class SideClassifier:
+class CanaryClassifier:
     """Caches `is_canary_task` results, since most tasks share the objects that it compares."""
 
     def __init__(
@@ -140,13 +140,10 @@ def differs_beyond_versions(canary: ServiceSpec, stable: ServiceSpec) -> bool:
         return True
     if not has_same_task_labels(canary.Labels, stable.Labels):
         return True
-    canary_spec, stable_spec = (
-        clear_version_ids(canary.TaskTemplate),
-        clear_version_ids(stable.TaskTemplate),
-    )
+    canary_spec = clear_version_ids(canary.TaskTemplate)
+    stable_spec = clear_version_ids(stable.TaskTemplate)
     return _without_placement(canary_spec) != _without_placement(stable_spec)
 
 
 def _without_placement(spec: TaskSpec) -> TaskSpec:
-    """Return a spec without its placement."""
     return replace(spec, Placement=None)

@@ -1,8 +1,8 @@
 """A mutable draft of a service's tasks, shared by the steps of one reconciliation.
 
 Each step sees the changes that the earlier steps have planned. A *slot* is the position of one
-replica, and holds its current and past tasks. During a rollout, a slot can hold tasks of two
-*sides*: stable (old spec) and canary (new spec).
+replica, and holds its current and past tasks. During a rollout, a slot can hold both stable tasks
+(old spec) and canary tasks (new spec).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from manager.orchestrator.core.actions import (
     SetDesiredState,
 )
 from manager.orchestrator.core.defaults import UpdateSettings, get_service_policy
-from manager.orchestrator.core.dirty import SideClassifier
+from manager.orchestrator.core.dirty import CanaryClassifier
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.reload_progress import request_reload
@@ -51,6 +51,17 @@ def slot_order(key: SlotKey) -> tuple[int, str]:
 def task_order(task: Task) -> tuple[int, int, str]:
     """Return a sort key for a slot's tasks: oldest first."""
     return task.meta.created_ns, task.meta.version_index, task.id
+
+
+def with_task_spec(service: Service, task: Task) -> Service:
+    """Return the service with the spec from which a task was created."""
+    spec = replace(
+        service.spec,
+        TaskTemplate=task.spec,
+        Labels=task.service_labels,
+        EndpointSpec=task.endpoint.Spec,
+    )
+    return replace(service, spec=spec, spec_version=task.spec_version)
 
 
 class ServiceDraft:
@@ -206,31 +217,27 @@ class ServiceDraft:
         is_update_held = self.view.unmet_dependencies and service.job is None
         if not is_update_held or self.view.stable is not None or self.is_held(task.spec_version):
             return self.service_for(task)
-        spec = replace(
-            service.spec,
-            TaskTemplate=task.spec,
-            Labels=task.service_labels,
-            EndpointSpec=task.endpoint.Spec,
-        )
-        return replace(service, spec=spec, spec_version=task.spec_version)
+        return with_task_spec(service, task)
 
     @cached_property
-    def _canary_classifier(self) -> SideClassifier:
+    def _canary_classifier(self) -> CanaryClassifier:
         stable = self.view.stable
-        return SideClassifier(self.service, stable.spec if stable else None, self.nodes.get)
+        return CanaryClassifier(self.service, stable.spec if stable else None, self.nodes.get)
 
-    def split_by_side(self, tasks: list[Task]) -> list[list[Task]]:
+    def split_stable_and_canary(self, tasks: list[Task]) -> list[list[Task]]:
         """Split a slot's tasks into [stable, canary]; return [tasks] outside of a rollout."""
         if self.view.stable is None:
             return [tasks]
         canaries = self.canary_tasks(tasks)
         return [[task for task in tasks if task not in canaries], canaries]
 
-    def sides(self) -> list[tuple[list[Task], ...]]:
+    def group_by_version(self) -> list[tuple[list[Task], ...]]:
         """Return each slot's tasks in two groups, stable and canary; one outside of a rollout."""
         slots = self.slots()
-        sides_by_slot = [self.split_by_side(slots[key]) for key in sorted(slots, key=slot_order)]
-        return list(zip(*sides_by_slot, strict=True))
+        groups_by_slot = [
+            self.split_stable_and_canary(slots[key]) for key in sorted(slots, key=slot_order)
+        ]
+        return list(zip(*groups_by_slot, strict=True))
 
     def canary_tasks(self, tasks: list[Task]) -> list[Task]:
         """Return the canary tasks among `tasks`; [] outside of a rollout."""
@@ -323,6 +330,12 @@ class ServiceDraft:
     def wake_at(self, time_ns: int) -> None:
         """Request another reconciliation at a later time."""
         self._wake_times_ns.append(time_ns)
+
+    def wait_until(self, time_ns: int) -> bool:
+        """Return whether a time is still ahead; if so, request a reconciliation at that time."""
+        if self.now_ns < time_ns:
+            self.wake_at(time_ns)
+        return self.now_ns < time_ns
 
     def plan(self) -> ReconcilePlan:
         """Return the actions: changes of desired states first, then task creations.

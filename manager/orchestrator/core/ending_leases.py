@@ -1,19 +1,17 @@
 """Replace tasks whose leased secrets are about to expire, using the service's update policy.
 
 A node reports `LEASE_EXPIRING` for a task that cannot reload its credentials at runtime. The
-replacement has the same spec. It blocks the batch until it runs, so if Vault fails, the remaining
-tasks keep running. Nothing here counts as an update of the service.
+replacement has the same spec, and names the old task in `ending_task_id`. It blocks the batch until
+it runs, so if Vault fails, the remaining tasks keep running. This is not an update of the service.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from msgspec.structs import replace
-
 from manager.orchestrator.core.defaults import UpdateSettings
 from manager.orchestrator.core.dirty import needs_update
-from manager.orchestrator.core.draft import ServiceDraft
+from manager.orchestrator.core.draft import ServiceDraft, with_task_spec
 from manager.orchestrator.core.handover import (
     fall_back_to_stop_first,
     list_handovers,
@@ -39,11 +37,11 @@ def replace_tasks_with_expiring_leases(draft: ServiceDraft) -> None:
         return
     _stop_replaced_tasks(draft)
     policy = draft.get_update_policy()
-    for side in draft.sides():
-        idle = [tasks for tasks in side if not _is_busy(draft, tasks, policy)]
+    for slots in draft.group_by_version():
+        idle = [tasks for tasks in slots if not _is_busy(draft, tasks, policy)]
         expiring = [task for tasks in idle if (task := _find_task_to_replace(draft, tasks))]
         expiring.sort(key=lambda task: task.running_ns)
-        busy_count = len(side) - len(idle)
+        busy_count = len(slots) - len(idle)
         capacity = max(policy.parallelism - busy_count, 0) if policy.parallelism else None
         for task in expiring[:capacity]:
             _replace(draft, task, policy)
@@ -77,9 +75,7 @@ def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> 
         until_ns = newest.running_ns + max(policy.delay_ns, monitor_ns)
     else:
         return True
-    if draft.now_ns < until_ns:
-        draft.wake_at(until_ns)
-    return draft.now_ns < until_ns
+    return draft.wait_until(until_ns)
 
 
 def _find_task_to_replace(draft: ServiceDraft, tasks: list[Task]) -> Task | None:
@@ -112,12 +108,5 @@ def _replace(draft: ServiceDraft, task: Task, policy: UpdateSettings) -> None:
 def _get_version(draft: ServiceDraft, task: Task) -> Service:
     """Return the version of the service that a task runs, so that a paused update stays paused."""
     service = draft.service_for(task)
-    if not needs_update(service, task, draft.nodes.get(task.node_id)):
-        return service
-    spec = replace(
-        service.spec,
-        Labels=task.service_labels,
-        TaskTemplate=task.spec,
-        EndpointSpec=task.endpoint.Spec,
-    )
-    return replace(service, spec=spec, spec_version=task.spec_version)
+    is_outdated = needs_update(service, task, draft.nodes.get(task.node_id))
+    return with_task_spec(service, task) if is_outdated else service

@@ -129,10 +129,9 @@ def explain_wait(draft: ServiceDraft, new: Task) -> str:
         last = max(draft.slots()[get_slot_key(new)], key=lambda task: task.ended_ns)
         return f"the last attempt failed: {last.status.Err or 'it exited'}"
     if new.status.State < TaskState.READY:
-        if node is not None and draft.now_ns >= new.meta.created_ns + _SLOW_START_NS:
+        is_slow = not draft.wait_until(new.meta.created_ns + _SLOW_START_NS)
+        if is_slow and node is not None:
             return f"waits for its image and secrets on {node.display_name}"
-        if draft.now_ns < new.meta.created_ns + _SLOW_START_NS:
-            draft.wake_at(new.meta.created_ns + _SLOW_START_NS)
     return ""
 
 

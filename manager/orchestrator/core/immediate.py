@@ -1,4 +1,7 @@
-"""Immediate rollbacks, which replace all tasks at once, without delays or connection draining."""
+"""Tell whether a service's last update is a rollback, and whether that rollback is *immediate*.
+
+An immediate rollback replaces all tasks at once, without delays or connection draining.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,17 @@ from msgspec.structs import replace
 
 from manager.state.objects.service import Service
 from skep.api.types.services import UpdateState
+
+_ROLLBACK_STATES = (
+    UpdateState.ROLLBACK_STARTED,
+    UpdateState.ROLLBACK_PAUSED,
+    UpdateState.ROLLBACK_COMPLETED,
+)
+
+
+def has_rollback_status(service: Service) -> bool:
+    """Return whether a service's last update is a rollback: running, paused or completed."""
+    return service.update_status is not None and service.update_status.State in _ROLLBACK_STATES
 
 
 def is_immediate(service: Service) -> bool:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.restart import is_finished
-from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_schedulable
 from skep.api.types.tasks import TaskState
 
@@ -29,10 +28,12 @@ def reconcile_replicated_job(draft: ServiceDraft) -> None:
     """Create up to `MaxConcurrent` active tasks, until `TotalCompletions` is reached."""
     mode = draft.service.spec.Mode.ReplicatedJob
     assert mode is not None
+    assert draft.service.job is not None
     max_concurrent = 1 if mode.MaxConcurrent is None else mode.MaxConcurrent
     total = max_concurrent if mode.TotalCompletions is None else mode.TotalCompletions
-    used_slots = {task.slot for task in _list_current_run_tasks(draft)}
-    active_count = sum(_is_active(draft, task) for task in _list_current_run_tasks(draft))
+    tasks = [task for task in draft.tasks if task.job_iteration == draft.service.job.iteration]
+    used_slots = {task.slot for task in tasks}
+    active_count = sum(draft.is_runnable(t) and t.status.State <= TaskState.RUNNING for t in tasks)
     free_slots = (slot for slot in range(1, total + 1) if slot not in used_slots)
     for slot, _ in zip(free_slots, range(max_concurrent - active_count), strict=False):
         draft.create(draft.target_state, slot=slot)
@@ -51,12 +52,3 @@ def reconcile_global_job(draft: ServiceDraft) -> None:
             continue
         if is_schedulable(node) and meets_constraints(draft.service, node):
             draft.create(draft.initial_state(tasks), node_id=node.id)
-
-
-def _list_current_run_tasks(draft: ServiceDraft) -> list[Task]:
-    assert draft.service.job is not None
-    return [task for task in draft.tasks if task.job_iteration == draft.service.job.iteration]
-
-
-def _is_active(draft: ServiceDraft, task: Task) -> bool:
-    return draft.is_runnable(task) and task.status.State <= TaskState.RUNNING

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -16,15 +15,14 @@ from skep.api.labels.tasks import WIRE_VERSION_LABEL
 from skep.api.labels.traefik import get_direct_task_port
 from skep.api.node_networks import NETWORK_DRIVERS_LABEL, is_node_local
 from skep.api.types.cluster_networks import Endpoint, EndpointSpec
-from skep.api.types.secrets import SecretSpec
 from skep.api.types.tasks import READY_PORT_LABEL, TaskState, TaskStatus
 from skep.process.times import to_api_time
 from skep.vault.core.sources import is_leased
 
 NO_ENDPOINT = EndpointSpec()
 
-_SECRET_KINDS: Final[Mapping[Callable[[SecretSpec], bool], int]] = {is_leased: 2}
-"""Minimum wire version for each kind of secret that older nodes cannot use, keyed by predicate."""
+# The minimum wire versions of features that older nodes cannot use.
+_LEASED_SECRET_VERSION: Final = 2
 _NODE_LOCAL_NETWORK_VERSION: Final = 2
 
 
@@ -71,13 +69,8 @@ def with_wire_version(tx: Transaction, task: Task) -> Task:
     container = task.spec.ContainerSpec
     if container is None or not (container.Secrets or task.spec.Networks):
         return task
-    versions = [
-        version
-        for reference in container.Secrets
-        if (secret := tx.secrets.get(reference.SecretID)) is not None
-        for is_kind, version in _SECRET_KINDS.items()
-        if is_kind(secret.spec)
-    ]
+    secrets = (tx.secrets.get(reference.SecretID) for reference in container.Secrets)
+    versions = [_LEASED_SECRET_VERSION for secret in secrets if secret and is_leased(secret.spec)]
     networks = (tx.networks.get(config.Target) for config in task.spec.Networks)
     drivers = {
         network.driver_state.Name for network in networks if network and is_node_local(network.spec)

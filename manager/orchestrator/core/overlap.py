@@ -17,12 +17,12 @@ from msgspec.structs import replace
 from manager.allocator.core.vips import get_network_attachments
 from manager.orchestrator.claims.core.consumers import (
     State,
-    VolumeUser,
+    VolumeConsumer,
     find_mount_claims,
-    get_service_user,
+    get_service_consumer,
     list_anonymous_claims,
     may_have_claims,
-    needs_home,
+    needs_claim,
 )
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount, describe_data
@@ -129,8 +129,8 @@ def explain_conflict(view: View | Transaction, service: Service) -> str:
 def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
     """Return a normalized spec with the update and rollback orders as the client sent them."""
 
-    def restore(config: UpdateConfig | None, own: UpdateConfig | None) -> UpdateConfig | None:
-        return config and replace(config, Order=own.Order if own else "")
+    def restore(config: UpdateConfig | None, original: UpdateConfig | None) -> UpdateConfig | None:
+        return config and replace(config, Order=original.Order if original else "")
 
     return replace(
         normalized,
@@ -139,22 +139,26 @@ def keep_unset_order(normalized: ServiceSpec, sent: ServiceSpec) -> ServiceSpec:
     )
 
 
-def check_overlap(state: State, service: Service, user: VolumeUser | None = None) -> list[str]:
+def check_overlap(
+    state: State, service: Service, consumer: VolumeConsumer | None = None
+) -> list[str]:
     """Return a warning if start-first is requested but cannot be honoured.
 
-    user:  the service's `VolumeUser` under the stack defaults that are being deployed.
+    consumer:  the service's volume mounts under the stack defaults that are being deployed.
     Errors:  InvalidSpec for a canary or blue-green rollout, which cannot use stop-first.
     """
     spec = service.spec
     if not may_have_claims(state, service) or is_stateful(spec):
         return []
-    user = user or get_service_user(state, service)
+    consumer = consumer or get_service_consumer(state, service)
     strategy = ROLLOUT_STRATEGY.parse(spec.Labels)
-    if user is None or (strategy is Strategy.ROLLING and not _asks_for_start_first(spec)):
+    if consumer is None or (strategy is Strategy.ROLLING and not _asks_for_start_first(spec)):
         return []
-    if not (source := _find_exclusive_mount(state, service, user)):
+    if not (source := _find_exclusive_mount(state, service, consumer)):
         return []
-    is_named = any(m.source == source and m.kind is DataKind.VOLUME for m in user.in_slot(1).mounts)
+    is_named = any(
+        m.source == source and m.kind is DataKind.VOLUME for m in consumer.in_slot(1).mounts
+    )
     remedy = (
         "if that is safe, as for uploads, give the volume the label skep.volume=shared"
         if is_named
@@ -168,16 +172,16 @@ def check_overlap(state: State, service: Service, user: VolumeUser | None = None
 
 def find_exclusive_source(state: State, service: Service) -> str:
     """Return a node-local volume or bind mount source that allows only one writer; "" if none."""
-    user = get_service_user(state, service) if may_have_claims(state, service) else None
-    return "" if user is None else _find_exclusive_mount(state, service, user)
+    consumer = get_service_consumer(state, service) if may_have_claims(state, service) else None
+    return "" if consumer is None else _find_exclusive_mount(state, service, consumer)
 
 
-def _find_exclusive_mount(state: State, service: Service, user: VolumeUser) -> str:
-    if user.spec.Mode.Replicated is None:
+def _find_exclusive_mount(state: State, service: Service, consumer: VolumeConsumer) -> str:
+    if consumer.spec.Mode.Replicated is None:
         return ""
-    slot = user.in_slot(1)
+    slot = consumer.in_slot(1)
     for mount in slot.mounts:
-        is_pinned = needs_home(state, slot, mount) or find_mount_claims(state, slot, mount)
+        is_pinned = needs_claim(state, slot, mount) or find_mount_claims(state, slot, mount)
         if is_pinned and _is_exclusive(state, service, mount):
             return mount.source
     declared = {mount.source for mount in slot.mounts}

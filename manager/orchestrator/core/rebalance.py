@@ -16,7 +16,6 @@ from manager.orchestrator.core.move import MOVE_TIMEOUT_NS, creation_order, is_m
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
 from manager.scheduler.core.constraint import get_node_label
 from manager.scheduler.core.requirements import list_spread_labels
-from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_schedulable
 from skep.api.types.tasks import TaskState
@@ -77,11 +76,7 @@ def _is_stable(draft: ServiceDraft, tasks: list[Task]) -> bool:
         return False
     last_start_ns = max(task.running_ns for task in tasks)
     last_created_ns = max(task.meta.created_ns for task in draft.tasks)
-    stable_at_ns = max(last_start_ns, last_created_ns) + STABLE_PERIOD_NS
-    if draft.now_ns < stable_at_ns:
-        draft.wake_at(stable_at_ns)
-        return False
-    return True
+    return not draft.wait_until(max(last_start_ns, last_created_ns) + STABLE_PERIOD_NS)
 
 
 def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
@@ -89,8 +84,8 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
 
     A difference of one task counts as balanced, since a move would only reverse it.
     """
-    eligible_nodes = {
-        node.id: 0
+    eligible_ids = {
+        node.id
         for node in draft.nodes.values()
         if is_schedulable(node) and meets_constraints(draft.service, node)
     }
@@ -99,7 +94,7 @@ def _start_move(draft: ServiceDraft, tasks: list[Task]) -> None:
         tasks_by_node.setdefault(task.node_id, []).append(task)
     avoided_node_ids = _find_nodes_to_avoid(draft)
     targets = sorted(
-        eligible_nodes.keys() - avoided_node_ids,
+        eligible_ids - avoided_node_ids,
         key=lambda node_id: (len(tasks_by_node.get(node_id, ())), node_id),
     )
     sources = sorted(tasks_by_node, key=lambda node_id: (-len(tasks_by_node[node_id]), node_id))
@@ -135,9 +130,5 @@ def _have_same_preferences(draft: ServiceDraft, source: str, target: str) -> boo
     """Return whether two nodes have the same values for all `--placement-pref` labels."""
     preferences = list_spread_labels(draft.service.spec.TaskTemplate.Placement)
     nodes = [draft.nodes.get(node_id) for node_id in (source, target)]
-    values = {_label_values(node, preferences) for node in nodes if node is not None}
+    values = {tuple(get_node_label(node, label) for label in preferences) for node in nodes if node}
     return len(values) == 1 and None not in nodes
-
-
-def _label_values(node: Node, descriptors: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(get_node_label(node, descriptor) for descriptor in descriptors)

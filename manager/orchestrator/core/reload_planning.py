@@ -1,5 +1,6 @@
 """Decide whether a spec change can be applied by reloading a task, and plan the reloads.
 
+A *reload* switches a running task to new versions of its secrets and configs, without a restart.
 Reloads are batched in the same way as task replacements.
 """
 
@@ -84,8 +85,8 @@ def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool
     if len(tasks) != 1 or not draft.view.may_store_reloads:
         return False
     (task,) = tasks
-    is_same_side = draft.service_for(task) is version
-    if not is_same_side or not may_reload(version, task, draft.nodes.get(task.node_id)):
+    is_same_version = draft.service_for(task) is version
+    if not is_same_version or not may_reload(version, task, draft.nodes.get(task.node_id)):
         return False
     draft.reload(task, version)
     return True
@@ -110,6 +111,4 @@ def occupies_batch_slot(draft: ServiceDraft, tasks: list[Task], policy: UpdateSe
         until_ns = task.running_ns + policy.monitor_ns
     else:
         return bool(task.attempt) and draft.is_runnable(task)
-    if draft.now_ns < until_ns:
-        draft.wake_at(until_ns)
-    return draft.now_ns < until_ns
+    return draft.wait_until(until_ns)

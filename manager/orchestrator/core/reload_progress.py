@@ -1,4 +1,4 @@
-"""The progress of one task's reload.
+"""The progress of a reload, which switches a running task to new secret and config versions.
 
     requested ──► notified ──► healthy
         │            │            │

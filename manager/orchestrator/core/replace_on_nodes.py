@@ -114,7 +114,7 @@ def _is_busy(draft: ServiceDraft, node: _NodeTasks, policy: UpdateSettings, sinc
             continue
         if task.status.State < TaskState.RUNNING:
             return not _is_unschedulable(draft, node, task)
-        return _has_run_less_than(draft, task, policy.delay_ns)
+        return draft.wait_until(task.running_ns + policy.delay_ns)
     return False
 
 
@@ -128,18 +128,10 @@ def _is_failing(
     for task in node.current:
         if task.attempt and task.meta.created_ns >= since_ns:
             is_running = task.status.State is TaskState.RUNNING
-            return not is_running or _has_run_less_than(draft, task, policy.monitor_ns)
+            return not is_running or draft.wait_until(task.running_ns + policy.monitor_ns)
         if task.meta.created_ns >= since_ns and _is_unschedulable(draft, node, task):
             return True
     return False
-
-
-def _has_run_less_than(draft: ServiceDraft, task: Task, age_ns: int) -> bool:
-    """Return whether a task has run for less than `age_ns`; if so, schedule a wake-up."""
-    if task.running_ns + age_ns <= draft.now_ns:
-        return False
-    draft.wake_at(task.running_ns + age_ns)
-    return True
 
 
 def _is_unschedulable(draft: ServiceDraft, node: _NodeTasks, task: Task) -> bool:

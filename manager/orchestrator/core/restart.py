@@ -72,7 +72,7 @@ def _split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
     Canary tasks, and tasks that wait for dependencies, cannot stand in for the other tasks.
     """
     if not draft.view.unmet_dependencies or draft.view.stable is not None:
-        return draft.split_by_side(tasks)
+        return draft.split_stable_and_canary(tasks)
     held = [task for task in tasks if draft.is_held(task.spec_version)]
     return [[task for task in tasks if task not in held], held]
 
@@ -163,10 +163,8 @@ def start_waiting_tasks(draft: ServiceDraft) -> None:
                 continue
             if draft.is_held(task.spec_version):
                 _record_wait_reason(draft, task)
-                continue
-            if _must_wait(draft, task, tasks):
-                continue
-            draft.set_desired_state(task, draft.target_state)
+            elif not _must_wait(draft, task, tasks):
+                draft.set_desired_state(task, draft.target_state)
 
 
 def _record_wait_reason(draft: ServiceDraft, task: Task) -> None:
@@ -287,10 +285,8 @@ def crash_backoff_ns(consecutive_early_exits: int) -> int:
     """
     if consecutive_early_exits <= TOLERATED_EARLY_EXITS:
         return 0
-    return int(
-        _CRASH_BACKOFF.delay_s(consecutive_early_exits - TOLERATED_EARLY_EXITS, random=0)
-        * SECOND_NS
-    )
+    delay_s = _CRASH_BACKOFF.delay_s(consecutive_early_exits - TOLERATED_EARLY_EXITS, random=0)
+    return int(delay_s * SECOND_NS)
 
 
 def _exited_early(task: Task) -> bool:
@@ -327,11 +323,7 @@ def _must_wait(draft: ServiceDraft, task: Task, slot: list[Task]) -> bool:
         return False
     if not task.node_id or not all(is_up(draft.nodes.get(other.node_id)) for other in blockers):
         return True  # no timeout until the task is assigned and the old task's node is up
-    deadline_ns = max(_stop_deadline_ns(draft, other, task) for other in blockers)
-    if draft.now_ns < deadline_ns:
-        draft.wake_at(deadline_ns)
-        return True
-    return False
+    return draft.wait_until(max(_stop_deadline_ns(draft, other, task) for other in blockers))
 
 
 def _stop_deadline_ns(draft: ServiceDraft, old: Task, new: Task) -> int:

@@ -1,7 +1,7 @@
 """Replace or reload tasks that use an outdated secret or config, in rollouts and in jobs.
 
-For other services, the rolling updater does this. A rollout's canary tasks and stable tasks, its
-two *sides*, are rotated separately.
+For other services, the rolling updater does this. A rollout's canary tasks and stable tasks are
+rotated separately.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ def rotate_rollout_tasks(draft: ServiceDraft) -> None:
     The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
     and the stable tasks are each replaced in batches of `--update-parallelism`.
     """
-    for side in draft.sides():
-        _rotate_side(draft, side)
+    for slots in draft.group_by_version():
+        _rotate_slots(draft, slots)
 
 
 def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:
@@ -32,7 +32,7 @@ def occupies_rotation_batch(draft: ServiceDraft, tasks: list[Task]) -> bool:
     return occupies_batch_slot(draft, tasks, update_policy(draft.service.spec, is_rollback=False))
 
 
-def _rotate_side(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
+def _rotate_slots(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
     policy = update_policy(draft.service.spec, is_rollback=False)
     busy_count = 0
     waiting: list[Task] = []

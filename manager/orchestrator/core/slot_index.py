@@ -138,8 +138,8 @@ def _try_omit(
     updated = None if update is None else update.find_task(draft, tasks)
     # A task of the running update can still fail it within `--update-monitor`.
     is_monitored = update and updated and not update.has_passed_monitoring(draft, updated)
-    replaces_ending_lease = any(task.ending_task_id for task in tasks)
-    if is_monitored or replaces_ending_lease or _has_waiting_replacement(draft, tasks):
+    replaces_expiring_lease = any(task.ending_task_id for task in tasks)
+    if is_monitored or replaces_expiring_lease or _has_waiting_replacement(draft, tasks):
         return False
     if draft.view.stable is not None:
         return _try_omit_in_rollout(draft, omitted, key, tasks)
@@ -174,15 +174,15 @@ def _try_omit_in_rollout(
 ) -> bool:
     """Omit a slot if neither its stable task nor its canary task needs work."""
     tasks = sorted(tasks, key=task_order)
-    stable_side, canary_side = draft.split_by_side(tasks)
-    if not (_is_side_settled(draft, stable_side) and _is_side_settled(draft, canary_side)):
+    stable_tasks, canary_tasks = draft.split_stable_and_canary(tasks)
+    if not (_are_settled(draft, stable_tasks) and _are_settled(draft, canary_tasks)):
         return False
     runnable = [task for task in tasks if draft.is_runnable(task)]
     if not runnable:
         return _try_omit_empty(draft, omitted, key, tasks)
-    if any(map(draft.is_runnable, canary_side)):
+    if any(map(draft.is_runnable, canary_tasks)):
         omitted.canaries.add(key)
-    elif has_finished_canary(draft, canary_side):
+    elif has_finished_canary(draft, canary_tasks):
         return False
     node_ids = [task.node_id for task in runnable if task.status.State is TaskState.RUNNING]
     if len(node_ids) < len(runnable):
@@ -191,8 +191,8 @@ def _try_omit_in_rollout(
     return True
 
 
-def _is_side_settled(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a side has at most one runnable task, which is up to date and may stay."""
+def _are_settled(draft: ServiceDraft, tasks: list[Task]) -> bool:
+    """Return whether at most one of the tasks is runnable, and it is up to date and may stay."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
     if len(runnable) > 1 or occupies_rotation_batch(draft, tasks):
         return False

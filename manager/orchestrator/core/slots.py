@@ -1,4 +1,4 @@
-"""The slots of a stored service, and their tasks, for code that reports on its progress."""
+"""Group a stored service's tasks by slot (replica), for code that reports on its progress."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.rollout import Analysis, Check, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import describe
-from manager.state.queries.targets import is_member
+from manager.state.queries.targets import is_live_task
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import SkepError, Unavailable
 from skep.process.clock import Clock
@@ -198,7 +198,7 @@ class AnalysisLoop:
             return build_skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.require(rollout.id)
         canary_tasks, stable_tasks = (
-            [task for task in tasks if is_member(task)]
+            [task for task in tasks if is_live_task(task)]
             for tasks in split_canary_and_stable(view, service)
         )
         values = []

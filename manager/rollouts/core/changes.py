@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable
 from msgspec.structs import replace
 
 from manager.orchestrator.core.canaries import list_rollout_nodes
-from manager.orchestrator.core.dirty import SideClassifier, differs_beyond_versions, is_dirty
+from manager.orchestrator.core.dirty import CanaryClassifier, differs_beyond_versions, is_dirty
 from manager.orchestrator.core.kept_secrets import keeps_secrets, with_canary_secrets
 from manager.orchestrator.core.reload_planning import is_reload
 from manager.rollouts.core.history import with_result
@@ -247,7 +247,7 @@ def split_canary_and_stable(
     stable_tasks: list[Task] = []
     rollout = active_rollout(view, service.id)
     stable = None if rollout is None else get_revision(view, service, rollout.stable).spec
-    is_canary = SideClassifier(service, stable, view.nodes.get).is_canary
+    is_canary = CanaryClassifier(service, stable, view.nodes.get).is_canary
     for task in view.tasks.by(service=service.id) if tasks is None else tasks:
         (canary_tasks if is_canary(task) else stable_tasks).append(task)
     return canary_tasks, stable_tasks

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
+from manager.orchestrator.core.immediate import has_rollback_status
 from manager.orchestrator.core.reload_progress import get_ready_ns, is_reloading
 from manager.orchestrator.core.restart import is_finished
 from manager.orchestrator.core.updater import is_update_paused, is_updating
@@ -31,7 +32,6 @@ from manager.state.queries.node_status import is_up
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, describe, is_halted
 from manager.state.queries.targets import is_target
-from skep.api.types.services import UpdateState
 from skep.api.types.stacks import NAMESPACE_LABEL, DeployState, ServiceState
 from skep.api.types.tasks import TaskState
 from skep.process.printable import sanitize_line
@@ -41,11 +41,7 @@ SCHEDULING_TIMEOUT_NS: Final = 30 * SECOND_NS
 """How long a task may wait for a node."""
 
 _MAX_ERRORS: Final = 3
-_ROLLBACK_STATES: Final = (
-    UpdateState.ROLLBACK_STARTED,
-    UpdateState.ROLLBACK_PAUSED,
-    UpdateState.ROLLBACK_COMPLETED,
-)
+
 _EXITED_STATES: Final = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -202,7 +198,7 @@ def _assess_later_change(
 ) -> tuple[ServiceState, str] | None:
     """Assess a spec change made during the deploy. Scaling and rotations are ignored."""
     status = service.update_status
-    if status is not None and status.State in _ROLLBACK_STATES:
+    if status is not None and has_rollback_status(service):
         return ServiceState.FAILED, status.Message
     spec, baseline = with_network_names(view, service.spec), revision.baseline
     target = baseline if revision.state is DeployState.ROLLING_BACK else revision.snapshot

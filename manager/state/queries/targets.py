@@ -13,7 +13,7 @@ from manager.state.queries.node_status import is_up, may_get_traffic
 from skep.api.types.tasks import UNHEALTHY, TaskState
 
 
-def is_member(task: Task) -> bool:
+def is_live_task(task: Task) -> bool:
     """Return whether a task is assigned to a node and has not ended."""
     return bool(task.node_id) and TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
 
@@ -21,7 +21,7 @@ def is_member(task: Task) -> bool:
 def is_target(task: Task) -> bool:
     """Return whether a task may receive traffic."""
     return (
-        is_member(task)
+        is_live_task(task)
         and task.status.State is TaskState.RUNNING
         and task.status.Err != UNHEALTHY
         and task.desired_state <= TaskState.RUNNING

@@ -1,6 +1,7 @@
 """Reject or warn about service specs that risk data loss or concurrent writers.
 
-The warnings are for clients that do not show a deploy plan, such as `docker`.
+A *hazard* is such a risk, with its remedy. The warnings are for clients that do not show a deploy
+plan, such as `docker`.
 """
 
 from __future__ import annotations
@@ -9,11 +10,11 @@ from functools import partial
 
 from manager.orchestrator.claims.core.consumers import (
     State,
-    get_service_user,
+    get_service_consumer,
     iter_services_sharing_mount,
     may_have_claims,
 )
-from manager.orchestrator.claims.core.hazards import iter_hazards
+from manager.orchestrator.claims.core.hazards import build_data_hazard, iter_hazards
 from manager.orchestrator.claims.core.labels import list_slot_volumes
 from manager.orchestrator.claims.core.mounts import DataKind, describe_data
 from manager.orchestrator.core.dependencies import list_dependencies_on, parse_dependencies
@@ -26,7 +27,7 @@ from skep.api.labels.autoscale import is_scaled_automatically
 from skep.api.labels.table.autoscale import AUTOSCALING
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, Strategy
 from skep.api.labels.table.services import STATEFUL, VOLUME_USE
-from skep.api.types.hazards import Hazard, HazardKind
+from skep.api.types.hazards import Hazard
 from skep.api.types.services import ServiceSpec, UpdateOrder
 from skep.api.types.stacks import NAMESPACE_LABEL
 
@@ -81,8 +82,8 @@ def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard
     """
     if not _is_multi_replica(new.spec) or _is_multi_replica(old.spec):
         return []
-    source, user = find_exclusive_source(state, old), get_service_user(state, new)
-    mounts = [] if user is None else user.in_slot(2).mounts
+    source, consumer = find_exclusive_source(state, old), get_service_consumer(state, new)
+    mounts = [] if consumer is None else consumer.in_slot(2).mounts
     mount = next((m for m in mounts if m.source == source and m.is_written), None)
     if mount is None or mount.is_shared:
         return []
@@ -103,8 +104,7 @@ def check_write_hazards(state: State, old: Service, new: Service) -> list[Hazard
     # Only warn for a bind mount, which has no label to override the check.
     if revisions and is_database and is_volume:
         raise InvalidSpec(f"{message}: {remedy}")
-    kind = HazardKind.DATA.value
-    return [Hazard(Kind=kind, Object=f"service {name}", Message=message, Remedy=remedy)]
+    return [build_data_hazard(name, message, remedy)]
 
 
 def _is_multi_replica(spec: ServiceSpec) -> bool:
@@ -119,7 +119,7 @@ def list_update_warnings(state: State, old: Service, new: Service) -> list[str]:
     if not may_have_claims(state, old):
         return []
     name = old.spec.Name
-    before, after = ({name: get_service_user(state, service)} for service in (old, new))
+    before, after = ({name: get_service_consumer(state, service)} for service in (old, new))
     hazards = dict.fromkeys(
         [*iter_hazards(state, before, after, ()), *check_write_hazards(state, old, new)]
     )
@@ -130,13 +130,14 @@ def list_create_warnings(state: State, service: Service) -> list[str]:
     """Return a warning if a new service appears to be a renamed copy of an existing service."""
     if service.job is not None or not list_mounts(service.spec.TaskTemplate):
         return []
-    user = get_service_user(state, service)
+    if (consumer := get_service_consumer(state, service)) is None:
+        return []
     return [
         f"it writes to {describe_data(mount.source)} beside {other.name}, on the same node: if it "
         "replaces that service, remove the old one first"
-        for mount in (user.mounts if user else ())
-        if user and mount.is_written
-        for other, other_mount in iter_services_sharing_mount(state, user, mount, {})
+        for mount in consumer.mounts
+        if mount.is_written
+        for other, other_mount in iter_services_sharing_mount(state, consumer, mount, {})
         if other_mount.target == mount.target
         and (stored := state.services.find(name=other.name)) is not None
         and find_exclusive_source(state, stored) == mount.source

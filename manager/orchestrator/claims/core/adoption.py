@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from manager.inventory.core.locations import locate_volume
 from manager.orchestrator.claims.core.binding import has_container
-from manager.orchestrator.claims.core.consumers import State, VolumeUser, get_task_user
+from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_task_consumer
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.state.objects.task import Task
 from manager.state.queries.scopes import may_use_volume
@@ -14,23 +14,23 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
 
 
-def list_mounting_tasks(state: State, user: VolumeUser, mount: DataMount) -> list[Task]:
+def list_mounting_tasks(state: State, consumer: VolumeConsumer, mount: DataMount) -> list[Task]:
     """Return all tasks, even terminated, whose containers have mounted the source of `mount`."""
     related_services = (
-        state.services.by(label=f"{NAMESPACE_LABEL}={user.stack}")
-        if mount.kind is DataKind.FOLDER
+        state.services.by(label=f"{NAMESPACE_LABEL}={consumer.stack}")
+        if mount.kind is DataKind.BIND
         else state.services.by(mount=mount.source)
     )
     service_ids = {
-        service.id for service in (*state.services.by(name=user.name), *related_services)
+        service.id for service in (*state.services.by(name=consumer.name), *related_services)
     }
     return [
         task
         for service_id in sorted(service_ids)
         for task in state.tasks.by(service=service_id)
         if has_container(task)
-        and (other := get_task_user(state, task)) is not None
-        and may_use_volume(state, other.stack, mount.source, user.stack)
+        and (other := get_task_consumer(state, task)) is not None
+        and may_use_volume(state, other.stack, mount.source, consumer.stack)
         and any(other_mount.source == mount.source for other_mount in other.mounts)
     ]
 
@@ -46,22 +46,19 @@ def list_running_node_ids(state: State, tasks: Iterable[Task]) -> list[str]:
 
 
 def list_nodes_with_copy(
-    state: State, user: VolumeUser, mount: DataMount, tasks: list[Task]
+    state: State, consumer: VolumeConsumer, mount: DataMount, tasks: list[Task]
 ) -> list[str]:
     """Return the nodes with a local copy of the mount's data, most recently used first."""
-    if mount.kind is DataKind.FOLDER:
-        started_tasks = sorted(
-            (task for task in tasks if task.running_ns), key=lambda t: -t.running_ns
-        )
-        return [
-            *dict.fromkeys(task.node_id for task in started_tasks if task.node_id in state.nodes)
-        ]
+    if mount.kind is DataKind.BIND:
+        started = [task for task in tasks if task.running_ns and task.node_id in state.nodes]
+        started.sort(key=lambda task: -task.running_ns)
+        return [*dict.fromkeys(task.node_id for task in started)]
     foreign_ids = {
         volume.node_id
         for volume in state.unfiltered.node_volumes.by(volume=mount.source)
-        if not may_use_volume(state, user.stack, mount.source, volume.owner)
+        if not may_use_volume(state, consumer.stack, mount.source, volume.owner)
     }
-    copies = locate_volume(state, user.stack, mount.source, tasks)
+    copies = locate_volume(state, consumer.stack, mount.source, tasks)
     return [copy.node_id for copy in copies if copy.is_local and copy.node_id not in foreign_ids]
 
 
@@ -77,6 +74,6 @@ def predates_claim_release(state: State, stack: str, source: str, node_id: str) 
     return bool(tombstones) and all(copy.meta.created_ns <= released_ns for copy in copies)
 
 
-def join_nodes(state: State, node_ids: Iterable[str]) -> str:
+def format_node_names(state: State, node_ids: Iterable[str]) -> str:
     """Return the nodes' display names as a comma-separated string."""
     return ", ".join(state.nodes.require(node_id).display_name for node_id in node_ids)

@@ -26,17 +26,17 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import (
     State,
-    VolumeUser,
+    VolumeConsumer,
     find_mount_claims,
-    get_service_user,
-    get_task_user,
+    get_service_consumer,
+    get_task_consumer,
     iter_services_sharing_mount,
     list_anonymous_claims,
-    list_followed_claims,
-    list_sharers,
-    list_task_claims,
+    list_colocation_group,
+    list_consumer_claims,
     may_have_claims,
-    needs_home,
+    needs_claim,
+    uses_claim,
 )
 from manager.orchestrator.claims.core.labels import (
     is_bound_task,
@@ -44,8 +44,8 @@ from manager.orchestrator.claims.core.labels import (
     list_slot_volumes,
 )
 from manager.orchestrator.claims.core.mounts import list_data_mounts
-from manager.orchestrator.claims.core.node_choice import choose_home, count_tasks
-from manager.orchestrator.claims.core.placement import find_home
+from manager.orchestrator.claims.core.node_choice import choose_group_node, count_tasks
+from manager.orchestrator.claims.core.placement import find_pin
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
 from manager.orchestrator.core.overlap import get_repository, has_several_replicas
 from manager.state.core.additions import FIELDS, KINDS
@@ -57,7 +57,7 @@ from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
-from manager.state.queries.targets import is_member
+from manager.state.queries.targets import is_live_task
 from skep.api.errors import SkepError
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
@@ -74,7 +74,7 @@ from skep.api.unnamed_volumes import is_anonymous_volume_name
 _MAX_EARLIER_VOLUMES = 50
 
 
-def find_claim(state: View | Transaction, task: Task) -> Claim | None:
+def find_slot_claim(state: View | Transaction, task: Task) -> Claim | None:
     """Return the claim that binds a task; None if its slot has none, or it is not stateful."""
     if not is_stateful_task(task):
         return None
@@ -88,7 +88,8 @@ def has_container(task: Task) -> bool:
 
 def adopt_slot(tx: Transaction, task: Task) -> None:
     """Bind a new task's slot to the node where it ran before `skep.stateful` was set."""
-    if not _uses_claims(tx, task) or find_claim(tx, task) is not None:
+    # An older leader may have stored `skep.stateful` before all managers could read claims.
+    if not is_stateful_task(task) or tx.schema < KINDS[CLAIMS.kind] or find_slot_claim(tx, task):
         return
     predecessors = _list_slot_tasks(tx, task)
     if any(map(is_stateful_task, predecessors)):
@@ -97,8 +98,8 @@ def adopt_slot(tx: Transaction, task: Task) -> None:
     if started:
         # During a rollout the slot has two running tasks. The older one has the data.
         running = [other for other in started if other.status.State <= TaskState.RUNNING]
-        owner = running[0] if running else started[-1]
-        tx.claims.create(_with_volumes(_new_claim(tx, owner), owner))
+        writer = running[0] if running else started[-1]
+        tx.claims.create(_with_volumes(_build_slot_claim(tx, writer), writer))
 
 
 def reserve_node(tx: Transaction, task: Task) -> Task | None:
@@ -107,21 +108,25 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
     Returns None if the task's data is pinned to another node: the scheduler's decision is stale.
     """
     has_claims = may_have_claims(tx, task)
-    user = get_task_user(tx, task) if has_claims or NAMESPACE_LABEL in task.service_labels else None
+    consumer = (
+        get_task_consumer(tx, task)
+        if has_claims or NAMESPACE_LABEL in task.service_labels
+        else None
+    )
     # An older leader may have stored `skep.stateful` before all managers could read claims.
-    if user is None or tx.schema < KINDS[CLAIMS.kind]:
+    if consumer is None or tx.schema < KINDS[CLAIMS.kind]:
         return task
     labels = {}
     if has_claims or is_stateful_task(task):
-        home_id = find_home(tx, user).node_id
-        if home_id not in ("", task.node_id):
+        pinned_id = find_pin(tx, consumer).node_id
+        if pinned_id not in ("", task.node_id):
             return None
-        home_id = home_id or _choose_initial_node(tx, user, task.node_id)
-        _reserve(tx, user, replace(task, node_id=home_id))
-        if home_id != task.node_id:
+        pinned_id = pinned_id or _choose_initial_node(tx, consumer, task.node_id)
+        _reserve(tx, consumer, replace(task, node_id=pinned_id))
+        if pinned_id != task.node_id:
             return None
-        labels = _build_claim_labels(tx, user)
-    if _keeps_anonymous_volumes(tx, user):
+        labels = _build_claim_labels(tx, consumer)
+    if _keeps_anonymous_volumes(tx, consumer):
         labels[KEEPS_ANONYMOUS_LABEL] = ""
     return replace(task, service_labels={**task.service_labels, **labels}) if labels else task
 
@@ -130,33 +135,33 @@ def record_status(tx: Transaction, old: Task, task: Task) -> None:
     """Handle a status report: bind the task's volumes, or drop an unused reservation."""
     if has_container(old):
         return
-    if (claim := find_claim(tx, task)) is not None and claim.node_id == task.node_id:
+    if (claim := find_slot_claim(tx, task)) is not None and claim.node_id == task.node_id:
         _update_slot_claim(tx, claim, task)
-    user = get_task_user(tx, task) if is_bound_task(task) else None
-    if user is None:
+    consumer = get_task_consumer(tx, task) if is_bound_task(task) else None
+    if consumer is None:
         return
-    for claim in list_followed_claims(tx, user):
+    for claim in list_consumer_claims(tx, consumer):
         if claim.source and claim.reserved and claim.node_id == task.node_id:
             _update_source_claim(tx, claim, task)
     # A task that was stopped may report late, after its claims were released or moved.
     if task.desired_state <= TaskState.RUNNING:
         for source in task.status.UnnamedVolumes or ():
             if not tx.claims.count(source=source):
-                store_claim(tx, build_claim(tx, user, source, task.node_id, is_bound=True))
+                store_claim(tx, build_claim(tx, consumer, source, task.node_id, is_bound=True))
 
 
 def build_claim(
-    state: State, user: VolumeUser, source: str, node_id: str, *, is_bound: bool
+    state: State, consumer: VolumeConsumer, source: str, node_id: str, *, is_bound: bool
 ) -> Claim:
     """Return a new claim for a volume or a host directory."""
     node = state.nodes.get(node_id)
     return Claim(
-        id=source_claim_id(user.realm, source),
-        service_name=user.name,
-        slot=user.slot if is_anonymous_volume_name(user.name, user.slot, source) else 0,
+        id=source_claim_id(consumer.realm, source),
+        service_name=consumer.name,
+        slot=consumer.slot if is_anonymous_volume_name(consumer.name, consumer.slot, source) else 0,
         node_id=node_id,
         hostname=node_id if node is None else node.description.Hostname,
-        owner=user.stack,
+        owner=consumer.stack,
         source=source,
         volumes=[source] if is_bound else [],
         reserved=[] if is_bound else [source],
@@ -170,43 +175,47 @@ def store_claim(tx: Transaction, claim: Claim) -> Claim:
     return tx.claims.update(replace(claim, meta=released.meta))
 
 
-def _choose_initial_node(tx: Transaction, user: VolumeUser, proposed_id: str) -> str:
-    group = list_sharers(tx, user)
-    needs_pinning = any(needs_home(tx, user, mount) for mount in group[0].mounts)
-    preferred_ids = list_dependency_homes(tx, group) if needs_pinning else []
+def _choose_initial_node(tx: Transaction, consumer: VolumeConsumer, proposed_id: str) -> str:
+    group = list_colocation_group(tx, consumer)
+    needs_pinning = any(needs_claim(tx, consumer, mount) for mount in group[0].mounts)
+    preferred_ids = _list_dependency_node_ids(tx, group) if needs_pinning else []
     has_choice = len(group) > 1 or preferred_ids or (needs_pinning and count_tasks(group) > 1)
-    return choose_home(tx, group, [*preferred_ids, proposed_id]) if has_choice else proposed_id
+    return (
+        choose_group_node(tx, group, [*preferred_ids, proposed_id]) if has_choice else proposed_id
+    )
 
 
-def _reserve(tx: Transaction, user: VolumeUser, task: Task) -> None:
+def _reserve(tx: Transaction, consumer: VolumeConsumer, task: Task) -> None:
     """Reserve the task's node for its slot, and for any of its data that is not yet claimed."""
     if is_stateful_task(task):
-        claim = find_claim(tx, task) or tx.claims.create(_new_claim(tx, task))
+        claim = find_slot_claim(tx, task) or tx.claims.create(_build_slot_claim(tx, task))
         new_volumes = [name for name in _list_volumes(task) if name not in claim.sources]
         if new_volumes and tx.schema >= FIELDS[Claim]["reserved"]:
             tx.claims.update(replace(claim, reserved=new_volumes))
-    for mount in user.mounts:
-        has_claim = any(mount.source in c.sources for c in find_mount_claims(tx, user, mount))
+    for mount in consumer.mounts:
+        has_claim = any(mount.source in c.sources for c in find_mount_claims(tx, consumer, mount))
         # A reader may start before the writer, and must not create the volume elsewhere.
-        pairs = chain([(user, mount)], iter_services_sharing_mount(tx, user, mount))
-        if not has_claim and any(needs_home(tx, *pair) for pair in pairs):
-            store_claim(tx, build_claim(tx, user, mount.source, task.node_id, is_bound=False))
+        pairs = chain([(consumer, mount)], iter_services_sharing_mount(tx, consumer, mount))
+        if not has_claim and any(needs_claim(tx, *pair) for pair in pairs):
+            store_claim(tx, build_claim(tx, consumer, mount.source, task.node_id, is_bound=False))
 
 
-def _build_claim_labels(tx: Transaction, user: VolumeUser) -> dict[str, str]:
-    claims = list_followed_claims(tx, user)
+def _build_claim_labels(tx: Transaction, consumer: VolumeConsumer) -> dict[str, str]:
+    claims = list_consumer_claims(tx, consumer)
     if not claims:
         return {}
     volumes = dict.fromkeys(name for claim in claims for name in claim.volumes)
     labels = {CLAIMED_VOLUMES_LABEL: ",".join(volumes)}
-    if [claim.id for claim in claims] != [claim_id(user.name, user.slot)]:
+    if [claim.id for claim in claims] != [claim_id(consumer.name, consumer.slot)]:
         names = {source: claim.name for claim in reversed(claims) for source in claim.sources}
         labels[CLAIMS_LABEL] = format_claim_names(names)
     return labels
 
 
-def _keeps_anonymous_volumes(tx: Transaction, user: VolumeUser) -> bool:
-    return user.slot > 0 and (user.has_homes or bool(list_anonymous_claims(tx, user)))
+def _keeps_anonymous_volumes(tx: Transaction, consumer: VolumeConsumer) -> bool:
+    return consumer.slot > 0 and (
+        consumer.has_auto_claims or bool(list_anonymous_claims(tx, consumer))
+    )
 
 
 def _update_slot_claim(tx: Transaction, claim: Claim, task: Task) -> None:
@@ -214,24 +223,19 @@ def _update_slot_claim(tx: Transaction, claim: Claim, task: Task) -> None:
         bound = _with_volumes(claim, task)
         if bound != claim:
             tx.claims.update(bound)
-    elif not claim.volumes and not any(map(is_member, _list_slot_tasks(tx, task))):
+    elif not claim.volumes and not any(map(is_live_task, _list_slot_tasks(tx, task))):
         tx.claims.remove(claim.id)
 
 
 def _update_source_claim(tx: Transaction, claim: Claim, task: Task) -> None:
     if has_container(task):
-        user = get_task_user(tx, task)
-        if user is not None and any(mount.source == claim.source for mount in user.mounts):
+        consumer = get_task_consumer(tx, task)
+        if consumer is not None and any(mount.source == claim.source for mount in consumer.mounts):
             tx.claims.update(replace(claim, volumes=[claim.source], reserved=[]))
-    elif not is_member(task):
-        others = filter(is_member, tx.tasks.by(node=task.node_id))
-        if not any(c.id == claim.id for other in others for c in list_task_claims(tx, other)):
+    elif not is_live_task(task):
+        others = filter(is_live_task, tx.tasks.by(node=task.node_id))
+        if not any(uses_claim(tx, other, claim) for other in others):
             tx.claims.remove(claim.id)
-
-
-def _uses_claims(tx: Transaction, task: Task) -> bool:
-    # An older leader may have stored `skep.stateful` before all managers could read claims.
-    return is_stateful_task(task) and tx.schema >= KINDS[CLAIMS.kind]
 
 
 def _list_slot_tasks(tx: Transaction, task: Task) -> list[Task]:
@@ -240,7 +244,7 @@ def _list_slot_tasks(tx: Transaction, task: Task) -> list[Task]:
     return sorted(tasks, key=lambda other: other.meta.created_ns)
 
 
-def _new_claim(tx: Transaction, task: Task) -> Claim:
+def _build_slot_claim(tx: Transaction, task: Task) -> Claim:
     node = tx.nodes.get(task.node_id)
     return Claim(
         id=claim_id(task.service_name, task.slot),
@@ -266,16 +270,23 @@ def _list_volumes(task: Task) -> list[str]:
         return []
 
 
-def list_dependency_homes(state: State, group: Sequence[VolumeUser]) -> list[str]:
+def _list_dependency_node_ids(state: State, group: Sequence[VolumeConsumer]) -> list[str]:
     """Return the ids of nodes holding the data of `group`'s dependencies, named volumes first."""
-    users = (get_service_user(state, s) for s in _list_dependencies(state, [u.spec for u in group]))
-    claims = [c for user in users if user for c in list_followed_claims(state, user.in_slot(1))]
+    consumers = (
+        get_service_consumer(state, s) for s in _list_dependencies(state, [u.spec for u in group])
+    )
+    claims = [
+        c
+        for consumer in consumers
+        if consumer
+        for c in list_consumer_claims(state, consumer.in_slot(1))
+    ]
     if not claims or _is_replicated_for_ha(state, group):
         return []
     return [*dict.fromkeys(claim.node_id for claim in sorted(claims, key=lambda c: c.slot))]
 
 
-def _is_replicated_for_ha(state: State, group: Sequence[VolumeUser]) -> bool:
+def _is_replicated_for_ha(state: State, group: Sequence[VolumeConsumer]) -> bool:
     """Return whether the group's application is replicated to survive a node failure.
 
     This applies to database replicas, whether they run as slots or as separate services.

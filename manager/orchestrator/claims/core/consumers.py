@@ -1,7 +1,7 @@
 """Find the claims that apply to a task, and the services that must run on the same node.
 
-A claim pins a volume, a host directory or a stateful slot to a node, called its *home*. A task
-*follows* the claims on the data that it mounts: it runs only on their home node.
+A claim pins a volume, a host directory or a stateful slot to a node. A *consumer* is a service or
+slot that mounts such data. Its tasks run only on the node to which the data is pinned.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ _MAX_SLOTS: Final = 1000
 """The maximum number of a service's slots that are checked for per-slot volumes."""
 
 
-class VolumeUser(Struct, frozen=True, kw_only=True):
+class VolumeConsumer(Struct, frozen=True, kw_only=True):
     """A slot that may mount data. Slot 0 stands for a job, or for all slots of a service.
 
-    has_homes:  whether the stack's defaults automatically claim the data that the slot writes.
+    has_auto_claims:  whether the stack's defaults claim the data that the slot writes.
     """
 
     spec: ServiceSpec
     stack: str
-    has_homes: bool
+    has_auto_claims: bool
     slot: int
     mounts: list[DataMount]
 
@@ -57,24 +57,26 @@ class VolumeUser(Struct, frozen=True, kw_only=True):
         """The namespace for bind mount claims: the stack, or the service if it has no stack."""
         return self.stack or self.name
 
-    def in_slot(self, slot: int) -> VolumeUser:
+    def in_slot(self, slot: int) -> VolumeConsumer:
         """Return another slot of the same service."""
         slot = slot if self.spec.Mode.Replicated is not None else 0
         return replace(self, slot=slot, mounts=list_data_mounts(self.spec, slot))
 
 
-Planned: TypeAlias = Mapping[str, VolumeUser | None]
+ConsumersByName: TypeAlias = Mapping[str, VolumeConsumer | None]
 """The services of a stack by name; None if a service ignores claims or is being removed."""
 
 
-def has_homes(state: State, stack: str) -> bool:
+def has_auto_claims(state: State, stack: str) -> bool:
     """Return whether a stack's defaults enable automatic claims for its data."""
     latest = _find_latest_revision(state, stack)
     return latest is not None and latest.defaults is not StackDefaults.V0_3
 
 
-def build_volume_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> VolumeUser | None:
-    """Return a service's `VolumeUser` (slot 0); None if the service is exempt from claims."""
+def build_consumer(
+    spec: ServiceSpec, stack: str, *, has_auto_claims: bool
+) -> VolumeConsumer | None:
+    """Return a service's `VolumeConsumer` (slot 0); None if the service is exempt from claims."""
     if (
         spec.Mode.Global is not None
         or spec.Mode.GlobalJob is not None
@@ -82,17 +84,19 @@ def build_volume_user(spec: ServiceSpec, stack: str, *, has_homes: bool) -> Volu
     ):
         return None
     mounts = list_data_mounts(spec, 0)
-    return VolumeUser(spec=spec, stack=stack, has_homes=has_homes, slot=0, mounts=mounts)
+    return VolumeConsumer(
+        spec=spec, stack=stack, has_auto_claims=has_auto_claims, slot=0, mounts=mounts
+    )
 
 
-def get_service_user(state: State, service: Service) -> VolumeUser | None:
-    """Return the `VolumeUser` of a stored service; None if it is exempt from claims."""
+def get_service_consumer(state: State, service: Service) -> VolumeConsumer | None:
+    """Return the `VolumeConsumer` of a stored service; None if it is exempt from claims."""
     stack = get_owner(service)
-    return build_volume_user(service.spec, stack, has_homes=has_homes(state, stack))
+    return build_consumer(service.spec, stack, has_auto_claims=has_auto_claims(state, stack))
 
 
-def get_task_user(state: State, task: Task) -> VolumeUser | None:
-    """Return the `VolumeUser` of a task's slot, built from the task's own spec."""
+def get_task_consumer(state: State, task: Task) -> VolumeConsumer | None:
+    """Return the `VolumeConsumer` of a task's slot, built from the task's own spec."""
     service = state.services.get(task.service_id) if task.slot or task.one_off else None
     if service is None:
         return None
@@ -100,52 +104,56 @@ def get_task_user(state: State, task: Task) -> VolumeUser | None:
     labels = task.service_labels if task.one_off is None else service.spec.Labels
     spec = replace(service.spec, TaskTemplate=task.spec, Labels=labels)
     stack = get_owner(service)
-    user = build_volume_user(spec, stack, has_homes=has_homes(state, stack))
-    return user and user.in_slot(task.slot)
+    consumer = build_consumer(spec, stack, has_auto_claims=has_auto_claims(state, stack))
+    return consumer and consumer.in_slot(task.slot)
 
 
-def may_have_claims(state: State, template_owner: Task | Service) -> bool:
+def may_have_claims(state: State, task_or_service: Task | Service) -> bool:
     """Return whether a task or a service can have a claim at all; a cheap precheck."""
-    if isinstance(template_owner, Task):
-        template, name = template_owner.spec, template_owner.service_name
+    if isinstance(task_or_service, Task):
+        template, name = task_or_service.spec, task_or_service.service_name
     else:
-        template, name = template_owner.spec.TaskTemplate, template_owner.spec.Name
+        template, name = task_or_service.spec.TaskTemplate, task_or_service.spec.Name
     return bool(list_mounts(template) or (name and state.claims.count(service=name)))
 
 
-def list_slots(state: State, user: VolumeUser) -> list[VolumeUser]:
+def list_slots(state: State, consumer: VolumeConsumer) -> list[VolumeConsumer]:
     """Return each slot of a service; only the first if there is no per-slot data."""
-    first, replicated = user.in_slot(1), user.spec.Mode.Replicated
-    has_slot_claims = any(claim.slot for claim in state.claims.by(service=user.name))
+    first, replicated = consumer.in_slot(1), consumer.spec.Mode.Replicated
+    has_slot_claims = any(claim.slot for claim in state.claims.by(service=consumer.name))
     if not has_slot_claims and not any(mount.is_per_slot for mount in first.mounts):
         return [first]
     count = min((replicated and replicated.Replicas) or 1, _MAX_SLOTS)
-    return [user.in_slot(slot) for slot in range(1, count + 1)]
+    return [consumer.in_slot(slot) for slot in range(1, count + 1)]
 
 
-def needs_home(state: State, user: VolumeUser, mount: DataMount) -> bool:
+def needs_claim(state: State, consumer: VolumeConsumer, mount: DataMount) -> bool:
     """Return whether a mount needs a claim for its data."""
-    return user.has_homes and mount.is_written and not is_on_shared_storage(state, mount.source)
+    return (
+        consumer.has_auto_claims
+        and mount.is_written
+        and not is_on_shared_storage(state, mount.source)
+    )
 
 
 def has_claims(state: State, service: Service) -> bool:
     """Return whether claims apply to a service. Checking its first slot is sufficient."""
-    user = get_service_user(state, service) if may_have_claims(state, service) else None
-    return user is not None and bool(list_followed_claims(state, user.in_slot(1)))
+    consumer = get_service_consumer(state, service) if may_have_claims(state, service) else None
+    return consumer is not None and bool(list_consumer_claims(state, consumer.in_slot(1)))
 
 
-def has_home(state: State, service: Service, volume: str, slot: int = 1) -> bool:
+def is_volume_protected(state: State, service: Service, volume: str, slot: int = 1) -> bool:
     """Return whether a service is protected from silently moving away from a volume.
 
     It is protected if the volume is or will be pinned to a node, or if a label on the service or
     the volume declares that each node may have its own copy.
     """
-    service_user = get_service_user(state, service)
-    user = service_user and service_user.in_slot(slot)
-    mount = next((m for m in (user.mounts if user else ()) if m.source == volume), None)
-    if user is None or mount is None or is_stateful(service.spec):
+    service_consumer = get_service_consumer(state, service)
+    consumer = service_consumer and service_consumer.in_slot(slot)
+    mount = next((m for m in (consumer.mounts if consumer else ()) if m.source == volume), None)
+    if consumer is None or mount is None or is_stateful(service.spec):
         return True
-    return needs_home(state, user, mount) or bool(find_mount_claims(state, user, mount))
+    return needs_claim(state, consumer, mount) or bool(find_mount_claims(state, consumer, mount))
 
 
 def is_on_shared_storage(state: State, volume: str) -> bool:
@@ -154,33 +162,41 @@ def is_on_shared_storage(state: State, volume: str) -> bool:
     return bool(copies) and all(copy.storage == VolumeStorage.SHARED for copy in copies)
 
 
-def list_followed_claims(state: State, user: VolumeUser) -> list[Claim]:
+def list_consumer_claims(state: State, consumer: VolumeConsumer) -> list[Claim]:
     """Return the claims for the data that a slot mounts. The slot's own claim comes first."""
     slot_claim = (
-        state.claims.get(claim_id(user.name, user.slot)) if is_stateful(user.spec) else None
+        state.claims.get(claim_id(consumer.name, consumer.slot))
+        if is_stateful(consumer.spec)
+        else None
     )
     claims = [] if slot_claim is None else [slot_claim]
-    for mount in user.mounts:
+    for mount in consumer.mounts:
         is_in_slot_claim = slot_claim is not None and mount.source in slot_claim.sources
         claims += [
-            c for c in find_mount_claims(state, user, mount) if c.source or not is_in_slot_claim
+            c for c in find_mount_claims(state, consumer, mount) if c.source or not is_in_slot_claim
         ]
-    return _unique([*claims, *list_anonymous_claims(state, user)])
+    return dedupe_claims([*claims, *list_anonymous_claims(state, consumer)])
 
 
 def list_task_claims(state: State, task: Task) -> list[Claim]:
     """Return the claims for the data that a task mounts."""
-    user = get_task_user(state, task) if may_have_claims(state, task) else None
-    return [] if user is None else list_followed_claims(state, user)
+    consumer = get_task_consumer(state, task) if may_have_claims(state, task) else None
+    return [] if consumer is None else list_consumer_claims(state, consumer)
 
 
-def list_service_claims(state: State, user: VolumeUser) -> list[Claim]:
-    """Return the claims for the data that any slot of a service mounts."""
-    return _unique(c for slot in list_slots(state, user) for c in list_followed_claims(state, slot))
+def uses_claim(state: State, task: Task, claim: Claim) -> bool:
+    """Return whether a claim applies to a task."""
+    return any(other.id == claim.id for other in list_task_claims(state, task))
+
+
+def list_group_claims(state: State, group: Iterable[VolumeConsumer]) -> list[Claim]:
+    """Return the claims for the data that any slot of these services mounts."""
+    slots = (slot for consumer in group for slot in list_slots(state, consumer))
+    return dedupe_claims(claim for slot in slots for claim in list_consumer_claims(state, slot))
 
 
 def list_claim_services(state: State, claim: Claim) -> list[Service]:
-    """Return the services whose tasks may follow a claim."""
+    """Return the services to whose tasks a claim may apply."""
     services = state.services.by(name=claim.service_name) if claim.service_name else []
     if claim.source and not claim.slot:
         services += state.services.by(mount=claim.source)
@@ -188,83 +204,85 @@ def list_claim_services(state: State, claim: Claim) -> list[Service]:
     return [*{service.id: service for service in services}.values()]
 
 
-def find_mount_claims(state: State, user: VolumeUser, mount: DataMount) -> list[Claim]:
+def find_mount_claims(state: State, consumer: VolumeConsumer, mount: DataMount) -> list[Claim]:
     """Return the claims on a mount's volume or host directory, including stateful slots'."""
-    if mount.kind is DataKind.FOLDER:
-        return [c for c in state.claims.by(folders=user.realm) if mount.overlaps(c.source)]
+    if mount.kind is DataKind.BIND:
+        return [c for c in state.claims.by(folders=consumer.realm) if mount.overlaps(c.source)]
     claims = [
         claim
         for claim in state.claims.by(source=mount.source)
-        if may_use_volume(state, user.stack, mount.source, claim.owner)
-        and (claim.source or _follows_slot_claim(state, user, claim))
+        if may_use_volume(state, consumer.stack, mount.source, claim.owner)
+        and (claim.source or _is_pinned_by_slot_claim(state, consumer, claim))
     ]
     # Under an access policy, another scope's volume with this name is not the stack's own.
-    return [claim for claim in claims if claim.owner == user.stack] or claims
+    return [claim for claim in claims if claim.owner == consumer.stack] or claims
 
 
-def list_anonymous_claims(state: State, user: VolumeUser) -> list[Claim]:
+def list_anonymous_claims(state: State, consumer: VolumeConsumer) -> list[Claim]:
     """Return the claims on a slot's anonymous volumes, except those replaced by another mount.
 
     Managers do not inspect images, so a volume missing from the spec may be declared by the image.
     """
-    claims = state.claims.by(unnamed=f"{user.name}.{user.slot}") if user.slot else []
+    claims = state.claims.by(unnamed=f"{consumer.name}.{consumer.slot}") if consumer.slot else []
     if not claims:
         return []
-    mounts = list_mounts(user.spec.TaskTemplate)
-    replaced = {build_anonymous_volume_name(user.name, user.slot, mount.Target) for mount in mounts}
-    replaced -= {mount.source for mount in user.mounts}
+    mounts = list_mounts(consumer.spec.TaskTemplate)
+    replaced = {
+        build_anonymous_volume_name(consumer.name, consumer.slot, mount.Target) for mount in mounts
+    }
+    replaced -= {mount.source for mount in consumer.mounts}
     return [claim for claim in claims if claim.source not in replaced]
 
 
-def list_sharers(
-    state: State, user: VolumeUser, planned: Planned | None = None
-) -> list[VolumeUser]:
+def list_colocation_group(
+    state: State, consumer: VolumeConsumer, planned: ConsumersByName | None = None
+) -> list[VolumeConsumer]:
     """Return a service, and all services that share data with it, directly or indirectly.
 
     planned:  the services that a deploy is about to write, keyed by name. Defaults to those of the
               deploy in progress, which starts its jobs before it writes the other services.
     """
-    if not any(not mount.is_per_slot for mount in user.mounts):
-        return [user.in_slot(0)]
-    planned = _get_planned_services(state, user) if planned is None else planned
-    group = {user.name: user.in_slot(0)}
+    if all(mount.is_per_slot for mount in consumer.mounts):
+        return [consumer.in_slot(0)]
+    planned = _get_planned_services(state, consumer) if planned is None else planned
+    group = {consumer.name: consumer.in_slot(0)}
     queue, visited = [*group.values()], set[tuple[str, str]]()
     for member in queue:
         for mount in member.mounts:
             if (member.realm, mount.source) not in visited:
                 visited.add((member.realm, mount.source))
-                for other in _list_direct_sharers(state, member, mount, planned):
+                for other in _list_directly_sharing(state, member, mount, planned):
                     if other.name not in group:
                         queue.append(group.setdefault(other.name, other))
     return queue
 
 
 def iter_services_sharing_mount(
-    state: State, user: VolumeUser, mount: DataMount, planned: Planned | None = None
-) -> Iterator[tuple[VolumeUser, DataMount]]:
+    state: State, consumer: VolumeConsumer, mount: DataMount, planned: ConsumersByName | None = None
+) -> Iterator[tuple[VolumeConsumer, DataMount]]:
     """Yield the other services whose slots all mount this data, with their mounts."""
-    planned = _get_planned_services(state, user) if planned is None else planned
-    is_bind_mount = mount.kind is DataKind.FOLDER
-    label = f"{NAMESPACE_LABEL}={user.stack}"
+    planned = _get_planned_services(state, consumer) if planned is None else planned
+    is_bind_mount = mount.kind is DataKind.BIND
+    label = f"{NAMESPACE_LABEL}={consumer.stack}"
     stored = (
         state.services.by(label=label) if is_bind_mount else state.services.by(mount=mount.source)
     )
-    others = (get_service_user(state, s) for s in stored if not s.is_removed)
+    others = (get_service_consumer(state, s) for s in stored if not s.is_removed)
     for other in (*planned.values(), *(o for o in others if o and o.name not in planned)):
-        if other is None or other.name == user.name:
+        if other is None or other.name == consumer.name:
             continue
         for other_mount in other.mounts:
             is_same = other_mount.kind is mount.kind and mount.overlaps(other_mount.source)
-            if is_same and _may_share(state, user, other, mount):
+            if is_same and _may_share(state, consumer, other, mount):
                 yield other, other_mount
 
 
-def _list_direct_sharers(
-    state: State, user: VolumeUser, mount: DataMount, planned: Planned
-) -> list[VolumeUser]:
-    pairs = [*iter_services_sharing_mount(state, user, mount, planned)]
-    has_claim = any(claim.source for claim in find_mount_claims(state, user, mount))
-    if has_claim or any(needs_home(state, *pair) for pair in [(user, mount), *pairs]):
+def _list_directly_sharing(
+    state: State, consumer: VolumeConsumer, mount: DataMount, planned: ConsumersByName
+) -> list[VolumeConsumer]:
+    pairs = [*iter_services_sharing_mount(state, consumer, mount, planned)]
+    has_claim = any(claim.source for claim in find_mount_claims(state, consumer, mount))
+    if has_claim or any(needs_claim(state, *pair) for pair in [(consumer, mount), *pairs]):
         return [other for other, _ in pairs]
     stateful = [
         other for other, other_mount in pairs if is_stateful(other.spec) and other_mount.is_written
@@ -272,35 +290,39 @@ def _list_direct_sharers(
     return stateful if mount.kind is DataKind.VOLUME else []
 
 
-def _may_share(state: State, first: VolumeUser, second: VolumeUser, mount: DataMount) -> bool:
-    if mount.kind is DataKind.FOLDER:
+def _may_share(
+    state: State, first: VolumeConsumer, second: VolumeConsumer, mount: DataMount
+) -> bool:
+    if mount.kind is DataKind.BIND:
         return first.realm == second.realm
     return may_use_volume(state, first.stack, mount.source, second.stack) and may_use_volume(
         state, second.stack, mount.source, first.stack
     )
 
 
-def _follows_slot_claim(state: State, user: VolumeUser, claim: Claim) -> bool:
+def _is_pinned_by_slot_claim(state: State, consumer: VolumeConsumer, claim: Claim) -> bool:
     """Return whether a slot must be co-located with a stateful slot that uses the same volume.
 
     In release 0.3.0, replicas, and services with different constraints, could each use a separate
     copy of such a volume. That behaviour is preserved in stacks without automatic claims.
     """
-    if user.has_homes:
+    if consumer.has_auto_claims:
         return True
-    if not is_stateful(user.spec) or claim.service_name.lower() == user.name.lower():
+    if not is_stateful(consumer.spec) or claim.service_name.lower() == consumer.name.lower():
         return False
-    node, placement = state.nodes.get(claim.node_id), user.spec.TaskTemplate.Placement
+    node, placement = state.nodes.get(claim.node_id), consumer.spec.TaskTemplate.Placement
     constraints = parse_constraints(placement.Constraints if placement else ())
     return not constraints or (node is not None and is_met(constraints, node))
 
 
-def _get_planned_services(state: State, user: VolumeUser) -> dict[str, VolumeUser | None]:
-    revision = _find_latest_revision(state, user.stack)
+def _get_planned_services(
+    state: State, consumer: VolumeConsumer
+) -> dict[str, VolumeConsumer | None]:
+    revision = _find_latest_revision(state, consumer.stack)
     if revision is None or revision.state.is_final:
         return {}
     return {
-        name: build_volume_user(saved.spec, user.stack, has_homes=user.has_homes)
+        name: build_consumer(saved.spec, consumer.stack, has_auto_claims=consumer.has_auto_claims)
         for name, saved in revision.snapshot.services.items()
     }
 
@@ -310,5 +332,6 @@ def _find_latest_revision(state: State, stack: str) -> StackRevision | None:
     return max(revisions, key=lambda revision: revision.number, default=None)
 
 
-def _unique(claims: Iterable[Claim]) -> list[Claim]:
+def dedupe_claims(claims: Iterable[Claim]) -> list[Claim]:
+    """Return the claims in their order, each only once."""
     return [*{claim.id: claim for claim in claims}.values()]

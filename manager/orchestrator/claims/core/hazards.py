@@ -1,4 +1,7 @@
-"""Predict which data would be left behind on a node by a change to a stack's services."""
+"""Predict which data would be left behind on a node by a change to a stack's services.
+
+Each finding is a *hazard*: a message and a remedy, which the deploy plan shows.
+"""
 
 from __future__ import annotations
 
@@ -8,13 +11,13 @@ from typing import Final
 from manager.inventory.core.changes import find_inventory
 from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.consumers import (
-    Planned,
+    ConsumersByName,
     State,
-    VolumeUser,
-    list_followed_claims,
+    VolumeConsumer,
+    list_consumer_claims,
     list_slots,
     may_have_claims,
-    needs_home,
+    needs_claim,
 )
 from manager.orchestrator.claims.core.mounts import (
     DataKind,
@@ -34,37 +37,39 @@ _RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")
 
 
 def iter_hazards(
-    state: State, before: Planned, after: Planned, declared: Collection[str]
+    state: State, before: ConsumersByName, after: ConsumersByName, declared: Collection[str]
 ) -> Iterator[Hazard]:
     """Yield the data hazards of changing a stack's services from `before` to `after`."""
-    retained_claim_ids = {c.id for user in after.values() for _, c in _list_claims(state, user)}
+    retained_claim_ids = {
+        c.id for consumer in after.values() for _, c in _list_claims(state, consumer)
+    }
     for name, old in before.items():
         for slot, claim in _list_claims(state, old):
             if name in after:
                 yield from _iter_claim_hazards(state, slot, after[name], claim)
             elif claim.id not in retained_claim_ids and claim.volumes:
-                message = f"it is removed, and leaves {_describe(state, claim, claim.volumes[0])}"
-                yield _build_hazard(name, message, _suggest_keeping_data(claim.volumes[0]))
+                message = f"it is removed, and leaves {_locate(state, claim, claim.volumes[0])}"
+                yield build_data_hazard(name, message, _suggest_keeping_data(claim.volumes[0]))
     for name in declared:
         if (new := after[name]) is not None:
             yield from _iter_missing_volume_hazards(state, before.get(name), new)
 
 
 def iter_global_hazards(
-    state: State, specs: Iterable[ServiceSpec], users: Planned
+    state: State, specs: Iterable[ServiceSpec], consumers: ConsumersByName
 ) -> Iterator[Hazard]:
     """Yield a hazard for each global service that mounts a volume pinned to a node."""
     writers = {
-        mount.source: user.name
-        for user in filter(None, users.values())
-        for mount in user.mounts
-        if mount.kind is DataKind.VOLUME and needs_home(state, user, mount)
+        mount.source: consumer.name
+        for consumer in filter(None, consumers.values())
+        for mount in consumer.mounts
+        if mount.kind is DataKind.VOLUME and needs_claim(state, consumer, mount)
     }
     for spec in specs:
         is_global = spec.Mode.Global is not None or spec.Mode.GlobalJob is not None
         for mount in list_data_mounts(spec, 0) if is_global else ():
             if mount.source in writers:
-                yield _build_hazard(
+                yield build_data_hazard(
                     spec.Name,
                     f"it is global, so it gets the volume {mount.source} of {writers[mount.source]}"
                     " on one node, and another, empty one on all others",
@@ -72,7 +77,7 @@ def iter_global_hazards(
                 )
 
 
-def iter_old_node_hazards(state: State, stack: str, users: Planned) -> Iterator[Hazard]:
+def iter_old_node_hazards(state: State, stack: str, consumers: ConsumersByName) -> Iterator[Hazard]:
     """Yield a hazard if a service may run on a node too old to keep image-declared volumes."""
     old_node_ids = {
         node.id
@@ -81,9 +86,9 @@ def iter_old_node_hazards(state: State, stack: str, users: Planned) -> Iterator[
     }
     names = {
         node.display_name
-        for user in (users.values() if old_node_ids else ())
-        if user is not None and user.spec.Mode.Replicated is not None
-        for node in list_suitable_nodes(state, [user])
+        for consumer in (consumers.values() if old_node_ids else ())
+        if consumer is not None and consumer.spec.Mode.Replicated is not None
+        for node in list_suitable_nodes(state, [consumer])
         if node.id in old_node_ids
     }
     if names:
@@ -96,40 +101,40 @@ def iter_old_node_hazards(state: State, stack: str, users: Planned) -> Iterator[
         )
 
 
-def _list_claims(state: State, user: VolumeUser | None) -> list[tuple[VolumeUser, Claim]]:
-    if user is None or not may_have_claims(state, Service(id="", spec=user.spec)):
+def _list_claims(
+    state: State, consumer: VolumeConsumer | None
+) -> list[tuple[VolumeConsumer, Claim]]:
+    if consumer is None or not may_have_claims(state, Service(id="", spec=consumer.spec)):
         return []
     return [
         (slot, claim)
-        for slot in list_slots(state, user)
-        for claim in list_followed_claims(state, slot)
+        for slot in list_slots(state, consumer)
+        for claim in list_consumer_claims(state, slot)
     ]
 
 
 def _iter_claim_hazards(
-    state: State, old: VolumeUser, new: VolumeUser | None, claim: Claim
+    state: State, old: VolumeConsumer, new: VolumeConsumer | None, claim: Claim
 ) -> Iterator[Hazard]:
     """Yield the hazards for one claim of one slot."""
     new = new and new.in_slot(old.slot)
-    is_followed = new is not None and any(
-        c.id == claim.id for c in list_followed_claims(state, new)
-    )
+    keeps_claim = new is not None and claim.id in {c.id for c in list_consumer_claims(state, new)}
     mounts = [mount for mount in old.mounts if mount.source in claim.volumes]
-    if not mounts and claim.slot and claim.volumes and not is_followed:
-        message = f"its tasks no longer get {_describe(state, claim, claim.volumes[0])}"
-        yield _build_hazard(old.name, message, _suggest_keeping_data(claim.volumes[0]))
+    if not mounts and claim.slot and claim.volumes and not keeps_claim:
+        message = f"its tasks no longer get {_locate(state, claim, claim.volumes[0])}"
+        yield build_data_hazard(old.name, message, _suggest_keeping_data(claim.volumes[0]))
     for mount in mounts:
-        data = _describe(state, claim, mount.source)
-        if change := _describe_change(new, mount, data, is_followed=is_followed):
-            yield _build_hazard(old.name, *change)
+        data = _locate(state, claim, mount.source)
+        if change := _describe_change(new, mount, data, keeps_claim=keeps_claim):
+            yield build_data_hazard(old.name, *change)
 
 
 def _describe_change(
-    new: VolumeUser | None, mount: DataMount, data: str, *, is_followed: bool
+    new: VolumeConsumer | None, mount: DataMount, data: str, *, keeps_claim: bool
 ) -> tuple[str, str] | None:
     """Return a message and a remedy if a mount loses its data; `data` names it in the message."""
     same_source = [m for m in new.mounts if m.source == mount.source] if new else []
-    if same_source and is_followed:
+    if same_source and keeps_claim:
         if any(other.target == mount.target for other in same_source):
             return None
         return (
@@ -150,7 +155,7 @@ def _describe_change(
 
 
 def _iter_missing_volume_hazards(
-    state: State, old: VolumeUser | None, new: VolumeUser
+    state: State, old: VolumeConsumer | None, new: VolumeConsumer
 ) -> Iterator[Hazard]:
     """Yield the hazards for deleted volumes, and for anonymous volumes that cannot be adopted."""
     for _, claim in _list_claims(state, new):
@@ -164,24 +169,24 @@ def _iter_missing_volume_hazards(
             and is_inventory_fresh
             and has_volume(state, claim.node_id, claim.source) is False
         ):
-            yield _build_hazard(
+            yield build_data_hazard(
                 new.name,
-                f"{_describe(state, claim, claim.source)} was deleted, so its tasks cannot start",
+                f"{_locate(state, claim, claim.source)} was deleted, so its tasks cannot start",
                 f"restore it, or use `skep claim release {claim.name}` to start on an empty volume",
             )
-    if old is not None and new.has_homes and not old.has_homes:
+    if old is not None and new.has_auto_claims and not old.has_auto_claims:
         slot = new.in_slot(1)
-        claimed = {claim.source for claim in list_followed_claims(state, slot)}
+        claimed = {claim.source for claim in list_consumer_claims(state, slot)}
         for mount in slot.mounts:
-            if mount.kind is DataKind.UNNAMED and mount.source not in claimed:
-                yield _build_hazard(
+            if mount.kind is DataKind.ANONYMOUS and mount.source not in claimed:
+                yield build_data_hazard(
                     new.name,
                     f"its unnamed volume at {mount.target} is empty once more in its next task",
                     f"copy the data out first: `docker cp {new.name}.1:{mount.target} .`",
                 )
 
 
-def _describe(state: State, claim: Claim, source: str) -> str:
+def _locate(state: State, claim: Claim, source: str) -> str:
     return f"{describe_data(source)} on {get_hostname(state, claim)}"
 
 
@@ -191,6 +196,7 @@ def _suggest_keeping_data(source: str) -> str:
     return f"to keep the data, mount a volume with `name: {source}`; it is not deleted"
 
 
-def _build_hazard(service_name: str, message: str, remedy: str) -> Hazard:
+def build_data_hazard(service_name: str, message: str, remedy: str) -> Hazard:
+    """Return a hazard for the data of a service."""
     kind = HazardKind.DATA.value
     return Hazard(Kind=kind, Object=f"service {service_name}", Message=message, Remedy=remedy)

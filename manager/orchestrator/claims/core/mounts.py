@@ -34,11 +34,11 @@ _SYSTEM_PATHS: Final = frozenset({
 
 
 class DataKind(Enum):
-    """The kinds of data that can be pinned to a node. FOLDER is a bind-mounted host directory."""
+    """The kinds of data that can be pinned to a node: named or anonymous volumes, bind mounts."""
 
     VOLUME = "volume"
-    UNNAMED = "unnamed"
-    FOLDER = "folder"
+    ANONYMOUS = "unnamed"
+    BIND = "folder"
 
 
 class DataMount(Struct, frozen=True, kw_only=True):
@@ -58,7 +58,7 @@ class DataMount(Struct, frozen=True, kw_only=True):
 
     def overlaps(self, source: str) -> bool:
         """Return whether another source is this one or, for a bind mount, a parent or child."""
-        if self.kind is not DataKind.FOLDER:
+        if self.kind is not DataKind.BIND:
             return source == self.source
         shorter, longer = sorted((f"{source}/", f"{self.source}/"), key=len)
         return longer.startswith(shorter)
@@ -75,16 +75,16 @@ def to_data_mount(spec: ServiceSpec, slot: int, mount: Mount) -> DataMount | Non
     kind, use = _classify(mount), get_volume_use(mount)
     if kind is None or use in (VolumeUse.CACHE, VolumeUse.REMOTE):
         return None
-    if kind is DataKind.UNNAMED:
+    if kind is DataKind.ANONYMOUS:
         source, is_per_slot = build_anonymous_volume_name(spec.Name, slot, mount.Target), True
     else:
         # Expand without the service id: a dry run must get the same name before the service exists.
         expander, template = SourceExpander(spec.Name, spec.Labels), mount.Source or ""
         source, is_per_slot = expander.expand(template, slot), expander.is_per_slot(template)
-    if kind is DataKind.FOLDER:
+    if kind is DataKind.BIND:
         source = clean_target(source) if posixpath.isabs(source) else ""
     # Skip a source that contains a comma, since task labels list sources separated by commas.
-    if not source or "," in source or (kind is DataKind.FOLDER and _is_system_path(source)):
+    if not source or "," in source or (kind is DataKind.BIND and _is_system_path(source)):
         return None
     return DataMount(
         kind=kind,
@@ -112,28 +112,28 @@ def rewrite_claimed_mounts(task: Task) -> TaskSpec:
     spec = ServiceSpec(Name=task.service_name, Labels=labels)
     claimed = labels[CLAIMED_VOLUMES_LABEL].split(",")
 
-    def keep(mount: Mount) -> Mount:
+    def rewrite(mount: Mount) -> Mount:
         data = to_data_mount(spec, task.slot, mount)
-        if data is not None and data.kind is DataKind.UNNAMED and KEEPS_ANONYMOUS_LABEL in labels:
+        if data is not None and data.kind is DataKind.ANONYMOUS and KEEPS_ANONYMOUS_LABEL in labels:
             return replace(mount, Source=data.source)
         if data is not None and data.source in claimed and mount.BindOptions:
             return replace(mount, BindOptions=replace(mount.BindOptions, CreateMountpoint=UNSET))
         return mount
 
-    mounts = [*map(keep, container.Mounts)]
+    mounts = [*map(rewrite, container.Mounts)]
     return replace(task.spec, ContainerSpec=replace(container, Mounts=mounts))
 
 
 def _classify(mount: Mount) -> DataKind | None:
     mount_type = mount.Type.lower() or "bind"
     if mount_type != "volume":
-        return DataKind.FOLDER if mount_type == "bind" else None
+        return DataKind.BIND if mount_type == "bind" else None
     driver = mount.VolumeOptions and mount.VolumeOptions.DriverConfig
     if driver and classify_storage(driver.Name or "", driver.Options or {}) is VolumeStorage.SHARED:
         return None
     if mount.Source:
         return DataKind.VOLUME
-    return None if mount.ReadOnly is True else DataKind.UNNAMED
+    return None if mount.ReadOnly is True else DataKind.ANONYMOUS
 
 
 def _is_system_path(path: str) -> bool:

@@ -1,6 +1,6 @@
-"""Choose the initial *home* node for shared data: it must fit all tasks that mount the data.
+"""Choose the node to which new shared data is pinned: it must fit all tasks that mount the data.
 
-A *sharer* is one of the services or slots that mount the data.
+A *group* holds the data's consumers: the services or slots that mount it, and so share a node.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from manager.orchestrator.claims.core.consumers import State, VolumeUser
+from manager.orchestrator.claims.core.consumers import State, VolumeConsumer
 from manager.orchestrator.core.new_task import new_task
 from manager.orchestrator.core.view import ServiceView
 from manager.scheduler.core.node_info import NodeInfo
@@ -22,27 +22,27 @@ from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import assume_registered
 from manager.state.queries.scopes import find_scope
-from manager.state.queries.targets import is_member
+from manager.state.queries.targets import is_live_task
 from skep.api.types.tasks import TaskState
 
 _MAX_SIMULATED_TASKS: Final = 1000
 
 
 class _Demand(Struct, frozen=True):
-    """The tasks of one sharer. A job has count 0, since it needs capacity only temporarily."""
+    """The tasks of one consumer. A job has count 0, since it needs capacity only temporarily."""
 
     requirements: Requirements
     pipeline: FilterPipeline
     count: int
 
 
-def count_tasks(group: Sequence[VolumeUser]) -> int:
-    """Return the number of tasks that a group of sharers runs on the node with their data."""
-    return sum(max(_count_replicas(user), 1) for user in group)
+def count_tasks(group: Sequence[VolumeConsumer]) -> int:
+    """Return the number of tasks that a group of consumers runs on the node with their data."""
+    return sum(max(_count_replicas(consumer), 1) for consumer in group)
 
 
-def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]:
-    """Return the schedulable nodes that meet the constraints of all sharers."""
+def list_suitable_nodes(state: State, group: Sequence[VolumeConsumer]) -> list[Node]:
+    """Return the schedulable nodes that meet the constraints of all consumers."""
     infos = [NodeInfo(assume_registered(node), 0) for node in state.nodes]
     for demand in _list_demands(state, group):
         infos = demand.pipeline.filter_static(infos)
@@ -50,33 +50,35 @@ def list_suitable_nodes(state: State, group: Sequence[VolumeUser]) -> list[Node]
 
 
 def iter_nodes_with_capacity(
-    state: State, group: Sequence[VolumeUser], nodes: Sequence[Node]
+    state: State, group: Sequence[VolumeConsumer], nodes: Sequence[Node]
 ) -> Iterator[Node]:
-    """Yield each node in `nodes` that has enough free resources and ports for all sharers."""
-    demands, names = _list_demands(state, group), {user.name for user in group}
+    """Yield each node in `nodes` that has enough free resources and ports for the group."""
+    demands, names = _list_demands(state, group), {consumer.name for consumer in group}
     needs_capacity = any(demand.pipeline.has_dynamic_filters for demand in demands)
     for node in nodes:
         info = NodeInfo(node, 0)
         for task in state.tasks.by(node=node.id) if needs_capacity else ():
-            is_active = is_member(task) and task.desired_state <= TaskState.COMPLETE
+            is_active = is_live_task(task) and task.desired_state <= TaskState.COMPLETE
             if is_active and task.service_name not in names:
                 info.add(task, build_requirements(task))
         if not needs_capacity or all(_try_place(info, demand) for demand in demands):
             yield node
 
 
-def choose_home(state: State, group: Sequence[VolumeUser], wanted_ids: Sequence[str]) -> str:
-    """Return the best node for all sharers: a preferred node if one fits, or else another.
+def choose_group_node(
+    state: State, group: Sequence[VolumeConsumer], preferred_ids: Sequence[str]
+) -> str:
+    """Return the best node for a group: a preferred node if one fits, or else another.
 
-    wanted_ids:  the preferred node ids, best first; the last id is the scheduler's choice.
+    preferred_ids:  node ids, best first; the last id is the scheduler's choice.
     """
-    ranks = {node_id: wanted_ids.index(node_id) for node_id in wanted_ids}
+    ranks = {node_id: preferred_ids.index(node_id) for node_id in preferred_ids}
     nodes = sorted(
         list_suitable_nodes(state, group),
-        key=lambda n: (ranks.get(n.id, len(wanted_ids)), state.tasks.count(node=n.id), n.id),
+        key=lambda n: (ranks.get(n.id, len(preferred_ids)), state.tasks.count(node=n.id), n.id),
     )
     best = next(iter_nodes_with_capacity(state, group, nodes), nodes[0] if nodes else None)
-    return wanted_ids[-1] if best is None else best.id
+    return preferred_ids[-1] if best is None else best.id
 
 
 def _try_place(info: NodeInfo, demand: _Demand) -> bool:
@@ -87,18 +89,20 @@ def _try_place(info: NodeInfo, demand: _Demand) -> bool:
     return demand.count > 0 or demand.pipeline.has_capacity(info)
 
 
-def _list_demands(state: State, group: Sequence[VolumeUser]) -> list[_Demand]:
+def _list_demands(state: State, group: Sequence[VolumeConsumer]) -> list[_Demand]:
     """Return the demands of the jobs, which usually run first, then the services' demands."""
     demands = []
-    for user in sorted(group, key=_count_replicas):
-        service = Service(id=user.name, spec=user.spec, owner=user.stack)
+    for consumer in sorted(group, key=_count_replicas):
+        service = Service(id=consumer.name, spec=consumer.spec, owner=consumer.stack)
         task = new_task(ServiceView(service=service), "", 0, desired=TaskState.RUNNING, slot=1)
         task = replace(task, endpoint=replace(task.endpoint, Ports=task.endpoint.Spec.Ports))
         requirements = build_requirements(task, list_scope_constraints(find_scope(state, service)))
-        demands.append(_Demand(requirements, FilterPipeline(requirements), _count_replicas(user)))
+        demands.append(
+            _Demand(requirements, FilterPipeline(requirements), _count_replicas(consumer))
+        )
     return demands
 
 
-def _count_replicas(user: VolumeUser) -> int:
-    replicated = user.spec.Mode.Replicated
+def _count_replicas(consumer: VolumeConsumer) -> int:
+    replicated = consumer.spec.Mode.Replicated
     return 0 if replicated is None else 1 if replicated.Replicas is None else replicated.Replicas

@@ -1,4 +1,8 @@
-"""Keep a pending task on the node that has its data, and explain why it waits."""
+"""Pin a pending task to the node that has its data, and explain why it waits.
+
+A *consumer* is a service or slot that mounts claimed data. Consumers that share data form a
+*group*, which must run on one node.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +14,12 @@ from msgspec.structs import replace
 
 from manager.orchestrator.claims.core.consumers import (
     State,
-    VolumeUser,
-    get_task_user,
-    list_followed_claims,
-    list_service_claims,
-    list_sharers,
+    VolumeConsumer,
+    dedupe_claims,
+    get_task_consumer,
+    list_colocation_group,
+    list_consumer_claims,
+    list_group_claims,
     list_task_claims,
     may_have_claims,
 )
@@ -25,7 +30,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost
-from manager.state.queries.targets import is_member, is_target
+from manager.state.queries.targets import is_live_task, is_target
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
@@ -34,37 +39,35 @@ WAITS_FOR_DATA: Final = ("waits for the volume ", "waits for the folder ", "wait
 _MAX_CLAIMS_IN_MESSAGE: Final = 20
 
 
-class Home(Struct, frozen=True):
+class Pin(Struct, frozen=True):
     """The node on which a task must run ("" for any node), and the claims that require it."""
 
     node_id: str = ""
     claims: list[Claim] = field(default_factory=list)
 
 
-def find_home(state: State, user: VolumeUser) -> Home:
-    """Return the node that a slot is pinned to, by its own claims or those of its sharers."""
-    claims = list_followed_claims(state, user)
-    if not claims and user.has_homes and len(group := list_sharers(state, user)) > 1:
+def find_pin(state: State, consumer: VolumeConsumer) -> Pin:
+    """Return the node that a slot is pinned to, by its own claims or by its group's claims."""
+    claims = list_consumer_claims(state, consumer)
+    if (
+        not claims
+        and consumer.has_auto_claims
+        and len(group := list_colocation_group(state, consumer)) > 1
+    ):
         claims = list_group_claims(state, group)
         if not claims and not list_suitable_nodes(state, group):
-            return Home(NO_NODE)
+            return Pin(NO_NODE)
     node_ids = {claim.node_id for claim in claims}
-    return Home(NO_NODE if len(node_ids) > 1 else next(iter(node_ids), ""), claims)
-
-
-def list_group_claims(state: State, group: Sequence[VolumeUser]) -> list[Claim]:
-    """Return all claims of a group of services that share data (*sharers*)."""
-    claims = (claim for user in group for claim in list_service_claims(state, user))
-    return [*{claim.id: claim for claim in claims}.values()]
+    return Pin(NO_NODE if len(node_ids) > 1 else next(iter(node_ids), ""), claims)
 
 
 def pin_to_claim(state: State, task: Task) -> Task:
-    """Return the scheduler's copy of a task: a pending task is preassigned to its home node.
+    """Return the scheduler's copy of a task: a pending task is preassigned to its data's node.
 
     The stored task has no node until it is assigned, so moving the claim still redirects it.
     """
-    user = _get_pending_user(state, task)
-    node_id = "" if user is None else find_home(state, user).node_id
+    consumer = _get_pending_consumer(state, task)
+    node_id = "" if consumer is None else find_pin(state, consumer).node_id
     return replace(task, node_id=node_id) if node_id else task
 
 
@@ -77,32 +80,28 @@ def pin_or_hold(state: State, task: Task) -> Task:
 
 def explain_pending(state: State, task: Task, reason: str) -> str:
     """Return the scheduler's reason for not placing a task, in terms of its data if it has any."""
-    user = _get_pending_user(state, task)
-    home = Home() if user is None else find_home(state, user)
-    if user is None or not home.node_id:
+    consumer = _get_pending_consumer(state, task)
+    pin = Pin() if consumer is None else find_pin(state, consumer)
+    if consumer is None or not pin.node_id:
         return reason
-    if home.node_id == NO_NODE:
-        return (
-            explain_split(state, home.claims)
-            if home.claims
-            else _explain_constraint_conflict(state, user)
-        )
-    claim, node = home.claims[0], state.nodes.get(home.node_id)
+    if pin.node_id == NO_NODE:
+        return _explain_no_node(state, consumer, pin.claims)
+    claim, node = pin.claims[0], state.nodes.get(pin.node_id)
     unavailability = _describe_unavailability(node)
     writer = (
-        None if unavailability else _find_former_writer(state, replace(task, node_id=home.node_id))
+        None if unavailability else _find_former_writer(state, replace(task, node_id=pin.node_id))
     )
     if writer is not None and reason == "no suitable node":
         return f"waits for the task {writer.slot_name} to stop, which writes to the same data"
     data = describe_data(claim.sources[0]) if claim.source or claim.volumes else "its volume"
     cause = unavailability or f"cannot take the task: {reason}"
     message = f"waits for {data} on {get_hostname(state, claim)}, which {cause}"
-    if serving := _find_serving_claim_task(state, node, home):
+    if serving := _find_serving_claim_task(state, node, pin):
         return f"{message}, {describe_serving(serving)}"
-    claims = home.claims
-    if user.has_homes and not all(mount.is_per_slot for mount in user.mounts):
-        group_claims = list_group_claims(state, list_sharers(state, user))
-        claims = [*{c.id: c for c in (*claims, *group_claims)}.values()][:_MAX_CLAIMS_IN_MESSAGE]
+    claims = pin.claims
+    if consumer.has_auto_claims and not all(mount.is_per_slot for mount in consumer.mounts):
+        group_claims = list_group_claims(state, list_colocation_group(state, consumer))
+        claims = dedupe_claims([*claims, *group_claims])[:_MAX_CLAIMS_IN_MESSAGE]
     if node is None:
         names = " ".join(claim.name for claim in claims)
         return (
@@ -110,11 +109,11 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
             f"or `skep claim release {names}` to start without it"
         )
     # Keep the 0.3.0 message for stateful services unchanged, since scripts may match on it.
-    has_only_slot_claims = not user.has_homes and not any(claim.source for claim in claims)
-    return message if has_only_slot_claims else f"{message}: {advise(node, claims)}"
+    has_only_slot_claims = not consumer.has_auto_claims and not any(c.source for c in claims)
+    return message if has_only_slot_claims else f"{message}: {suggest_remedy(node, claims)}"
 
 
-def advise(node: Node, claims: Sequence[Claim]) -> str:
+def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
     """Return advice on how to get the tasks of these claims running again."""
     names = " ".join(claim.name for claim in claims)
     if node.spec.Availability != NodeAvailability.ACTIVE:
@@ -142,21 +141,22 @@ def explain_split(state: State, claims: Sequence[Claim]) -> str:
     )
 
 
-def explain_no_common_node(group: Sequence[VolumeUser], lack: str) -> str:
+def explain_no_common_node(group: Sequence[VolumeConsumer], requirement: str) -> str:
     """Return the reason and the remedy when no single node fits all services that share data."""
-    names = ", ".join(sorted(user.name for user in group))
-    sources = [mount.source for user in group for mount in user.mounts]
+    names = ", ".join(sorted(consumer.name for consumer in group))
+    sources = [mount.source for consumer in group for mount in consumer.mounts]
     source = max(sources, key=sources.count)
-    label_advice = (
-        "the service the label skep.stateful=false"
-        if source.startswith("/")
-        else "the volume the label skep.volume=cache"
-    )
     return (
         f"the tasks of {names} share {describe_data(source)}, so they must run on one node, but "
-        f"no node {lack}: change their placement; or, if each node may have its own copy, give "
-        f"{label_advice}"
+        f"no node {requirement}: change their placement; or, {suggest_per_node_copies(source)}"
     )
+
+
+def suggest_per_node_copies(source: str) -> str:
+    """Return advice on the label that lets each node have its own copy of the data."""
+    if source.startswith("/"):
+        return "if each node may have its own copy, give the service the label skep.stateful=false"
+    return "if each node may have its own copy, give the volume the label skep.volume=cache"
 
 
 def get_hostname(state: State, claim: Claim) -> str:
@@ -183,28 +183,32 @@ def describe_serving(task: Task) -> str:
     )
 
 
-def _explain_constraint_conflict(state: State, user: VolumeUser) -> str:
-    return explain_no_common_node(list_sharers(state, user), "meets all their constraints")
+def _explain_no_node(state: State, consumer: VolumeConsumer, claims: Sequence[Claim]) -> str:
+    if claims:
+        return explain_split(state, claims)
+    group = list_colocation_group(state, consumer)
+    return explain_no_common_node(group, "meets all their constraints")
 
 
 def _describe_claim(claim: Claim) -> str:
     return describe_data(claim.sources[0]) if claim.sources else f"the volume of {claim.name}"
 
 
-def _get_pending_user(state: State, task: Task) -> VolumeUser | None:
+def _get_pending_consumer(state: State, task: Task) -> VolumeConsumer | None:
     is_pending = task.status.State is TaskState.PENDING
-    return get_task_user(state, task) if is_pending and may_have_claims(state, task) else None
+    return get_task_consumer(state, task) if is_pending and may_have_claims(state, task) else None
 
 
-def _find_serving_claim_task(state: State, node: Node | None, home: Home) -> Task | None:
-    """Return a task that uses `home`'s claims and still serves traffic while its node is down."""
+def _find_serving_claim_task(state: State, node: Node | None, pin: Pin) -> Task | None:
+    """Return a task that uses these claims and still serves traffic while its node is down."""
     if node is None or not node.is_serving:
         return None
-    claim_ids = {claim.id for claim in home.claims}
+    claim_ids = {claim.id for claim in pin.claims}
     claim_tasks = (
         task
         for task in sorted(state.tasks.by(node=node.id), key=lambda task: task.slot_name)
-        if is_member(task) and any(claim.id in claim_ids for claim in list_task_claims(state, task))
+        if is_live_task(task)
+        and any(claim.id in claim_ids for claim in list_task_claims(state, task))
     )
     return find_serving_task(state, claim_tasks)
 
@@ -214,22 +218,22 @@ def _find_former_writer(state: State, task: Task) -> Task | None:
 
     Such a task exists briefly after a service is renamed, or removed and recreated.
     """
-    user = get_task_user(state, task)
-    for other in state.tasks.by(node=task.node_id) if user and task.node_id != NO_NODE else ():
-        if other.service_id == task.service_id or other.one_off or not is_member(other):
+    consumer = get_task_consumer(state, task)
+    for other in state.tasks.by(node=task.node_id) if consumer and task.node_id != NO_NODE else ():
+        if other.service_id == task.service_id or other.one_off or not is_live_task(other):
             continue
         service = state.services.get(other.service_id)
         replicated = service and service.spec.Mode.Replicated
         is_shutting_down = service and (
             service.is_removed or (replicated and replicated.Replicas == 0)
         )
-        former = get_task_user(state, other) if is_shutting_down else None
-        if user and former and _writes_same_data(user, former):
+        former = get_task_consumer(state, other) if is_shutting_down else None
+        if consumer and former and _writes_same_data(consumer, former):
             return other
     return None
 
 
-def _writes_same_data(first: VolumeUser, second: VolumeUser) -> bool:
+def _writes_same_data(first: VolumeConsumer, second: VolumeConsumer) -> bool:
     written = {mount.source for mount in first.mounts if mount.is_written}
     return (first.name, first.slot) == (second.name, second.slot) or any(
         mount.is_written and mount.source in written for mount in second.mounts

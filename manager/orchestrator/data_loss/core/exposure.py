@@ -7,7 +7,7 @@ from itertools import islice
 
 from manager.inventory.core.locations import VolumeCopy, locate_slot_copies
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
-from manager.orchestrator.claims.core.consumers import has_home
+from manager.orchestrator.claims.core.consumers import is_volume_protected
 from manager.orchestrator.claims.core.labels import is_stateful
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
@@ -37,7 +37,7 @@ def list_exposed_mounts(
         for mount in list_service_mounts(service, slot)
         if mount.storage is VolumeStorage.LOCAL
         and _is_local_on_nodes(state, mount.name)
-        and not has_home(state, service, mount.name, slot)
+        and not is_volume_protected(state, service, mount.name, slot)
     ]
 
 

@@ -44,17 +44,17 @@ def move_drained_tasks(draft: ServiceDraft) -> None:
     if not any(is_moving_tasks(draft.nodes.get(task.node_id)) for task in draft.tasks):
         return
     draft.include(draft.omitted.starting)  # they count against the budget
-    for tasks in (tasks for side in draft.sides() for tasks in side):
+    for tasks in (tasks for slots in draft.group_by_version() for tasks in slots):
         _stop_replaced_task(draft, tasks)
-    for side in draft.sides():
-        _advance_moves(draft, side)
+    for slots in draft.group_by_version():
+        _advance_moves(draft, slots)
 
 
-def _advance_moves(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
+def _advance_moves(draft: ServiceDraft, slots: tuple[list[Task], ...]) -> None:
     due: list[Task] = []
     preparing: list[Task] = []
     waiting: list[Task] = []
-    for tasks in side:
+    for tasks in slots:
         old, new = _find_move(draft, tasks)
         if old is None:
             continue
@@ -69,18 +69,18 @@ def _advance_moves(draft: ServiceDraft, side: tuple[list[Task], ...]) -> None:
         else:
             reschedule(draft, old, TaskState.RUNNING)
     if due or waiting:
-        _spend_budget(draft, side, due, waiting, count_pending_stops(draft, preparing))
+        _spend_budget(draft, slots, due, waiting, count_pending_stops(draft, preparing))
 
 
 def _spend_budget(
     draft: ServiceDraft,
-    side: tuple[list[Task], ...],
+    slots: tuple[list[Task], ...],
     due: list[Task],
     waiting: list[Task],
     preparing_count: int,
 ) -> None:
     """Stop the `due` tasks, then create replacements for the `waiting` tasks, within the budget."""
-    max_stops = max(count_drain_stops(draft, side), 0)
+    max_stops = max(count_drain_stops(draft, slots), 0)
     for old in due[:max_stops]:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
     # Do not create replacements early: the default budget stops counting them after a timeout.
