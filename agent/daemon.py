@@ -23,11 +23,11 @@ from agent.access.targets import find_owner
 from agent.core.swarm_status import ManagerPhase
 from agent.startup.config import DaemonConfig, apply_reload
 from agent.startup.origin import write_origin
-from agent.startup.ownership import DataRoot, PidFile, RemappedRoot
+from agent.startup.ownership import RemappedRoot, lock_data_root, write_pid_file
 from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.systemd import notify, notify_reloading, should_stop_containers
-from agent.swarm.address_follower import follow_addresses
+from agent.swarm.address_follower import watch_addresses
 from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_boot_starts
 from engine.settings import LiveSettings, Settings
@@ -77,8 +77,8 @@ def run(initial_config: DaemonConfig, read_config: ConfigReader) -> None:
     data_root, exec_root = initial_config.settings.data_root, initial_config.settings.exec_root
     config = replace(initial_config, settings=apply_userns_remap(initial_config.settings))
     with (
-        DataRoot(data_root, exec_root, _get_remapped_root(config.settings)),
-        PidFile(config.pidfile),
+        lock_data_root(data_root, exec_root, _get_remapped_root(config.settings)),
+        write_pid_file(config.pidfile),
     ):
         os.environ[EXEC_ROOT_VARIABLE] = str(config.settings.exec_root)
         write_origin(config.settings.data_root, config.origin)
@@ -139,7 +139,7 @@ async def _serve(
     )
     engine.plugins.subscribe(partial(_sync_node_description, swarm))
     await resume(swarm_env)
-    address_watcher = asyncio.create_task(follow_addresses(swarm_env), name="swarm.addresses")
+    address_watcher = asyncio.create_task(watch_addresses(swarm_env), name="swarm.addresses")
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)

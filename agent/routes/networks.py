@@ -54,7 +54,7 @@ _STATUS_SINCE = 1, 52
 _get_id = attrgetter("Id")
 
 
-async def _from_app(request: Request) -> NodeNetworksEnv:
+async def _get_networks_env(request: Request) -> NodeNetworksEnv:
     env: NodeNetworksEnv = request.app.state.node_networks
     await env.wait_for_status()
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
@@ -65,7 +65,7 @@ async def _from_app(request: Request) -> NodeNetworksEnv:
     return dataclasses.replace(env, engine=engine, guard=guard, principal=principal)
 
 
-Networks = Annotated[NodeNetworksEnv, Depends(_from_app)]
+Networks = Annotated[NodeNetworksEnv, Depends(_get_networks_env)]
 
 
 @router.get("/networks", openapi_extra=describe_list(Network))

@@ -73,12 +73,14 @@ def _collect_health(report: HealthReport) -> Iterator[Metric]:
     from prometheus_client.core import GaugeMetricFamily
 
     paths = GaugeMetricFamily(
-        "skep_broken_paths", "Tunnels to other nodes that fail their probes.", labels=["fault"]
+        "skep_broken_paths", "Number of tunnels that fail their probes.", labels=["fault"]
     )
     for fault in PathFault:
         paths.add_metric([fault], sum(path.fault is fault for path in report.broken_paths))
     yield paths
-    problems = GaugeMetricFamily("skep_problems", "The node's own problems.", labels=["reason"])
+    problems = GaugeMetricFamily(
+        "skep_problems", "Number of problems detected on this node, by reason.", labels=["reason"]
+    )
     for reason, count in Counter(problem.reason for problem in report.problems).items():
         problems.add_metric([reason], count)
     yield problems
@@ -95,4 +97,4 @@ def _collect_process() -> Iterator[Metric]:
     yield GaugeMetricFamily(
         "skep_daemon_resident_memory_bytes", "The daemon's resident memory.", resident_bytes
     )
-    yield GaugeMetricFamily("skep_daemon_open_fds", "The daemon's open descriptors.", open_fds)
+    yield GaugeMetricFamily("skep_daemon_open_fds", "Open file descriptors.", open_fds)

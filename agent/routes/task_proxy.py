@@ -1,4 +1,4 @@
-"""Forward requests for containers that are not on this node to the local manager.
+"""Forward exec, logs and similar requests for other nodes' containers to the local manager.
 
 The manager finds the task, and reaches its node through a tunnel: see `manager.tunnel`.
 """

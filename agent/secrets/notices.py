@@ -59,10 +59,10 @@ class TaskNotices:
             del self._problems[source]
         self._on_change()
 
-    def set_lease_expiring(self, is_ending: bool) -> None:
+    def set_lease_expiring(self, is_expiring: bool) -> None:
         """Set or clear the status message that asks the managers to replace the task."""
-        if is_ending != self._is_lease_expiring:
-            self._is_lease_expiring = is_ending
+        if is_expiring != self._is_lease_expiring:
+            self._is_lease_expiring = is_expiring
             self._on_change()
 
     async def retry(

@@ -72,9 +72,8 @@ class Reloader:
         await self._env.clock.sleep(SETTLE_S)
         self._may_signal.set()
         try:
-            await (
-                self._signal_if_changed()
-            )  # the daemon may have been killed between a switch and its signal
+            # The daemon may have been killed after it replaced the files, but before the signal.
+            await self._signal_if_changed()
         except SkepError as error:
             log.warning("task.not_signalled", task=task_name(self._task), error=error.message)
         if last is None or last.IsHealthy or last.Err:

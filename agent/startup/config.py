@@ -138,16 +138,13 @@ def read_file(file: Path, *, must_exist: bool = False) -> dict[str, Any]:
     """Parse a configuration file. Errors: InvalidConfiguration, which names the file and key."""
     try:
         values = decode(file.read_bytes())
+        filter_unsupported(values, KEYS)
     except FileNotFoundError as error:
         if must_exist:
             raise InvalidConfiguration(f"cannot read {file}: {error.strerror}") from error
         return {}
     except OSError as error:
         raise InvalidConfiguration(f"cannot read {file}: {error.strerror}") from error
-    except InvalidArgument as error:
-        raise InvalidConfiguration(f"{file}: {error.message}") from error
-    try:
-        filter_unsupported(values, KEYS)
     except InvalidArgument as error:
         raise InvalidConfiguration(f"{file}: {error.message}") from error
     return values

@@ -67,8 +67,15 @@ def build_settings(options: DaemonOptions) -> Settings:
     values.setdefault("docker_paths", os.environ.get(DOCKER_PATHS_VARIABLE) == "1")
     values.setdefault("json_log_files", values["docker_paths"])
     settings = Settings(**values)
-    for check in _CHECKS:
-        check(settings)
+    _check_names(settings)
+    _check_runtime(settings)
+    _check_addresses(settings)
+    _check_numbers(settings)
+    _check_choices(settings)
+    _check_userns_remap(settings)
+    _check_logs(settings)
+    _check_audit_log(settings)
+    _check_authorization_plugins(settings)
     return settings
 
 
@@ -131,10 +138,6 @@ def _read_trust_policy(path: str) -> TrustPolicy:
         raise InvalidConfiguration(f"trust-policy: {error.message}") from error
 
 
-def _identity(value: Any) -> Any:
-    return value
-
-
 # Maps each option to its setting's name ("" if it is the same) and to the converter of its value.
 _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "builder": ("", to_builder_settings),
@@ -143,10 +146,10 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "exec_opts": ("cgroup_driver", _parse_cgroup_driver),
     "runtimes": ("", _parse_runtimes),
     "default_shm_size": ("", _parse_shm_size),
-    "shutdown_timeout": ("shutdown_timeout_s", _identity),
-    "default_stop_timeout": ("default_stop_timeout_s", _identity),
+    "shutdown_timeout": ("shutdown_timeout_s", int),
+    "default_stop_timeout": ("default_stop_timeout_s", int),
     "default_address_pools": ("address_pools", _parse_pools),
-    "ip": ("default_host_ip", _identity),
+    "ip": ("default_host_ip", str),
     "insecure_registries": ("", parse_insecure_registries),
     "registry_mirrors": ("", parse_mirrors),
     "trust_policy": ("", _read_trust_policy),
@@ -214,12 +217,9 @@ def _check_numbers(settings: Settings) -> None:
             raise InvalidConfiguration(f"{key}: {number} is less than {minimum}")
 
 
-def _check_modes(settings: Settings) -> None:
+def _check_choices(settings: Settings) -> None:
     check_choice("default-ipc-mode", settings.default_ipc_mode, ("private", "shareable"))
     check_choice("default-cgroupns-mode", settings.default_cgroupns_mode, ("", "host", "private"))
-
-
-def _check_privileges(settings: Settings) -> None:
     for privilege in settings.allow_service_privileges:
         check_choice("allow-service-privileges", privilege, tuple(Privilege))
 
@@ -256,20 +256,6 @@ def _check_authorization_plugins(settings: Settings) -> None:
                 f"authorization-plugins: {name!r} is not the name of a plugin's socket or spec "
                 "file, nor of a managed plugin"
             )
-
-
-_CHECKS = (
-    _check_names,
-    _check_runtime,
-    _check_addresses,
-    _check_numbers,
-    _check_modes,
-    _check_privileges,
-    _check_userns_remap,
-    _check_logs,
-    _check_audit_log,
-    _check_authorization_plugins,
-)
 
 
 def check_choice(key: str, value: str, allowed: tuple[str, ...]) -> str:

@@ -30,7 +30,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
     allows_anonymous_tls:      `tls` without a CA file accepts every client, as in 0.1.0.
     has_exact_registry_ports:  an insecure registry without a port means only 443, as in 0.2.0.
-    compatibility_level:       the level of the node or its swarm; 0.3.0 did not write it.
+    compatibility_level:       the release whose behaviour to keep; 0.3.0 did not write it.
     """
 
     allows_anonymous_tls: bool = False

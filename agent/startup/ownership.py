@@ -5,8 +5,9 @@ from __future__ import annotations
 import fcntl
 import os
 import stat
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from types import TracebackType
 
 from msgspec import Struct
 
@@ -47,109 +48,85 @@ class RemappedRoot(Struct, frozen=True):
     gid: int
 
 
-class DataRoot:
-    """Locks a daemon's directories with flock(2), which is released when the process exits.
+@contextmanager
+def lock_data_root(
+    data_root: Path, exec_root: Path, remapped: RemappedRoot | None = None
+) -> Iterator[None]:
+    """Create, lock and mark a daemon's directories.
+
+    The lock is a flock(2), which is released when the process exits. The lock file is never
+    removed, because another daemon may already have locked it.
+
+    Errors:  ForeignDirectory, without any change; DataRootInUse, DataRootInaccessible.
+    """
+    effective_root = remapped.path if remapped else data_root
+    with ExitStack() as stack:
+        try:
+            if remapped is None or not (remapped.path / DATA_ROOT_MARKER).exists():
+                _reject_if_foreign("data-root", data_root, DATA_ROOT_MARKER)
+            _reject_if_foreign("exec-root", exec_root, EXEC_ROOT_MARKER)
+            stack.callback(os.close, _acquire_lock(data_root, exec_root))
+            _claim_exec_root(exec_root, effective_root)
+            _set_permissions(data_root, remapped)
+            _create_marker(effective_root)
+        except OSError as error:
+            raise SkepError(f"cannot use {error.filename}: {error.strerror}") from error
+        yield
+
+
+def _acquire_lock(data_root: Path, exec_root: Path) -> int:
+    data_root.mkdir(mode=_DATA_ROOT_MODE, parents=True, exist_ok=True)
+    exec_root.mkdir(parents=True, exist_ok=True)
+    exec_root.chmod(_EXEC_ROOT_MODE)
+    lock_fd = os.open(data_root / LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError as error:
+        owner_pid = os.read(lock_fd, 32).decode("ascii", "replace").strip()
+        os.close(lock_fd)
+        raise DataRootInUse(
+            f"another daemon (process {owner_pid or 'unknown'}) uses the data root "
+            f"{data_root}: stop it, or choose another --data-root"
+        ) from error
+    os.truncate(lock_fd, 0)
+    os.write(lock_fd, f"{os.getpid()}\n".encode())
+    return lock_fd
+
+
+def _set_permissions(data_root: Path, remapped: RemappedRoot | None) -> None:
+    """Set the owner and mode of the data root.
 
     With remapped ids, the data root and its subdirectory belong to root. The containers' root user
     may traverse them, but neither list nor change them (CVE-2021-21284).
     """
+    for path in (data_root, remapped.path) if remapped else (data_root,):
+        path.mkdir(mode=_DATA_ROOT_MODE, exist_ok=True)
+        os.chown(path, -1, remapped.gid if remapped else os.getegid())
+        path.chmod(_DATA_ROOT_MODE)
+    if remapped:
+        for parent in data_root.parents:
+            _check_traversable(parent, remapped)
 
-    def __init__(
-        self, data_root: Path, exec_root: Path, remapped: RemappedRoot | None = None
-    ) -> None:
-        self._data_root = data_root
-        self._exec_root = exec_root
-        self._remapped = remapped
-        self._lock_fd: int | None = None
 
-    def __enter__(self) -> None:
-        """Create, lock and mark the directories.
+def _claim_exec_root(exec_root: Path, data_root: Path) -> None:
+    """Record which data root uses the exec root.
 
-        Errors:  ForeignDirectory, without any change; DataRootInUse, DataRootInaccessible.
-        """
-        try:
-            self._reject_foreign_directories()
-            self._lock_fd = self._acquire_lock()
-            self._claim_exec_root()
-            self._set_permissions()
-            _create_marker(self._remapped.path if self._remapped else self._data_root)
-        except OSError as error:
-            self._unlock()
-            raise SkepError(f"cannot use {error.filename}: {error.strerror}") from error
-        except SkepError:
-            self._unlock()
-            raise
-
-    def __exit__(
-        self,
-        exc_type: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Release the lock, but keep the lock file: another daemon may already have locked it."""
-        self._unlock()
-
-    def _unlock(self) -> None:
-        if self._lock_fd is not None:
-            os.close(self._lock_fd)
-            self._lock_fd = None
-
-    def _reject_foreign_directories(self) -> None:
-        remapped = self._remapped
-        if remapped is None or not (remapped.path / DATA_ROOT_MARKER).exists():
-            _reject_if_foreign("data-root", self._data_root, DATA_ROOT_MARKER)
-        _reject_if_foreign("exec-root", self._exec_root, EXEC_ROOT_MARKER)
-
-    def _acquire_lock(self) -> int:
-        self._data_root.mkdir(mode=_DATA_ROOT_MODE, parents=True, exist_ok=True)
-        self._exec_root.mkdir(parents=True, exist_ok=True)
-        self._exec_root.chmod(_EXEC_ROOT_MODE)
-        path = self._data_root / LOCK_FILE
-        lock_fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        try:
-            fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            owner_pid = os.read(lock_fd, 32).decode("ascii", "replace").strip()
-            os.close(lock_fd)
-            raise DataRootInUse(
-                f"another daemon (process {owner_pid or 'unknown'}) uses the data root "
-                f"{self._data_root}: stop it, or choose another --data-root"
-            ) from error
-        os.truncate(lock_fd, 0)
-        os.write(lock_fd, f"{os.getpid()}\n".encode())
-        return lock_fd
-
-    def _set_permissions(self) -> None:
-        """Set the directories' owners and modes."""
-        remapped = self._remapped
-        for path in (self._data_root, remapped.path) if remapped else (self._data_root,):
-            path.mkdir(mode=_DATA_ROOT_MODE, exist_ok=True)
-            os.chown(path, -1, remapped.gid if remapped else os.getegid())
-            path.chmod(_DATA_ROOT_MODE)
-        if remapped:
-            for parent in self._data_root.parents:
-                _check_traversable(parent, remapped)
-
-    def _claim_exec_root(self) -> None:
-        """Record which data root uses the exec root.
-
-        Errors:  DataRootInUse if containers of another data root still run there.
-        """
-        data_root = self._remapped.path if self._remapped else self._data_root
-        marker_file = self._exec_root / EXEC_ROOT_MARKER
-        previous_data_root = marker_file.read_text().strip() if marker_file.exists() else ""
-        containers_dir = self._exec_root / "containers"
-        if (
-            previous_data_root not in {"", str(data_root)}
-            and containers_dir.is_dir()
-            and any(containers_dir.iterdir())
-        ):
-            raise DataRootInUse(
-                f"containers of the data root {previous_data_root} run in {self._exec_root}: "
-                "start the daemon as before (data-root, userns-remap) and stop them, "
-                "or choose another --exec-root"
-            )
-        marker_file.write_text(f"{data_root}\n")
+    Errors:  DataRootInUse if containers of another data root still run there.
+    """
+    marker_file = exec_root / EXEC_ROOT_MARKER
+    previous_data_root = marker_file.read_text().strip() if marker_file.exists() else ""
+    containers_dir = exec_root / "containers"
+    if (
+        previous_data_root not in {"", str(data_root)}
+        and containers_dir.is_dir()
+        and any(containers_dir.iterdir())
+    ):
+        raise DataRootInUse(
+            f"containers of the data root {previous_data_root} run in {exec_root}: "
+            "start the daemon as before (data-root, userns-remap) and stop them, "
+            "or choose another --exec-root"
+        )
+    marker_file.write_text(f"{data_root}\n")
 
 
 def _reject_if_foreign(key: str, directory: Path, marker: str) -> None:
@@ -199,36 +176,28 @@ def _check_traversable(directory: Path, remapped: RemappedRoot) -> None:
         )
 
 
-class PidFile:
-    """Writes the daemon's pid file, and removes it on exit. Does nothing if the path is None."""
+@contextmanager
+def write_pid_file(path: Path | None) -> Iterator[None]:
+    """Write the daemon's pid file, and remove it on exit. Do nothing if the path is None.
 
-    def __init__(self, path: Path | None) -> None:
-        self._path = path
-
-    def __enter__(self) -> None:
-        """Write the file. Errors: DataRootInUse if it names a running engine; NotAPidFile."""
-        if self._path is None:
-            return
-        owner_pid = _find_running_daemon(self._path)
-        if owner_pid is not None:
-            raise DataRootInUse(
-                f"process {owner_pid} named in {self._path} is a daemon that is still running"
-            )
-        try:
-            self._path.parent.mkdir(parents=True, exist_ok=True)
-            self._path.write_text(f"{os.getpid()}\n")
-        except OSError as error:
-            raise SkepError(f"cannot write {self._path}: {error.strerror}") from error
-
-    def __exit__(
-        self,
-        exc_type: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Remove the file."""
-        if self._path is not None:
-            self._path.unlink(missing_ok=True)
+    Errors:  DataRootInUse if the file names a running engine; NotAPidFile.
+    """
+    if path is None:
+        yield
+        return
+    if (owner_pid := _find_running_daemon(path)) is not None:
+        raise DataRootInUse(
+            f"process {owner_pid} named in {path} is a daemon that is still running"
+        )
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(f"{os.getpid()}\n")
+    except OSError as error:
+        raise SkepError(f"cannot write {path}: {error.strerror}") from error
+    try:
+        yield
+    finally:
+        path.unlink(missing_ok=True)
 
 
 def _find_running_daemon(path: Path) -> int | None:

@@ -129,16 +129,13 @@ def _ensure_ranges(account: _Account) -> None:
     for file, flag in ((_SUBUID, "--add-subuids"), (_SUBGID, "--add-subgids")):
         text = _read_subid_file(file)
         try:
-            first_id = (
-                None
-                if parse_subordinate_ids(text, account.name, account.uid)
-                else find_free_range(text)
-            )
+            if parse_subordinate_ids(text, account.name, account.uid):
+                continue
+            first_id = find_free_range(text)
         except ValueError as error:
             raise UsernsRemapError(f"{file}: {error}") from error
-        if first_id is not None:
-            _run("usermod", flag, f"{first_id}-{first_id + _RANGE_SIZE - 1}", account.name)
-            log.info("daemon.ids_given", user=account.name, file=str(file), first=first_id)
+        _run("usermod", flag, f"{first_id}-{first_id + _RANGE_SIZE - 1}", account.name)
+        log.info("daemon.ids_given", user=account.name, file=str(file), first=first_id)
 
 
 def find_free_range(text: str) -> int:

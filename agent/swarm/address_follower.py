@@ -40,7 +40,7 @@ async def update_saved_addresses(env: SwarmEnv, state: SavedNodeState) -> SavedN
     return await _save_if_changed(env, state, replace_lost_addresses(state, machine))
 
 
-async def follow_addresses(env: SwarmEnv) -> Never:
+async def watch_addresses(env: SwarmEnv) -> Never:
     """Check the node's addresses whenever this machine is in a swarm, until cancelled."""
     previous: frozenset[str] | None = None
     while True:

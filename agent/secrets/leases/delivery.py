@@ -1,4 +1,4 @@
-"""Deliver leased values to their task, and replace the leases before they expire.
+"""Deliver secrets leased from Vault to their task, and replace the leases before they expire.
 
 If a task supports secret reloading, its files are switched to the new values. Otherwise, and for
 secrets in environment variables, the node asks the managers to replace the task.
@@ -81,13 +81,15 @@ async def follow(leases: TaskLeases, task: AssignedTask, switch_files: WriteFile
         if switch_files is not None:
             group.create_task(_switch_when_due(leases, may_switch, switch_files))
         if task.JobIteration is None:  # replacing a job's task would repeat its work
-            group.create_task(_request_replacement(leases, lambda lease: not may_switch(lease)))
+            group.create_task(
+                _request_task_replacement(leases, lambda lease: not may_switch(lease))
+            )
 
 
 async def _wait_for_lease(leases: TaskLeases, request: LeaseRequest) -> None:
     try:
         prefix = f"waits for {request.subject}"
-        await leases.notices.retry(prefix, partial(leases.take, request), TEMPORARY_ERRORS)
+        await leases.notices.retry(prefix, partial(leases.acquire, request), TEMPORARY_ERRORS)
     except SkepError as error:
         raise InvalidArgument(f"{request.subject}: {error.message}") from error
 
@@ -126,10 +128,12 @@ async def _refresh_lease(leases: TaskLeases, lease: Lease) -> bool:
 async def _acquire_successor(leases: TaskLeases, lease: Lease) -> None:
     # Check on every retry: a reload may have delivered a secret version with a different path.
     if _needs_successor(leases, lease):
-        await leases.take(lease.request)
+        await leases.acquire(lease.request)
 
 
-async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], bool]) -> None:
+async def _request_task_replacement(
+    leases: TaskLeases, needs_new_task: Callable[[Lease], bool]
+) -> None:
     """Request a new task while a lease is expiring; withdraw the request if a renewal succeeds."""
 
     async def request_if_changed(lease: Lease) -> None:
@@ -143,16 +147,16 @@ async def _request_replacement(leases: TaskLeases, is_fixed: Callable[[Lease], b
         await _request_task_if_login_works(leases, lease.request)
 
     async def wait_for_other_leases(numbers: list[int]) -> None:
-        while [lease.number for lease in _list_due(leases, is_fixed)] == numbers:
+        while [lease.number for lease in _list_due(leases, needs_new_task)] == numbers:
             later = (lease for lease in leases.in_use if lease.number not in numbers)
-            await leases.wait_for_change(map(_get_replace_time_s, filter(is_fixed, later)))
+            await leases.wait_for_change(map(_get_replace_time_s, filter(needs_new_task, later)))
 
     while True:
-        due = await _wait_until_due(leases, is_fixed)
+        due = await _wait_until_due(leases, needs_new_task)
         # Prefer a lease that certainly needs a new task: re-reading another may fail indefinitely.
         lease = min(due, key=lambda lease: lease.may_repeat_values)
         await wait_first(request_if_changed(lease), wait_for_other_leases([d.number for d in due]))
-        if not _list_due(leases, is_fixed):
+        if not _list_due(leases, needs_new_task):
             leases.notices.set_lease_expiring(False)
 
 
@@ -161,7 +165,7 @@ async def _request_task_if_login_works(leases: TaskLeases, request: LeaseRequest
 
     async def probe() -> None:
         try:
-            await leases.take(request, should_read=False)
+            await leases.acquire(request, should_read=False)
         except SkepError:
             leases.notices.set_lease_expiring(False)
             raise
@@ -189,7 +193,7 @@ def _list_due(leases: TaskLeases, is_selected: Callable[[Lease], bool]) -> list[
 
 
 def _get_replace_time_s(lease: Lease) -> float:
-    return 0 if lease.phase is Phase.REPLACED else lease.ending_s
+    return 0 if lease.phase is Phase.REPLACED else lease.replace_at_s
 
 
 def _needs_successor(leases: TaskLeases, lease: Lease) -> bool:

@@ -1,4 +1,4 @@
-"""Acquire, renew and revoke one task's leases, and persist them across daemon restarts."""
+"""Acquire, renew and revoke one task's Vault leases, and persist them across daemon restarts."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class TaskLeases:
         self._leases = {lease.number: lease for lease in self._saved}
         self._save_lock = asyncio.Lock()
         self._last_number = max(self._leases, default=0)
-        self._requests: set[asyncio.Task[SkepError | None]] = set()
+        self._acquisitions: set[asyncio.Task[SkepError | None]] = set()
         self._changed = Notifier()
         self._is_released = False
         self.retire(lease for lease in self._saved if lease.phase is Phase.PENDING)
@@ -69,7 +69,7 @@ class TaskLeases:
         """Renew and revoke leases, until the task has ended and has none left."""
         while True:
             await self.save()
-            if self._is_released and not self._leases and not self._requests:
+            if self._is_released and not self._leases and not self._acquisitions:
                 return
             now_s = self.env.clock.now_s()
             self.notices.set_problem(self, machine.describe_problem(self.in_use, now_s))
@@ -89,7 +89,7 @@ class TaskLeases:
             changed if delay_s == math.inf else wait_first(changed, self.env.clock.sleep(delay_s))
         )
 
-    async def take(self, request: LeaseRequest, *, should_read: bool = True) -> None:
+    async def acquire(self, request: LeaseRequest, *, should_read: bool = True) -> None:
         """Log in and get a new lease; without `should_read`, only try the login. Errors: SkepError.
 
         The request continues if the caller is cancelled. Otherwise it could race with the token's
@@ -97,8 +97,8 @@ class TaskLeases:
         """
         if self._is_released:
             raise Conflict("the task has ended")
-        task = self.env.spawn(self._take(request, should_read))
-        self._requests.add(task)
+        task = self.env.spawn(self._acquire(request, should_read))
+        self._acquisitions.add(task)
         task.add_done_callback(self._on_acquisition_done)
         if (error := await asyncio.shield(task)) is not None:
             raise error
@@ -139,10 +139,10 @@ class TaskLeases:
                 self._saved = leases
 
     def _on_acquisition_done(self, task: asyncio.Task[SkepError | None]) -> None:
-        self._requests.remove(task)
+        self._acquisitions.remove(task)
         self._changed.notify()
 
-    async def _take(self, request: LeaseRequest, should_read: bool) -> None:
+    async def _acquire(self, request: LeaseRequest, should_read: bool) -> None:
         lease = await self._log_in(request)
         try:
             await self._save()

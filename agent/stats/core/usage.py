@@ -1,4 +1,7 @@
-"""Parse cgroup and procfs files, and compute usage from two readings of their counters."""
+"""Parse cgroup and procfs files, and compute usage from two readings of their counters.
+
+The parsers raise ValueError for malformed input.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +15,6 @@ from skep.api.types.usage import Usage, UsageReport, UsageSample
 # The minimum sampling window; rates over a shorter window are mostly noise.
 _MIN_WINDOW_S = 1.0
 
-
-# Parse the cgroup and procfs files that usage is computed from.
-#
-# The parsers raise ValueError for malformed input.
 
 CGROUP_V1_FILES: Final = ("cpuacct.usage", "memory.usage_in_bytes", "memory.stat")
 CGROUP_V2_FILES: Final = ("cpu.stat", "memory.current", "memory.stat")
@@ -40,10 +39,8 @@ def parse_cgroup(files: Mapping[str, str]) -> tuple[float, int]:
         usage_file, inactive_key = "memory.current", "inactive_file"
     if usage_file not in files:
         return cpu_s, 0
-    usage, inactive = (
-        int(files[usage_file]),
-        _find_value(files.get("memory.stat", ""), inactive_key),
-    )
+    usage = int(files[usage_file])
+    inactive = _find_value(files.get("memory.stat", ""), inactive_key)
     return cpu_s, usage - inactive if inactive < usage else usage
 
 

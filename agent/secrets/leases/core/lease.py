@@ -106,7 +106,7 @@ class Lease(Struct, frozen=True, kw_only=True):
         return f"Lease(number={self.number}, phase={self.phase.value})"
 
     @property
-    def ending_s(self) -> float:
+    def replace_at_s(self) -> float:
         """When the lease must be replaced; infinite while Vault renews it for its full TTL."""
         return min(term.give_up_s if term.is_renewable else term.due_s for term in self._terms)
 

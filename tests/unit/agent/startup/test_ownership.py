@@ -10,12 +10,12 @@ import pytest
 
 from agent.core.claim import ForeignDirectory
 from agent.startup.ownership import (
-    DataRoot,
     DataRootInaccessible,
     DataRootInUse,
     NotAPidFile,
-    PidFile,
     RemappedRoot,
+    lock_data_root,
+    write_pid_file,
 )
 
 
@@ -23,23 +23,23 @@ def test_second_daemon_is_refused_naming_holder_and_root(tmp_path: Path) -> None
     data_root = tmp_path / "data"
 
     with (
-        DataRoot(data_root, tmp_path / "exec"),
+        lock_data_root(data_root, tmp_path / "exec"),
         pytest.raises(
             DataRootInUse, match=rf"process {os.getpid()}\) uses the data root {data_root}"
         ),
     ):
-        DataRoot(data_root, tmp_path / "exec2").__enter__()
+        lock_data_root(data_root, tmp_path / "exec2").__enter__()
 
 
 def test_data_root_is_free_again_after_its_daemon(tmp_path: Path) -> None:
     for _ in range(2):
-        with DataRoot(tmp_path / "data", tmp_path / "exec"):
+        with lock_data_root(tmp_path / "data", tmp_path / "exec"):
             pass
 
 
 def test_other_users_cannot_traverse_data_root(tmp_path: Path) -> None:
     """Set-uid programs in layers must stay out of reach (CVE-2021-41091)."""
-    with DataRoot(tmp_path / "data", tmp_path / "exec"):
+    with lock_data_root(tmp_path / "data", tmp_path / "exec"):
         mode = (tmp_path / "data").stat().st_mode
 
     assert mode & 0o007 == 0
@@ -48,7 +48,7 @@ def test_other_users_cannot_traverse_data_root(tmp_path: Path) -> None:
 def test_pid_file_lives_as_long_as_the_daemon(tmp_path: Path) -> None:
     path = tmp_path / "run" / "skep.pid"
 
-    with PidFile(path):
+    with write_pid_file(path):
         assert f"{os.getpid()}\n" == path.read_text()
 
     assert not path.exists()
@@ -59,7 +59,7 @@ def test_stale_pid_file_is_overwritten(tmp_path: Path, content: str) -> None:
     path = tmp_path / "skep.pid"
     path.write_text(content)
 
-    with PidFile(path):
+    with write_pid_file(path):
         assert f"{os.getpid()}\n" == path.read_text()
 
 
@@ -68,7 +68,7 @@ def test_a_file_that_names_no_process_is_not_overwritten(tmp_path: Path) -> None
     path.write_text("milk, eggs")
 
     with pytest.raises(NotAPidFile, match="it is not overwritten"):
-        PidFile(path).__enter__()
+        write_pid_file(path).__enter__()
 
     assert path.read_text() == "milk, eggs"
 
@@ -76,12 +76,12 @@ def test_a_file_that_names_no_process_is_not_overwritten(tmp_path: Path) -> None
 def test_another_data_root_is_refused_while_containers_run(tmp_path: Path) -> None:
     """Its daemon would take the running containers for leftovers, and stop them."""
     exec_root = tmp_path / "exec"
-    with DataRoot(tmp_path / "data", exec_root):
+    with lock_data_root(tmp_path / "data", exec_root):
         (exec_root / "containers" / "abc").mkdir(parents=True)
 
     with pytest.raises(DataRootInUse, match="start the daemon as before"):
-        DataRoot(tmp_path / "other", exec_root).__enter__()
-    with DataRoot(tmp_path / "data", exec_root):
+        lock_data_root(tmp_path / "other", exec_root).__enter__()
+    with lock_data_root(tmp_path / "data", exec_root):
         pass
 
 
@@ -90,7 +90,7 @@ def test_remapped_root_user_must_be_able_to_traverse_parents(tmp_path: Path) -> 
     remapped = RemappedRoot(tmp_path / "data" / "7.7", 4_000_007, os.getegid())
 
     with pytest.raises(DataRootInaccessible, match=r"allowing 'o\+x' permissions"):
-        DataRoot(tmp_path / "data", tmp_path / "exec", remapped).__enter__()
+        lock_data_root(tmp_path / "data", tmp_path / "exec", remapped).__enter__()
 
 
 @pytest.mark.parametrize("name", ["data", "exec"])
@@ -102,7 +102,7 @@ def test_foreign_directory_is_refused_and_untouched(tmp_path: Path, name: str) -
     foreign.chmod(0o755)
 
     with pytest.raises(ForeignDirectory, match=rf"{name}-root: {foreign} .* containers, swarm\."):
-        DataRoot(tmp_path / "data", tmp_path / "exec").__enter__()
+        lock_data_root(tmp_path / "data", tmp_path / "exec").__enter__()
 
     assert sorted(path.name for path in foreign.iterdir()) == ["containers", "swarm"]
     assert foreign.stat().st_mode & 0o777 == 0o755
@@ -116,7 +116,7 @@ def test_data_root_of_the_first_release_opens(tmp_path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.touch()
 
-    with DataRoot(tmp_path / "data", tmp_path / "exec"):
+    with lock_data_root(tmp_path / "data", tmp_path / "exec"):
         pass
 
 
@@ -130,7 +130,7 @@ def test_remapped_data_root_of_the_first_release_opens_with_and_without_remappin
         path.touch()
 
     for remapped in (RemappedRoot(part, os.geteuid(), os.getegid()), None):
-        with DataRoot(data_root, tmp_path / "exec", remapped):
+        with lock_data_root(data_root, tmp_path / "exec", remapped):
             pass
 
 
@@ -139,7 +139,7 @@ def test_foreign_remapped_root_is_refused(tmp_path: Path) -> None:
     remapped = RemappedRoot(tmp_path / "data" / "7.7", os.geteuid(), os.getegid())
 
     with pytest.raises(ForeignDirectory, match=r"it holds 7\.7\."):
-        DataRoot(tmp_path / "data", tmp_path / "exec", remapped).__enter__()
+        lock_data_root(tmp_path / "data", tmp_path / "exec", remapped).__enter__()
 
 
 def test_lost_and_found_and_sockets_are_not_foreign(tmp_path: Path) -> None:
@@ -149,7 +149,7 @@ def test_lost_and_found_and_sockets_are_not_foreign(tmp_path: Path) -> None:
 
     with socket.socket(socket.AF_UNIX) as waiting:
         waiting.bind(str(tmp_path / "exec" / "api.sock"))
-        with DataRoot(tmp_path / "data", tmp_path / "exec"):
+        with lock_data_root(tmp_path / "data", tmp_path / "exec"):
             assert (tmp_path / "data" / "engine.db").exists()
 
 
@@ -160,7 +160,7 @@ def test_plugin_may_create_the_exec_root_first(tmp_path: Path, files: list[str])
     for name in files:
         (plugins / name).touch()
 
-    with DataRoot(tmp_path / "data", tmp_path / "skep"):
+    with lock_data_root(tmp_path / "data", tmp_path / "skep"):
         assert [name for name in files if (plugins / name).exists()] == files
 
 
@@ -178,4 +178,4 @@ def test_other_programs_plugins_are_no_exec_root(tmp_path: Path, exec_root: str,
     (tmp_path / "link").symlink_to("docker")
 
     with pytest.raises(ForeignDirectory, match="it holds plugins"):
-        DataRoot(tmp_path / "data", tmp_path / exec_root).__enter__()
+        lock_data_root(tmp_path / "data", tmp_path / exec_root).__enter__()

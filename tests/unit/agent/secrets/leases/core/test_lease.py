@@ -74,7 +74,7 @@ def test_successor_is_due_well_before_either_maximum_age(
         LeaseAction.RENEW_TOKEN: (token_ttl_s, token_ttl_s + token_extra_s),
     }
     lease, now_s = take(ttl_s, token_ttl_s, random), 0.0
-    while lease.ending_s > now_s:
+    while lease.replace_at_s > now_s:
         now_s, action = plan_action(lease, now_s)
         assert now_s < lease.expires_s
         full_s, max_age_s = limits[action]
@@ -91,7 +91,7 @@ def test_certificate_needs_no_token_and_ends_by_its_expiration() -> None:
     lease = issue(10_000)
 
     assert plan_action(lease, 0) == (0, LeaseAction.REVOKE)
-    assert (lease.ending_s, lease.expires_s) == (6000, 10_000)
+    assert (lease.replace_at_s, lease.expires_s) == (6000, 10_000)
     assert plan_action(record_revocation(lease), 0)[0] == math.inf
 
 
@@ -103,7 +103,7 @@ def test_certificate_that_has_expired_by_the_nodes_clock_is_refused() -> None:
 def test_stored_value_never_ends() -> None:
     response = VaultResponse(data={"key": "value", "expiration": 5}, ttl_s=3600)
 
-    assert activate(log_in(), response, 0, EPOCH_S, 0).ending_s == math.inf
+    assert activate(log_in(), response, 0, EPOCH_S, 0).replace_at_s == math.inf
 
 
 def test_retired_lease_is_renewed_during_its_grace_period() -> None:
@@ -125,15 +125,15 @@ def test_failures_back_off_and_are_shown_from_the_second() -> None:
     assert (plan_action(once, 60)[0], describe_problem([once], 60)) == (60.5, "")
     assert plan_action(twice, 61)[0] == 62
     assert describe_problem([twice], 61) == "secret db: cannot renew the lease: down"
-    assert twice.ending_s == math.inf
+    assert twice.replace_at_s == math.inf
 
 
-@pytest.mark.parametrize(("ttl_s", "ending_s"), [(90, 70), (1000, 75)])
-def test_refusals_that_last_need_a_successor_soon(ttl_s: int, ending_s: int) -> None:
+@pytest.mark.parametrize(("ttl_s", "replace_at_s"), [(90, 70), (1000, 75)])
+def test_refusals_that_last_need_a_successor_soon(ttl_s: int, replace_at_s: int) -> None:
     once = record_refusal(take(ttl_s), LeaseAction.RENEW_LEASE, "not found", 60, 0)
     twice = record_refusal(once, LeaseAction.RENEW_LEASE, "not found", 61, 0)
 
-    assert (once.ending_s, twice.ending_s) == (ending_s, ending_s)
+    assert (once.replace_at_s, twice.replace_at_s) == (replace_at_s, replace_at_s)
     assert describe_problem([twice], 61) == "secret db: cannot renew the lease: not found"
 
 
@@ -148,7 +148,7 @@ def test_refused_renewal_is_repeated_and_its_success_needs_no_successor(
     renewed = record_renewal(refused, action, 100, 90, 0)
 
     assert plan_action(refused, 60) == (60.5, action)
-    assert (renewed.ending_s, renewed.is_refused) == (math.inf, False)
+    assert (renewed.replace_at_s, renewed.is_refused) == (math.inf, False)
 
 
 def test_refused_renewal_of_the_token_does_not_hold_back_that_of_the_lease() -> None:
@@ -160,7 +160,7 @@ def test_refused_renewal_of_the_token_does_not_hold_back_that_of_the_lease() -> 
 def test_refused_renewal_is_given_up_once_the_lease_has_expired() -> None:
     lease = record_refusal(take(), LeaseAction.RENEW_LEASE, "not found", 100, 0)
 
-    assert (lease.ending_s, plan_action(lease, 100)) == (100, (600, LeaseAction.RENEW_TOKEN))
+    assert (lease.replace_at_s, plan_action(lease, 100)) == (100, (600, LeaseAction.RENEW_TOKEN))
 
 
 def test_refused_revocation_is_repeated() -> None:
@@ -203,21 +203,21 @@ def build_jwt(expiry_s: int) -> str:
 def test_credentials_without_a_lease_are_replaced_before_they_expire(data: dict) -> None:
     lease = activate(log_in(), VaultResponse(data=data), 0, EPOCH_S, 0)
 
-    assert (lease.ending_s, lease.expires_s) == (60, 100)
+    assert (lease.replace_at_s, lease.expires_s) == (60, 100)
 
 
 def test_renewals_of_a_lease_do_not_extend_its_jwt() -> None:
     data = {"token": build_jwt(EPOCH_S + 500), "ttl": 100}
     response = VaultResponse(data=data, lease_id="l", ttl_s=100, is_renewable=True)
 
-    assert activate(log_in(), response, 0, EPOCH_S, 0).ending_s == 300
+    assert activate(log_in(), response, 0, EPOCH_S, 0).replace_at_s == 300
 
 
 @pytest.mark.parametrize(
-    ("countdown_s", "overdue_s", "ending_s"), [(10, 0, 11), (0, 0, 1), (0, 80, 20)]
+    ("countdown_s", "overdue_s", "replace_at_s"), [(10, 0, 11), (0, 0, 1), (0, 80, 20)]
 )
 def test_static_role_is_read_again_after_its_rotation(
-    countdown_s: int, overdue_s: int, ending_s: int
+    countdown_s: int, overdue_s: int, replace_at_s: int
 ) -> None:
     data = {
         "last_vault_rotation": EPOCH_S - 60 - overdue_s,
@@ -225,7 +225,7 @@ def test_static_role_is_read_again_after_its_rotation(
         "ttl": countdown_s,
     }
 
-    assert activate(log_in(), VaultResponse(data=data), 0, EPOCH_S, 0).ending_s == ending_s
+    assert activate(log_in(), VaultResponse(data=data), 0, EPOCH_S, 0).replace_at_s == replace_at_s
 
 
 def test_stored_token_that_has_expired_is_reported_and_read_again() -> None:
@@ -233,11 +233,11 @@ def test_stored_token_that_has_expired_is_reported_and_read_again() -> None:
     lease = activate(log_in(), response, 0, EPOCH_S, 0)
 
     assert describe_problem([lease], 0) == "secret db: the credentials have expired"
-    assert lease.ending_s == 60
+    assert lease.replace_at_s == 60
 
 
 def test_interval_limits_the_age_of_any_value() -> None:
     lease = replace(log_in(), request=replace(REQUEST, refresh_s=30))
     lease = activate(lease, VaultResponse(data={"key": "value"}), 0, EPOCH_S, 0)
 
-    assert (lease.ending_s, lease.expires_s) == (30, math.inf)
+    assert (lease.replace_at_s, lease.expires_s) == (30, math.inf)
