@@ -15,12 +15,12 @@ from agent.swarm.bootstrap import CreateSwarm, ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from agent.swarm.leave import discard_node
 from agent.swarm.node import SwarmNode
-from skep.api.errors import InvalidArgument, SkepError, Unavailable
+from skep.api.errors import InvalidArgument, Unavailable
 from skep.api.swarm_errors import AlreadyInSwarm, NotManager
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.api.types.swarm import SwarmInitRequest
-from skep.process.tasks import wait_first
+from skep.process.tasks import run_to_completion, wait_first
 
 # The first session may take this multiple of the manager's startup time.
 _SLOWDOWN_FACTOR = 3
@@ -130,7 +130,6 @@ async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: Save
     """Restart the local manager as the only manager. On failure, resume the previous state."""
     if not current_node.status.is_manager:
         raise NotManager
-    await current_node.stop()
     if not state.data_path:
         old = current_node.state
         sources = msgspec.structs.replace(
@@ -139,17 +138,23 @@ async def _force_new_cluster(env: SwarmEnv, current_node: SwarmNode, state: Save
             local_data_path=old.sources.local_data_path,
         )
         state = msgspec.structs.replace(state, data_path=old.data_path, sources=sources)
-    node = await env.new_node(state)
-    env.membership.node = node
-    node.start(ResumeSwarm(force_new_cluster=True))
     try:
+        node = await _restart_node(env, state, ResumeSwarm(force_new_cluster=True))
         await _wait_ready(env, node, env.recovery_timeout_s)
-    except SkepError:
-        await node.stop()
-        env.membership.node = await env.new_node(current_node.state)
-        env.membership.node.start(ResumeSwarm())
+    except BaseException:
+        await run_to_completion(_restart_node(env, current_node.state, ResumeSwarm()))
         raise
     return node.node_id
+
+
+async def _restart_node(env: SwarmEnv, state: SavedNodeState, mode: ResumeSwarm) -> SwarmNode:
+    assert env.membership.node is not None
+    # Finish stopping even if cancelled: the next manager needs the same files and ports.
+    await run_to_completion(env.membership.node.stop())
+    node = await env.new_node(state)
+    env.membership.replace_node(node)
+    node.start(mode)
+    return node
 
 
 class RestoreRequest(Struct, frozen=True, kw_only=True):

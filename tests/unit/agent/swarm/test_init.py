@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import msgspec
 import pytest
 
 from agent.core.addresses import NoSystemAddress
+from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import ManagerPhase, SwarmStatus
 from agent.ports.manager import ManagerFailed, ManagerReady
 from agent.swarm.init import InitTimedOut, init
+from agent.swarm.node import SwarmNode
+from skep.api.errors import Internal
 from skep.api.swarm_errors import AlreadyInSwarm
 from skep.api.types.swarm import SwarmInitRequest
 from tests.unit.agent.swarm.harness import SwarmHarness
@@ -75,6 +79,46 @@ async def test_failed_force_new_cluster_resumes_old_manager(harness: SwarmHarnes
     assert harness.membership.node is not None
     await harness.membership.node.wait_ready()
     assert not harness.launcher.launched[-1][0].force_new_cluster
+
+
+@pytest.mark.parametrize("error", [Internal("no disk"), OSError(), asyncio.CancelledError()])
+async def test_force_new_cluster_resumes_old_manager_after_any_error(
+    harness: SwarmHarness, error: BaseException
+) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.file.has_log = True
+    errors = [error]
+
+    async def fail_once(state: SavedNodeState) -> SwarmNode:
+        if errors:
+            raise errors.pop()
+        return await harness.env.new_node(state)
+
+    with pytest.raises(type(error)):
+        await init(replace(harness.env, new_node=fail_once), SwarmInitRequest(ForceNewCluster=True))
+
+    assert harness.membership.node is not None
+    await harness.membership.node.wait_ready()
+    assert harness.status.manager is ManagerPhase.SERVING
+
+
+async def test_force_new_cluster_resumes_old_manager_after_its_node_crashes(
+    harness: SwarmHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await init(harness.env, SwarmInitRequest())
+    harness.file.has_log = True
+
+    async def fail_once(_state: SavedNodeState) -> None:
+        monkeypatch.undo()
+        raise ValueError
+
+    monkeypatch.setattr(harness.file, "save", fail_once)
+    with pytest.raises(ExceptionGroup):
+        await init(harness.env, SwarmInitRequest(ForceNewCluster=True))
+
+    assert harness.membership.node is not None
+    await harness.membership.node.wait_ready()
+    assert harness.status.manager is ManagerPhase.SERVING
 
 
 @pytest.mark.parametrize("advertise", ["198.51.100.7", "10.0.0.9:3377"])
