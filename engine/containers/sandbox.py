@@ -58,7 +58,7 @@ async def open_network(env: ContainersEnv, record: ContainerRecord) -> Sandbox |
         nameservers=nameservers(
             env.files.host_resolv_conf(), record.host_config.Dns or env.settings.current.dns
         ),
-        owner=_get_user_namespace(env, record),
+        user_namespace=_get_user_namespace(env, record),
         is_in_scope=scopes is not None and record.stack in scopes.by_stack,
     )
     sandbox = await open_sandbox(env.networks, request)

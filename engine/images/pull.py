@@ -36,7 +36,7 @@ from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound
 from skep.api.ids import short_id
 from skep.api.references import Reference, is_digest, parse_normalized
 from skep.api.types.registry import AuthConfig
-from skep.process.tasks import unwrap_group
+from skep.process.tasks import run_concurrently
 from skep.registry.core.digest import algorithm_of, digest_of
 from skep.registry.core.manifest import (
     OCI_INDEX,
@@ -386,15 +386,8 @@ async def _fetch_layers(
         else:
             progress.report_step("Pulling fs layer", short_id(plan.blob.digest))
             missing.append(index)
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = {
-                index: group.create_task(
-                    fetch_layer(env, reference, plans[index], request.auth, progress)
-                )
-                for index in missing
-            }
-    except ExceptionGroup as failures:
-        raise unwrap_group(failures) from failures
-    layers.update({index: task.result() for index, task in tasks.items()})
+    fetched = await run_concurrently(
+        *(fetch_layer(env, reference, plans[index], request.auth, progress) for index in missing)
+    )
+    layers.update(zip(missing, fetched, strict=True))
     return [layers[index] for index in range(len(plans))]

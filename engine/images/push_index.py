@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import ExitStack
 
@@ -21,7 +20,7 @@ from engine.images.upload import (
     push_layer,
 )
 from skep.api.ids import short_id
-from skep.process.tasks import unwrap_group
+from skep.process.tasks import run_concurrently
 
 # The digests in an index must not change, so uncompressed layers are pushed without gzip.
 _UNCOMPRESSED = "none"
@@ -65,14 +64,10 @@ async def push_index(
         for digest in all_blobs - layers.keys() - manifests.keys()
         if await env.registry.blob_size(target.reference, digest, target.auth) is None
     ]
-    try:
-        async with asyncio.TaskGroup() as group:
-            for layer in layers.values():
-                group.create_task(push_layer(env, target, layer, progress))
-            for digest in missing:
-                group.create_task(push_blob(env, target, digest))
-    except ExceptionGroup as failures:
-        raise unwrap_group(failures) from failures
+    await run_concurrently(
+        *(push_layer(env, target, layer, progress) for layer in layers.values()),
+        *(push_blob(env, target, digest) for digest in missing),
+    )
     for digest, descriptor in manifests.items():
         reference = target.reference.bare().with_digest(digest)
         document = env.blobs.read(digest)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack
 
@@ -17,7 +16,7 @@ from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.reuse import verify_diff_id
 from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
-from skep.process.tasks import unwrap_group
+from skep.process.tasks import run_concurrently
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import MAX_LAYERS
 
@@ -70,22 +69,14 @@ async def unpack_layers(
     """
     if len(blobs) > MAX_LAYERS:
         raise InvalidArgument("max depth exceeded")
-    chains = chain_ids([blob.diff_id for blob in blobs])
+    parents = [None, *chain_ids([blob.diff_id for blob in blobs])]
 
     def layer_progress(index: int) -> Callable[[int], None] | None:
         return None if progress is None else lambda count: progress(index, count)
 
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [
-                group.create_task(
-                    unpack_layer(env, chains[i - 1] if i else None, blob, layer_progress(i))
-                )
-                for i, blob in enumerate(blobs)
-            ]
-    except BaseExceptionGroup as failures:
-        raise unwrap_group(failures) from failures
-    return [task.result() for task in tasks]
+    return await run_concurrently(
+        *(unpack_layer(env, parents[i], blob, layer_progress(i)) for i, blob in enumerate(blobs))
+    )
 
 
 async def register_image(

@@ -176,7 +176,7 @@ def _familiar_path(reference: Reference, repository: str) -> str:
 
 
 class BytesBlobSource:
-    """Implements `BlobSource`."""
+    """Implements `BlobSource`: a blob in memory."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content

@@ -72,24 +72,22 @@ class BridgeDriver(NetworkDriver):
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Create the bridge and add its firewall rules."""
+        spec, rules = build_bridge_spec(network), build_network_rules(network)
         async with AsyncExitStack() as undo:
-            undo.push_async_callback(self._env.links.remove_bridge, build_bridge_spec(network))
-            await self._env.links.ensure_bridge(build_bridge_spec(network))
-            undo.push_async_callback(
-                self._env.firewall.remove_network, build_network_rules(network)
-            )
-            await self._env.firewall.add_network(build_network_rules(network))
+            undo.push_async_callback(self._env.links.remove_bridge, spec)
+            await self._env.links.ensure_bridge(spec)
+            undo.push_async_callback(self._env.firewall.remove_network, rules)
+            await self._env.firewall.add_network(rules)
             await enable_ip_forwarding(self._env, ipv6=network.ipv6)
             undo.pop_all()
         return network
 
     async def remove(self, network: NetworkRecord) -> None:
         """Remove the bridge and its rules."""
-        async with AsyncExitStack() as cleanup:
-            cleanup.push_async_callback(
-                self._env.firewall.remove_network, build_network_rules(network)
-            )
+        try:
             await self._env.links.remove_bridge(build_bridge_spec(network))
+        finally:
+            await self._env.firewall.remove_network(build_network_rules(network))
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings

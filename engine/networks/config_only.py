@@ -70,14 +70,8 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
     name = _get_config_from(request)
     if not name:
         return request
-    config_network = next(
-        (
-            network
-            for network in env.store.unfiltered.all()
-            if network.name == name and network.configuration
-        ),
-        None,
-    )
+    candidates = (network for network in env.store.unfiltered.all() if network.configuration)
+    config_network = next((network for network in candidates if network.name == name), None)
     if config_network is None or config_network.configuration is None:
         raise ConfigNetworkNotFound(name)
     ipam = request.IPAM or IPAM()

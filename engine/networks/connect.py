@@ -68,9 +68,7 @@ async def connect(
         undo.callback(release_endpoint, env, endpoint)
         require_sandbox(env, container_id)  # the sandbox may have closed during a plugin call
         new_sandbox = update_endpoints(env, old_sandbox, [*old_sandbox.endpoints, endpoint])
-        new_mappings = [
-            mapping for mapping in new_sandbox.port_mappings if not old_sandbox.port_mappings
-        ]
+        new_mappings = [] if old_sandbox.port_mappings else new_sandbox.port_mappings
         undo.callback(release_ports, env, new_mappings)
         # On rollback, `after_leave` runs after the endpoint has been removed from the store.
         undo.push_async_callback(env.drivers.after_leave, new_sandbox, [endpoint])

@@ -65,14 +65,11 @@ def select_port_mapping_endpoint(default_gateways: DefaultGateways) -> PortMappi
     for family, (network, endpoint) in sorted(default_gateways.items(), reverse=True):
         if not network.bridge:
             continue
-        gateway_settings = endpoint.settings
         host_ip = network.host_ip
         routed += [family] if family in network.routed else []
         settings = EndpointSettings(
-            EndpointID=gateway_settings.EndpointID,
-            IPAddress=gateway_settings.IPAddress if family == 4 else settings.IPAddress,
-            GlobalIPv6Address=gateway_settings.GlobalIPv6Address
-            if family == 6
-            else settings.GlobalIPv6Address,
+            EndpointID=endpoint.settings.EndpointID,
+            IPAddress=(endpoint.settings if family == 4 else settings).IPAddress,
+            GlobalIPv6Address=(endpoint.settings if family == 6 else settings).GlobalIPv6Address,
         )
     return PortMappingEndpoint(settings, host_ip, tuple(routed))

@@ -81,9 +81,8 @@ def check_endpoint_settings(
         parse_mac(requested.MacAddress)
     endpoint_sysctls(requested.DriverOpts or {}, network.prefix)
     parse_interface_name(requested.DriverOpts or {})
-    subnets = [Subnet(pool.subnet.subnet) for pool in network.pools] or env.store.subnets(
-        network.id
-    )
+    pool_subnets = [Subnet(pool.subnet.subnet) for pool in network.pools]
+    subnets = pool_subnets or env.store.subnets(network.id)
     ipam = requested.IPAMConfig or EndpointIPAMConfig()
     for version, static_ip in ((4, ipam.IPv4Address), (6, ipam.IPv6Address)):
         if not static_ip:

@@ -15,17 +15,18 @@ def build_link_spec(
 ) -> LinkSpec:
     """Return the spec of an endpoint's veth pair, with any default routes that it provides."""
     settings = endpoint.settings
+    default_families = {
+        family
+        for family, (_, gateway_endpoint) in default_gateways.items()
+        if gateway_endpoint.network_id == endpoint.network_id
+    }
     addresses, gateways = [], []
     if settings.IPAddress:
         addresses.append(f"{settings.IPAddress}/{settings.IPPrefixLen}")
-        gateways.append(
-            settings.Gateway if _has_default_route(default_gateways, 4, endpoint) else ""
-        )
+        gateways.append(settings.Gateway if 4 in default_families else "")
     if settings.GlobalIPv6Address:
         addresses.append(f"{settings.GlobalIPv6Address}/{settings.GlobalIPv6PrefixLen}")
-        gateways.append(
-            settings.IPv6Gateway if _has_default_route(default_gateways, 6, endpoint) else ""
-        )
+        gateways.append(settings.IPv6Gateway if 6 in default_families else "")
     # Earlier releases stored any text here, so invalid entries are skipped.
     link_local = (settings.IPAMConfig or EndpointIPAMConfig()).LinkLocalIPs or ()
     addresses += dict.fromkeys(filter(None, map(to_link_local_cidr, link_local)))
@@ -49,12 +50,3 @@ def to_link_local_cidr(text: str) -> str:
     except ValueError:
         return ""
     return f"{address}/{16 if address.version == 4 else 64}" if address.is_link_local else ""
-
-
-def _has_default_route(
-    default_gateways: DefaultGateways, family: int, endpoint: EndpointRecord
-) -> bool:
-    if family not in default_gateways:
-        return False
-    _, gateway_endpoint = default_gateways[family]
-    return gateway_endpoint.network_id == endpoint.network_id

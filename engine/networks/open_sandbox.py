@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Coroutine
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from typing import Any
@@ -37,7 +35,7 @@ from engine.networks.sandbox import Sandbox, SandboxRequest
 from engine.networks.subnets import check_no_overlap
 from engine.ports.network import UserNamespace
 from skep.api.errors import SkepError
-from skep.process.tasks import unwrap_group
+from skep.process.tasks import run_concurrently
 
 
 async def open_sandbox(env: NetworksEnv, request: SandboxRequest) -> Sandbox:
@@ -88,7 +86,7 @@ async def _open(
         undo.callback(env.store.unregister, request.container_id)
         for network in networks:
             await env.drivers.for_network(network).join(network)
-        await _set_up(env, networks, record, request.owner, undo)
+        await _set_up(env, networks, record, request.user_namespace, undo)
         forward_ports(env, mappings)
         undo.callback(env.drivers.leave, record)
         await env.drivers.sync_sandbox(record)
@@ -202,18 +200,8 @@ async def _set_up(
     if env.drivers.plugins:
         undo.push_async_callback(env.drivers.plugins.move_links_to_host, record)
     undo.push_async_callback(env.firewall.unpublish, record.port_mappings)
-    await _run_concurrently(
+    await run_concurrently(
         env.store.save(record),
         env.links.open_namespace(container_id, links, user_namespace),
         env.firewall.publish(record.port_mappings),
     )
-
-
-async def _run_concurrently(*steps: Coroutine[Any, Any, None]) -> None:
-    """Run steps concurrently and wait for all of them. On failure, raise the root cause."""
-    try:
-        async with asyncio.TaskGroup() as group:
-            for step in steps:
-                group.create_task(step)
-    except BaseExceptionGroup as failures:
-        raise unwrap_group(failures) from failures

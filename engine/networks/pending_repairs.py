@@ -13,7 +13,7 @@ from skep.api.errors import SkepError
 SandboxRepair = Callable[[SandboxRecord], Awaitable[None]]
 
 
-class _Pending(NamedTuple):
+class _PendingRepair(NamedTuple):
     container_id: str
     reason: str
     repair: SandboxRepair
@@ -24,7 +24,7 @@ class PendingRepairs:
 
     def __init__(self) -> None:
         self.on_added: Callable[[], None] = lambda: None
-        self._pending: dict[str, _Pending] = {}
+        self._pending: dict[str, _PendingRepair] = {}
         self._is_retrying = False
 
     def add(self, sandbox: SandboxRecord, part: str, reason: str, repair: SandboxRepair) -> None:
@@ -33,7 +33,7 @@ class PendingRepairs:
         repair:  called with the current record. On failure, it must raise SkepError or call `add`.
         """
         name = f"{part} of container {sandbox.container_name}"
-        self._pending[name] = _Pending(sandbox.container_id, reason, repair)
+        self._pending[name] = _PendingRepair(sandbox.container_id, reason, repair)
         if not self._is_retrying:
             self.on_added()
 
@@ -63,7 +63,7 @@ class PendingRepairs:
         return Repairs(restored, {name: pending.reason for name, pending in self._pending.items()})
 
 
-async def _repair(store: NetworkStore, pending: _Pending) -> bool:
+async def _repair(store: NetworkStore, pending: _PendingRepair) -> bool:
     async with store.lock(pending.container_id):
         sandbox = store.sandbox(pending.container_id)
         if sandbox is None or sandbox.has_exited:

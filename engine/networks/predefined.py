@@ -36,16 +36,12 @@ async def ensure_predefined(env: NetworksEnv) -> None:
     stored = env.store.find("bridge")
     if env.settings.current.bridge == NO_BRIDGE:
         if stored is not None and not env.store.sandboxes_on(stored.id):
-            await _remove_default_bridge(env, stored)
+            await env.store.drop(stored)
+            await env.links.remove_bridge(build_bridge_spec(stored))
         return
     updated = await _build_default_bridge(env, stored)
     if updated != stored:
         await env.store.put(updated)
-
-
-async def _remove_default_bridge(env: NetworksEnv, stored: NetworkRecord) -> None:
-    await env.store.drop(stored)
-    await env.links.remove_bridge(build_bridge_spec(stored))
 
 
 async def _build_default_bridge(env: NetworksEnv, stored: NetworkRecord | None) -> NetworkRecord:

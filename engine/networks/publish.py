@@ -95,18 +95,13 @@ def may_publish(env: NetworksEnv, refs: Iterable[str]) -> bool:
 
     A network that this node does not know yet is assumed to support published ports.
     """
-    networks = [env.store.find(ref) for ref in refs]
     return any(
         network is None
-        or (
-            not network.internal
-            and (
-                bool(network.bridge)
-                or network.is_remote
-                or env.drivers.for_network(network).needs_gwbridge
-            )
-        )
-        for network in networks
+        or network.bridge
+        or network.is_remote
+        or env.drivers.for_network(network).needs_gwbridge
+        for network in map(env.store.find, refs)
+        if network is None or not network.internal
     )
 
 

@@ -26,6 +26,11 @@ class SubnetRecord(Struct, frozen=True, kw_only=True):
     auxiliary: dict[str, str] = field(default_factory=dict)
     is_chosen_by_user: bool = False
 
+    @property
+    def reserved_addresses(self) -> list[str]:
+        """The gateway and the auxiliary addresses, which are never assigned to containers."""
+        return [address for address in (self.gateway, *self.auxiliary.values()) if address]
+
 
 class PoolRecord(Struct, frozen=True):
     """An address pool of an IPAM plugin. Its subnet may be 0.0.0.0/0."""

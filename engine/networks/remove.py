@@ -14,7 +14,7 @@ from skep.api.errors import Forbidden
 from skep.api.filters import Filters, passes_label_filters
 from skep.api.types.networks import NetworkPruneResponse
 
-_KEYS = frozenset({"label", "label!", "until"})
+_PRUNE_FILTERS = frozenset({"label", "label!", "until"})
 
 
 class PredefinedNetworkNotRemovable(Forbidden):
@@ -48,18 +48,16 @@ async def remove(env: NetworksEnv, ref: str) -> None:
             raise NetworkInUse(record.name, record.id)
         if record.uses_plugins and env.drivers.plugins:
             after_unlock.push_async_callback(env.drivers.plugins.release_network, record.id)
-        await _delete(env, record)
+        driver = env.drivers.for_network(record)
+        try:
+            # Delete the record first, so that no container can connect during the teardown.
+            await env.store.drop(record)
+        finally:
+            await driver.remove(record)
     if record.is_instance:  # the swarm's network still exists
         return
     attributes = {"name": record.name, "type": record.driver}
     env.events.publish("network", "destroy", record.id, attributes, owner=record.stack)
-
-
-async def _delete(env: NetworksEnv, record: NetworkRecord) -> None:
-    async with AsyncExitStack() as steps:
-        steps.push_async_callback(env.drivers.for_network(record).remove, record)
-        # Delete the record first, so that no container can connect during the teardown.
-        await env.store.drop(record)
 
 
 async def prune(
@@ -70,7 +68,7 @@ async def prune(
     `in_use` holds the names or ids of networks that stopped containers are connected to.
     Errors:  InvalidFilter, InvalidArgument (until), Internal.
     """
-    filters.check(_KEYS)
+    filters.check(_PRUNE_FILTERS)
     now_ns = env.events.now_ns()
     until_ns = min((parse_until(value, now_ns) for value in filters.get("until", ())), default=None)
     removed = []

@@ -1,4 +1,4 @@
-"""Start a sandbox's embedded DNS server, and rename its container in DNS."""
+"""Start a network sandbox's embedded DNS server, and update its DNS names on `docker rename`."""
 
 from __future__ import annotations
 

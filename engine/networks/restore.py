@@ -49,16 +49,14 @@ async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     live_sandboxes = [_without_unknown_networks(env, record) for record in live_sandboxes]
     for record in live_sandboxes:
         env.store.register(record)
-    await _restore_plugins(
-        env, [record for record in sandboxes if record.container_id not in live_ids]
-    )
+    dead_sandboxes = [record for record in sandboxes if record.container_id not in live_ids]
+    await _restore_plugins(env, dead_sandboxes)
     await _remove_orphaned_namespaces(env, live_sandboxes)
     driver_rules = [await driver.restore(live_sandboxes) for driver in env.drivers.all()]
     for record in live_sandboxes:
         await _restore_sandbox(env, record)
-    for record in sandboxes:
-        if record.container_id not in live_ids:
-            await _delete_record(env, record.container_id)
+    for record in dead_sandboxes:
+        await _delete_record(env, record.container_id)
     await env.firewall.rebuild(
         [rules for result in driver_rules for rules in result.networks],
         [mapping for record in live_sandboxes for mapping in record.port_mappings],

@@ -25,9 +25,10 @@ class SandboxRequest:
     """A container's network configuration. Not used for the modes `host` and `container:ID`.
 
     `endpoints` is keyed by network name or id (empty in mode `none`). `exposed` and the keys of
-    `port_bindings` have the form "80/tcp". `nameservers` resolve external names. `owner` is the
-    user namespace that owns the network namespace; None means the host's. With `needs_gwbridge`,
-    the sandbox joins `docker_gwbridge` regardless of its other networks.
+    `port_bindings` have the form "80/tcp". `nameservers` resolve external names. `user_namespace`
+    owns the network namespace; None means the host's. With `needs_gwbridge`, the sandbox joins
+    `docker_gwbridge` regardless of its other networks. `is_in_scope` marks a container that the
+    access policy restricts to a scope.
     """
 
     container_id: str
@@ -38,7 +39,7 @@ class SandboxRequest:
     exposed: frozenset[str] = frozenset()
     publish_all: bool = False
     nameservers: tuple[str, ...] = ()
-    owner: UserNamespace | None = None
+    user_namespace: UserNamespace | None = None
     needs_gwbridge: bool = False
     is_in_scope: bool = False
 

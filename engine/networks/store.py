@@ -201,15 +201,7 @@ class NetworkStore:
             self._ids_by_name[record.name] = record.id
         if record.id not in self._subnets or record.subnets:
             self._subnets[record.id] = [
-                Subnet(
-                    subnet.subnet,
-                    subnet.ip_range,
-                    [
-                        address
-                        for address in (subnet.gateway, *subnet.auxiliary.values())
-                        if address
-                    ],
-                )
+                Subnet(subnet.subnet, subnet.ip_range, subnet.reserved_addresses)
                 for subnet in record.subnets
             ]
 
@@ -220,7 +212,6 @@ class NetworkStore:
         newer one wins, because the older one is being removed.
         """
         existing = self._networks.get(self._ids_by_name.get(record.name, ""))
-        is_different_network = (
-            existing is not None and existing.id != record.id and existing.name == record.name
-        )
-        return is_different_network and existing is not None and existing.scope == LOCAL
+        if existing is None or existing.id == record.id:
+            return False
+        return existing.name == record.name and existing.scope == LOCAL

@@ -131,11 +131,8 @@ def _parse_pool(pool: IPAMConfig, versions: set[int]) -> SubnetRecord:
 
 
 def _find_first_free_address(network: IPv4Network | IPv6Network, taken: set[str]) -> str:
-    first = int(ip_address(first_address(str(network))))
-    candidates = (
-        str(network.network_address + (number - int(network.network_address)))
-        for number in range(first, first + len(taken) + 1)
-    )
+    first = ip_address(first_address(str(network)))
+    candidates = (str(first + offset) for offset in range(len(taken) + 1))
     return next(candidate for candidate in candidates if candidate not in taken)
 
 

@@ -46,26 +46,26 @@ async def _find_differences(env: OverlayEnv) -> list[str]:
     namespaces = await env.namespaces.keys()
     networks = list_overlay_networks(env)
     for network in networks:
-        differences += await _probe(
+        differences += await _run_check(
             f"network {network.name}",
             _diff_namespace(env, network, has_namespace=network.id in namespaces),
         )
         differences += _diff_dns_entries(env, network, get_network_state(env, network))
         if network.is_ingress:
-            differences += await _probe("published ports", diff_ingress(env, network))
-    differences += await _probe("tunnel filter", diff_tunnel_filter(env))
+            differences += await _run_check("published ports", diff_ingress(env, network))
+    differences += await _run_check("tunnel filter", diff_tunnel_filter(env))
     orphans = namespaces - {network.id for network in networks}
     differences += [f"namespace {key}: belongs to no known network" for key in sorted(orphans)]
     for sandbox in env.store.all_sandboxes():
         subject = f"container {sandbox.container_name}"
-        differences += await _probe(subject, _diff_balancer(env, sandbox))
-        differences += await _probe(subject, _check_resolver(env, sandbox))
+        differences += await _run_check(subject, _diff_balancer(env, sandbox))
+        differences += await _run_check(subject, _check_resolver(env, sandbox))
     if any(map(is_encrypted, networks)):
-        differences += await _probe("encryption", _diff_encryption(env))
+        differences += await _run_check("encryption", _diff_encryption(env))
     return differences
 
 
-async def _probe(subject: str, find_differences: Awaitable[list[str]]) -> list[str]:
+async def _run_check(subject: str, find_differences: Awaitable[list[str]]) -> list[str]:
     """Run one check. An error is reported as a difference, so the other checks still run."""
     try:
         return await find_differences
@@ -132,9 +132,8 @@ async def _diff_encryption(env: OverlayEnv) -> list[str]:
     if desired.tunnels and desired.keys is None:
         differences.append("the managers have sent no keys")
     change = await compute_encryption_change(env, desired)
-    differences += (
-        _format_xfrm_changes(change) if desired.keys is not None or not desired.tunnels else []
-    )
+    if desired.keys is not None or not desired.tunnels:
+        differences += _format_xfrm_changes(change)
     return [f"encryption: {difference}" for difference in differences]
 
 
@@ -186,8 +185,6 @@ def _diff_dns_entries(
                 yield f"network {network.name}: no DNS entry for {', '.join(entry.names)}"
 
 
-# `skep network doctor`: compare the routing mesh's nftables tables with the desired state.
-
 TargetWeights = Mapping[str, Mapping[str, int]]
 """Targets and their weights, by virtual address or published port."""
 
@@ -201,22 +198,16 @@ async def diff_ingress(env: OverlayEnv, network: NetworkRecord) -> list[str]:
     host_targets, sandbox_targets = compute_published_targets(
         env, network, env.state.published.values()
     )
-    read_weights = env.nft.read_target_weights
-    host_weights = await read_weights(HOST_NETNS, new_host_mesh_table(env).table)
-    path = env.links.namespace_path(INGRESS_SANDBOX)
-    sandbox_weights = await read_weights(path, SANDBOX_TABLE)
-    return [
-        *diff_targets("published on the host", _with_nft_keys(host_targets), host_weights),
-        *await _diff_known_ports(
-            env, "on the host", HOST_NETNS, new_host_mesh_table(env).table, host_targets
-        ),
-        *diff_targets(
-            "published in the ingress sandbox", _with_nft_keys(sandbox_targets), sandbox_weights
-        ),
-        *await _diff_known_ports(
-            env, "in the ingress sandbox", path, SANDBOX_TABLE, sandbox_targets
-        ),
-    ]
+    sandbox_path = env.links.namespace_path(INGRESS_SANDBOX)
+    differences: list[str] = []
+    for location, path, table, targets in (
+        ("on the host", HOST_NETNS, new_host_mesh_table(env).table, host_targets),
+        ("in the ingress sandbox", sandbox_path, SANDBOX_TABLE, sandbox_targets),
+    ):
+        actual = await env.nft.read_target_weights(path, table)
+        differences += diff_targets(f"published {location}", _with_nft_keys(targets), actual)
+        differences += await _diff_known_ports(env, location, path, table, targets)
+    return differences
 
 
 async def _diff_known_ports(

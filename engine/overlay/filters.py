@@ -69,11 +69,9 @@ def _collect_permitted_sources(
     for sandbox in env.store.sandboxes_on(network.id):
         for endpoint in sandbox.endpoints:
             if endpoint.network_id == network.id:
-                settings = endpoint.settings
-                addresses = settings.IPAddress, settings.GlobalIPv6Address
                 sources[endpoint.link] = PermittedSource(
-                    settings.MacAddress,
-                    tuple(filter(None, addresses)),
+                    endpoint.settings.MacAddress,
+                    endpoint.addresses,
                     # All access scopes share the ingress network, so their containers may only
                     # accept connections on it.
                     may_connect=not (sandbox.is_in_scope and network.is_ingress),

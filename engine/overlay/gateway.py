@@ -1,4 +1,4 @@
-"""Start the node's HTTP gateway when a service first needs it."""
+"""Start the node's HTTP gateway (a reverse proxy) on demand, and adopt, detach or close it."""
 
 from __future__ import annotations
 

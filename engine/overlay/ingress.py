@@ -249,10 +249,8 @@ def compute_published_targets(
     for service in services:
         for config in service.ports:
             port, target_port = _to_port(config), config.TargetPort
-            host_weights, sandbox_weights = (
-                host_targets.setdefault(port, {}),
-                sandbox_targets.setdefault(port, {}),
-            )
+            host_weights = host_targets.setdefault(port, {})
+            sandbox_weights = sandbox_targets.setdefault(port, {})
             remote_weights: dict[int, int] = {}
             for address, weight in _iter_eligible_targets(env, service, members):
                 if address in gwbridge_addresses:
@@ -305,10 +303,8 @@ def _get_gwbridge_ips(sandbox: SandboxRecord) -> dict[int, str]:
 
 
 def _get_addresses_by_version(endpoint: EndpointRecord | None) -> dict[int, str]:
-    if endpoint is None:
-        return {}
-    addresses = {4: endpoint.settings.IPAddress, 6: endpoint.settings.GlobalIPv6Address}
-    return {version: address for version, address in addresses.items() if address}
+    addresses = endpoint.addresses if endpoint else ()
+    return {get_ip_version(address): address for address in addresses}
 
 
 def _iter_published_ports(service: OverlayService | None) -> Iterable[Port]:

@@ -260,9 +260,8 @@ def _update_target_dns_entries(
         if dns_entries.pop(key, None) is not None:
             env.store.dns.drop(_dns_key(network_id, key))
     service_with_changed = replace(net_state.services[service_id], targets=change.targets)
-    for key, entry in build_service_entries(
-        service_id, service_with_changed, net_state.members
-    ).items():
+    entries = build_service_entries(service_id, service_with_changed, net_state.members)
+    for key, entry in entries.items():
         if dns_entries.get(key) != entry:
             dns_entries[key] = entry
             env.store.dns.put(_dns_key(network_id, key), {network_id: entry})

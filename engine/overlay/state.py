@@ -103,7 +103,8 @@ class NetworkState:
         self.is_synced = False
         self.version = 0  # incremented on each member or service change
         self.unreachable: frozenset[str] = frozenset()
-        self.filtered: dict[str, OverlayService] = {}  # services with withdrawn targets
+        # Copies of the services that have unreachable targets, without these "withdrawn" targets.
+        self.filtered: dict[str, OverlayService] = {}
 
     def get_usable_service(self, service_id: str) -> OverlayService | None:
         """Return a service with the targets that may get new connections from this node."""

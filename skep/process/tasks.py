@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
@@ -123,6 +123,16 @@ async def wait_readable(descriptor: int) -> None:
         await ready
     finally:
         loop.remove_reader(descriptor)
+
+
+async def run_concurrently(*coroutines: Coroutine[Any, Any, T]) -> list[T]:
+    """Run coroutines in a task group; return their results in order, or raise the first error."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(coroutine) for coroutine in coroutines]
+    except BaseExceptionGroup as failures:
+        raise unwrap_group(failures) from failures
+    return [task.result() for task in tasks]
 
 
 def unwrap_group(error: BaseException) -> BaseException:
