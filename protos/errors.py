@@ -54,7 +54,7 @@ def translate_rpc_errors() -> Iterator[None]:
     try:
         yield
     except Exception as cause:
-        # A process that has opened no channel of grpcio must not load it here.
+        # Avoid importing grpcio, which is large: if it is not loaded, the error is not from it.
         aio = sys.modules.get("grpc.aio")
         if aio is None or not isinstance(cause, aio.AioRpcError):
             raise

@@ -25,7 +25,7 @@ from manager.state.objects.service import Service
 from manager.state.queries.cluster_network import find_network
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.secret_versions import get_original_name
-from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
+from manager.state.queries.specs_in_use import find_services_by_endpoint, specs_in_use
 from manager.state.refs import resolve
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
@@ -148,7 +148,7 @@ def check_ports(tx: Transaction, spec: ServiceSpec, service_id: str) -> None:
     if not ingress_ports and not host_ports:
         return
     keys = list_port_keys(number for _, number in ingress_ports | host_ports)
-    for other in find_endpoint_users(tx, keys, service_id):
+    for other in find_services_by_endpoint(tx, keys, service_id):
         _check_port_conflicts(tx, other, ingress_ports, host_ports)
 
 

@@ -1,4 +1,7 @@
-"""The part of the store that operations use."""
+"""`Store`, the interface through which API operations read and change the cluster's state.
+
+A change is a function that reads and writes a transaction.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +16,10 @@ R = TypeVar("R")
 
 
 class Store(Protocol):
-    """`ReplicatedStore`, which documents the methods, or a restricted user's `ScopedStore`."""
+    """Implemented by `ReplicatedStore` (see it for details) and by the filtering `ScopedStore`."""
 
     def now_ns(self) -> int:
-        """Return the time for changes."""
+        """Return the timestamp that a change would get now."""
         ...
 
     def view(self) -> View:
@@ -28,7 +31,7 @@ class Store(Protocol):
         ...
 
     def states_since(self, table: Table[T], object_id: str, version: int) -> list[T]:
-        """Return an object's states from `version` until now."""
+        """Return an object's successive states from `version` until now."""
         ...
 
     async def dry_run(self, change: Change[R]) -> R:

@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from threading import RLock
-from types import TracebackType
 from typing import Any, Final, TypeVar
 
 from manager.raft.proposals import NotDone, OutcomeUnknown, Proposer
@@ -315,12 +314,7 @@ class StoreWatch:
     def __enter__(self) -> StoreWatch:
         return self
 
-    def __exit__(
-        self,
-        exc_type: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.close()
 
     def __aiter__(self) -> StoreWatch:

@@ -11,7 +11,7 @@ from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import active_rollout, stable_service
-from manager.state.queries.specs_in_use import find_endpoint_users, specs_in_use
+from manager.state.queries.specs_in_use import find_services_by_endpoint, specs_in_use
 from skep.api.errors import Conflict
 from skep.api.labels.certificate import list_host_names, parse_certificate_label
 from skep.api.labels.http import http_settings, parse_http_labels
@@ -131,7 +131,7 @@ def _iter_other_specs(
     tx: Transaction, keys: list[str], service_id: str
 ) -> Iterator[tuple[Service, ServiceSpec]]:
     """Yield the current and rollback specs of other services with these endpoint keys."""
-    for other in find_endpoint_users(tx, keys, service_id):
+    for other in find_services_by_endpoint(tx, keys, service_id):
         for spec in specs_in_use(tx, other):
             yield other, spec
 

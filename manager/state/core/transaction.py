@@ -46,7 +46,7 @@ from manager.state.core.tables import (
     Table,
 )
 from manager.state.objects.meta import MetaCache, StoredObject
-from skep.api.cluster_errors import NameConflict, StaleVersion
+from skep.api.cluster_errors import StaleVersion
 
 _MAX_QUICK_ROWS: Final = 5_000
 """Reading more rows at once marks a change as slow, because processing them is uninterruptible."""
@@ -136,8 +136,7 @@ class EditableRows(Rows[T]):
 
     def _check_name(self, name: str, object_id: str) -> None:
         if name and any(other != object_id for other in self._draft.ids("name", name.lower())):
-            error: NameConflict = self._table.conflict_error(name)
-            raise error
+            raise self._table.conflict_error(name)
 
 
 class _EditableRowsAttribute(Generic[T]):

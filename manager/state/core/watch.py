@@ -71,7 +71,10 @@ class WatchFilter(Generic[T]):
         return None
 
     def _has_keys(self, event: StoreEvent) -> bool:
-        return all(key in _keys(self.table, name, event) for name, key in self._normalized_keys())
+        return all(
+            key in _list_index_keys(self.table, name, event)
+            for name, key in self._normalized_keys()
+        )
 
     def _normalized_keys(self) -> Iterable[tuple[str, str]]:
         for name, key in self.keys.items():
@@ -175,7 +178,7 @@ class Watchers:
             self._replay(mailbox, since)
         routes = [watch_filter.route() for watch_filter in filters]
         if None in routes:
-            self._by_kind.setdefault(_kinds(mailbox), {})[mailbox] = None
+            self._by_kind.setdefault(_watched_kinds(mailbox), {})[mailbox] = None
         else:
             for route in routes:
                 assert route is not None
@@ -185,19 +188,19 @@ class Watchers:
 
     def remove(self, mailbox: Mailbox) -> None:
         """Remove a mailbox."""
-        kinds = _kinds(mailbox)
+        kinds = _watched_kinds(mailbox)
         if self._by_kind.get(kinds, {}).pop(mailbox, mailbox) is None:
             if not self._by_kind[kinds]:
                 del self._by_kind[kinds]
             return
         for watch_filter in mailbox.filters:
-            route = watch_filter.route()
-            if route is not None and mailbox in self._by_key.get(route, {}):
+            if (route := watch_filter.route()) is None:
+                continue
+            if mailbox in self._by_key.get(route, {}):
                 del self._by_key[route][mailbox]
                 if not self._by_key[route]:
                     del self._by_key[route]
-            if route is not None:
-                self._adjust_index_refcount(route, -1)
+            self._adjust_index_refcount(route, -1)
 
     def publish(self, version: int, events: Sequence[StoreEvent]) -> None:
         """Deliver a command's events to the matching watchers, without waiting for them."""
@@ -251,7 +254,7 @@ class Watchers:
             if name == "id":
                 yield (event.kind, name, event.object.id)
             else:
-                for key in dict.fromkeys(_keys(table, name, event)):
+                for key in dict.fromkeys(_list_index_keys(table, name, event)):
                     yield (event.kind, name, key)
 
     def _adjust_index_refcount(self, route: RoutingKey, delta: int) -> None:
@@ -271,17 +274,17 @@ class Watchers:
     def _replay(self, mailbox: Mailbox, since: int) -> None:
         if since < self._oldest_version:
             raise LaggedBehind(f"changes after version {since} are no longer available")
-        kinds = _kinds(mailbox)
+        kinds = _watched_kinds(mailbox)
         for version, events in self._history:
             if version > since and (matching := [event for event in events if event.kind in kinds]):
                 mailbox.put(matching)
 
 
-def _kinds(mailbox: Mailbox) -> frozenset[str]:
+def _watched_kinds(mailbox: Mailbox) -> frozenset[str]:
     return frozenset(watch_filter.table.kind for watch_filter in mailbox.filters)
 
 
-def _keys(table: Table[Any], name: str, event: StoreEvent) -> Sequence[str]:
+def _list_index_keys(table: Table[Any], name: str, event: StoreEvent) -> Sequence[str]:
     """Return the object's keys before and after the change."""
     keys = table.indexes[name].keys
     if event.old is None or event.old is event.object:

@@ -1,4 +1,4 @@
-"""The access policy, the authority that signs users' certificates, users and credentials."""
+"""Stored objects for access control: the policy, the user CA, users and their credentials."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NO_CREDENTIAL: Final = Credential(
 
 
 class AccessSettings(StoredObject, frozen=True, kw_only=True):
-    """The cluster's only object of this kind; it is created with the first policy.
+    """The access policy and the user CA: a singleton, created when the first policy is set.
 
     authority_certificate, authority_key: the CA of users' certificates, in PEM. It differs from the
     nodes' CA, so that a user's certificate is never accepted on the managers' gRPC port.
@@ -32,13 +32,13 @@ class AccessSettings(StoredObject, frozen=True, kw_only=True):
 
 
 class StoredUser(StoredObject, frozen=True, kw_only=True):
-    """A user. The object has the user's id."""
+    """A user, stored under the user's id."""
 
     user: User = _NO_USER
 
 
 class StoredCredential(StoredObject, frozen=True, kw_only=True):
-    """A credential. The object has the credential's id."""
+    """A credential, stored under the credential's id."""
 
     credential: Credential = _NO_CREDENTIAL
 

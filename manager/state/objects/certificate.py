@@ -62,7 +62,7 @@ class PendingOrder(Struct, frozen=True, kw_only=True):
 class OrderFailure(Struct, frozen=True, kw_only=True):
     """The last of `count` consecutive failed orders.
 
-    An outage during a series of refusals changes only `reason` and `retry_after_ns`.
+    If the CA is unreachable after a refusal, only `reason` and `retry_after_ns` are updated.
     settings:       a digest of the ACME settings of that attempt.
     is_refusal:     the CA rejected the order; otherwise it sent no usable response.
     retry_after_ns: the earliest time of the next attempt, as the CA's Retry-After header sets it.

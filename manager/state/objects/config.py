@@ -10,7 +10,7 @@ from skep.api.types.configs import ConfigSpec
 
 
 class Config(StoredObject, frozen=True, kw_only=True):
-    """A config. Its versions are numbered and owned like those of a `Secret`."""
+    """One version of a config. The fields have the same meaning as in `Secret`."""
 
     spec: ConfigSpec = field(default_factory=ConfigSpec)
     records: list[VersionRecord] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Share one value among the many tasks of a service, to save memory."""
+"""Intern equal values, such as the statuses of a service's tasks, to save memory."""
 
 from __future__ import annotations
 

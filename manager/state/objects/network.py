@@ -13,7 +13,7 @@ class Network(StoredObject, frozen=True, kw_only=True):
     """A network: the user's spec, and the allocator's results (driver state, address pools).
 
     is_removed: the network is deleted once its last task has ended.
-    owner:      read it with `get_owner`.
+    owner:      the owning stack, if a restricted user created the network; see `get_owner`.
     """
 
     spec: NetworkSpec = field(default_factory=NetworkSpec)

@@ -50,7 +50,7 @@ class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
 class NodeDrain(Struct, frozen=True, kw_only=True):
     """A node's last drain.
 
-    waits_for_jobs:  until the deadline, jobs may finish, and tasks wait for another node.
+    waits_for_jobs:  until the deadline, jobs may finish, and tasks wait until another node fits.
     forced:          the names of tasks that the deadline stopped.
     """
 

@@ -1,4 +1,4 @@
-"""The stack that owns an object."""
+"""Find the stack that owns a stored object."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ class Secret(StoredObject, frozen=True, kw_only=True):
     is_internal: the managers created it for their own use, and it is hidden from users.
     records: this object's entries in the secret's version history, oldest first.
     last_removed_number: the number of a later version that was removed, and must not be reused.
-    owner: read it with `get_owner`. A new version inherits it.
+    owner: the owning stack, which a new version inherits; read it with `get_owner`.
     removed_values: digests by which a deploy recognizes the secret's old values. Never expose them.
     """
 

@@ -70,7 +70,7 @@ class Service(StoredObject, frozen=True, kw_only=True):
     immediate_rollback_at: str = ""
     """The `StartedAt` of the last immediate rollback, which replaces all tasks at once."""
     started_releases: list[str] = field(default_factory=list)
-    """Digests of the latest task templates that ran; see `orchestrator/core/dependencies.py`."""
+    """Digests of the latest task templates that ran, and so no longer wait for dependencies."""
 
 
 class Revision(StoredObject, frozen=True, kw_only=True):

@@ -1,4 +1,7 @@
-"""Revisions of stacks. The newest revision of a stack also holds the state of its deploy."""
+"""Stored stack revisions. A stack's newest revision also holds the state of its deploy.
+
+A *baseline* is a snapshot of the stack from before a deploy, which a rollback restores.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ class SavedContent(Struct, frozen=True, gc=False):
 
 
 class StackSnapshot(Struct, frozen=True, kw_only=True, gc=False):
-    """The objects of a stack at one time, from which a rollback restores them."""
+    """A stack's objects at one point in time. `contents` are its secrets and configs."""
 
     services: dict[str, SavedService] = field(default_factory=dict)
     networks: list[NetworkSpec] = field(default_factory=list)
@@ -58,7 +61,7 @@ class WatchedService(Struct, frozen=True, gc=False):
 class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
     """A service's new image, and the nodes that pull it before the deploy changes anything.
 
-    needs_all: each of the nodes must run a task, so the pull must succeed on all of them.
+    needs_all: the service runs a task on each of these nodes, so the pull must succeed on all.
     """
 
     service: str
@@ -76,9 +79,9 @@ class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class DeployStep(Struct, frozen=True, gc=False):
-    """One step of a deploy, which ends once its services are ready or their images are pulled.
+    """One step of a deploy. The step ends once its services are ready or their images are pulled.
 
-    writes:        the part of the request to write when the step begins; None once it is written.
+    writes:        the part of the deploy request that this step applies; None once it is applied.
     pending:       the services in `writes`, as of the request. New services have no id.
     image_checks:  the trust policy's results for these services, by name.
     """

@@ -24,12 +24,12 @@ class TaskNetwork(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class TaskReload(Struct, frozen=True, kw_only=True, gc=False):
-    """A running task's last switch to other versions of its secrets and configs.
+    """A running task's last live reload of rotated secrets and configs.
 
     number:        counts the task's reloads from 1; the node echoes it in its reports.
     notified_ids:  the secrets and configs that the task was last notified about.
     healthy_ns:    when the managers learned that the task stayed healthy; 0 until then.
-    failed_ns:     when they learned that the switch failed or the task is unhealthy; else 0.
+    failed_ns:     when they learned that the reload failed or the task is unhealthy; else 0.
     """
 
     number: int
@@ -88,8 +88,8 @@ class Task(StoredObject, frozen=True, kw_only=True):
     `running_ns` and `ended_ns` are the times when the managers learned that the task was running
     and had ended, 0 until then. Updates use these times, since the agents' clocks may be skewed.
 
-    `drained_node_id` is set if the task replaces a task on that node because of its drain.
-    `ending_task_id` is set if it replaces that task because a leased secret expires.
+    `drained_node_id` is the node from which a drain has evicted this task's predecessor.
+    `ending_task_id` is the predecessor, if it is being replaced because a leased secret expires.
     `one_off` is set if the task runs a command and is not a replica: see `manager.runs`.
     `pull_for` is the id of a stack's revision, if the task only pulls an image for its deploy.
     `replaced_task_id` identifies an old task that keeps running until this task is ready, and is

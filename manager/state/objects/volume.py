@@ -18,7 +18,7 @@ from skep.api.types.objects import Annotations, Driver
 
 
 class CsiMethod(StrEnum):
-    """The methods of a plugin's controller that change a volume."""
+    """The methods of the CSI controller service that change a volume."""
 
     CREATE = "CreateVolume"
     PUBLISH = "ControllerPublishVolume"
@@ -42,7 +42,7 @@ class OpenCsiCall(Struct, frozen=True):
 
 
 class Publication(Struct, frozen=True, kw_only=True):
-    """A volume's use on a node, from before it is attached until after it is detached.
+    """A volume's attachment to a node, from the start of publishing to the end of unpublishing.
 
     plugin_node_id:  the plugin's id for the node, kept for detaching after the node is removed.
     tasks:           the ids of the tasks that may have the volume open, and whether each may write.
@@ -59,7 +59,7 @@ class Publication(Struct, frozen=True, kw_only=True):
 
     @property
     def error(self) -> str:
-        """Why the publication does not advance; "" if no call has failed."""
+        """The error that blocks the publication; "" if no call has failed."""
         return self.node_error or self.controller_error
 
 

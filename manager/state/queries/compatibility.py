@@ -1,4 +1,4 @@
-"""The cluster's compatibility level: the release whose behaviour it keeps.
+"""The cluster's compatibility level: the release whose behaviour the cluster keeps after upgrades.
 
 Releases before 0.4.0 stored no level, so it is inferred from the schema version, which identifies
 the release that the cluster last ran. This also works for backups. The level is stored once the

@@ -1,4 +1,4 @@
-"""The registry of a task's image, to which its credentials belong."""
+"""Find the registry of a task's image. Registry credentials are valid only for that host."""
 
 from __future__ import annotations
 

@@ -19,14 +19,14 @@ _PROBE_VALUES: Final = ("a", "b")
 
 
 class SourceExpander(Struct, frozen=True):
-    """Fills in the placeholders of a service's sources. `service_id` is "" if it is unknown."""
+    """Expands the templates in a service's mount sources. `service_id` is "" if it is unknown."""
 
     service_name: str
     service_labels: dict[str, str]
     service_id: str = ""
 
     def expand(self, source: str, slot: int) -> str:
-        """Return a slot's source; "" if it is invalid, or changes with the task or the node."""
+        """Return a slot's mount source; "" if it is invalid, or depends on the task or the node."""
         if "{{" not in source:
             return source
         sources = {self._expand(source, slot, unknown) for unknown in _PROBE_VALUES}

@@ -121,7 +121,7 @@ def mark_left(node: Node) -> Node:
 
 
 def mark_lost(node: Node) -> Node:
-    """Return the node as UNKNOWN while it waits to be marked down: it keeps its tasks."""
+    """Return the node as UNKNOWN when many nodes time out at once, so that it keeps its tasks."""
     if not is_live(node):
         return node
     message = LOST_AND_UNREACHABLE_MESSAGE if is_unreachable(node) else LOST_MESSAGE
@@ -130,7 +130,7 @@ def mark_lost(node: Node) -> Node:
 
 
 def is_lost(node: Node) -> bool:
-    """Return whether the node has timed out, and waits to be marked down."""
+    """Return whether the node has timed out with many others, and is not marked down yet."""
     return node.status.Message.startswith(LOST_MESSAGE)
 
 
@@ -219,20 +219,12 @@ def may_get_traffic(node: Node | None) -> bool:
 
 def is_temporarily_down(node: Node | None) -> bool:
     """Return whether a node is down but not drained, so it may return with its tasks."""
-    return (
-        node is not None
-        and node.status.State == NodeState.DOWN
-        and node.spec.Availability != NodeAvailability.DRAIN
-    )
+    return node is not None and not is_up(node) and node.spec.Availability != NodeAvailability.DRAIN
 
 
 def may_keep_tasks(node: Node | None) -> bool:
     """Return whether tasks may stay on a node: it is neither down nor drained."""
-    return (
-        node is not None
-        and node.status.State != NodeState.DOWN
-        and node.spec.Availability != NodeAvailability.DRAIN
-    )
+    return node is not None and is_up(node) and node.spec.Availability != NodeAvailability.DRAIN
 
 
 def is_schedulable(node: Node) -> bool:

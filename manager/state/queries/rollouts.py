@@ -1,7 +1,7 @@
 """Read a stored rollout: its stable revision, its number of canary tasks, and its state as text.
 
 The reasons why a rollout waits are stored in `Rollout.reason`, and shown to users.
-A *gate* is a step that waits for manual promotion.
+A *gate* is a step that waits for manual promotion; the *share* is the canary weight in percent.
 """
 
 from __future__ import annotations

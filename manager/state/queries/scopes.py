@@ -1,4 +1,7 @@
-"""Look up the access policy, and apply a service's scope to its volumes and network names."""
+"""Look up the access policy, and apply a service's scope to its volumes and network aliases.
+
+A *scope* is a set of stacks to which the policy confines restricted users.
+"""
 
 from __future__ import annotations
 
@@ -27,10 +30,10 @@ class _IndexCache:
     last: ClassVar[tuple[AccessPolicy, ScopeIndex] | None] = None
 
 
-def find_scope(state: View | Transaction, owned: object) -> AccessScope | None:
+def find_scope(state: View | Transaction, item: object) -> AccessScope | None:
     """Return the scope of an object's owner; None if it has none, or access control is off."""
     scopes = _find_scopes(state)
-    return None if scopes is None or owned is None else scopes.by_stack.get(get_owner(owned))
+    return None if scopes is None or item is None else scopes.by_stack.get(get_owner(item))
 
 
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
@@ -65,7 +68,7 @@ def is_outside_scope(state: View | Transaction, service: Service, other: Service
 
 
 def find_hidden_alias(view: View, service: Service | None, network: Network | None) -> str:
-    """Return a service's alias that must not resolve on a network; "" if all may.
+    """Return the service's DNS alias if it must not resolve on a network, else "".
 
     On a shared network, the short name `db` would shadow the `db` service of every other stack.
     """

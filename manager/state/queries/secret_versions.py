@@ -138,13 +138,13 @@ def _creation_order(version: Secret | Config) -> tuple[bool, int, int]:
 def find_newest_versions(view: View | Transaction, spec: TaskSpec) -> dict[str, Secret | Config]:
     """Map the id of each outdated secret or config in a spec to its newest version."""
     newest: dict[str, Secret | Config] = {}
-    for content_id in list_secret_and_config_ids(spec):
+    for object_id in list_secret_and_config_ids(spec):
         for table in (view.secrets, view.configs):
-            referenced = table.get(content_id)
+            referenced = table.get(object_id)
             name = "" if referenced is None else referenced.spec.Labels.get(VERSION_OF_LABEL, "")
             latest = table.find(name=name) if name else None
-            if latest is not None and latest.id != content_id:
-                newest[content_id] = latest
+            if latest is not None and latest.id != object_id:
+                newest[object_id] = latest
     return newest
 
 

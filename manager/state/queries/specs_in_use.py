@@ -13,9 +13,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, stable_service
+from manager.state.queries.task_state import is_active
 from skep.api.labels.tasks import has_same_task_labels
 from skep.api.types.services import FailureAction, ServiceSpec, UpdateState
-from skep.api.types.tasks import TaskSpec, TaskState
+from skep.api.types.tasks import TaskSpec
 
 
 def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec]:
@@ -34,8 +35,10 @@ def specs_in_use(view: View | Transaction, service: Service) -> list[ServiceSpec
     return [service.spec]
 
 
-def find_endpoint_users(tx: Transaction, keys: Iterable[str], except_id: str) -> list[Service]:
-    """Return the other services that may hold any of these keys of the `endpoint` index."""
+def find_services_by_endpoint(
+    tx: Transaction, keys: Iterable[str], except_id: str
+) -> list[Service]:
+    """Return the other services that may use the ports or host names with these index keys."""
     ids: set[str] = set()
     for key in keys:
         ids.update(tx.services.list_ids(endpoint=key))
@@ -58,9 +61,7 @@ def _older_tasks(view: View | Transaction, service: Service) -> list[Task]:
     memo = view.get_memo(TASKS, service.id) if isinstance(view, View) else {}
     if "live_versions" not in memo:
         memo["live_versions"] = {
-            task.spec_version: task
-            for task in view.tasks.by(service=service.id)
-            if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
+            task.spec_version: task for task in view.tasks.by(service=service.id) if is_active(task)
         }
     by_version: dict[int, Task] = memo["live_versions"]
     return [task for version, task in by_version.items() if version != service.spec_version]

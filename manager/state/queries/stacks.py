@@ -1,4 +1,7 @@
-"""Look up a stack's services, revisions and defaults."""
+"""Look up a stack's services, revisions and defaults.
+
+A stack's *defaults* name the release whose default settings apply to its services.
+"""
 
 from __future__ import annotations
 
@@ -53,19 +56,19 @@ def delete_history_if_empty(tx: Transaction, stack: str) -> None:
             tx.stack_revisions.remove(revision.id)
 
 
-def list_referring_revisions(view: View | Transaction, content_ids: Collection[str]) -> list[str]:
+def list_referring_revisions(view: View | Transaction, ids: Collection[str]) -> list[str]:
     """Describe the revisions that need any of these secrets or configs for a rollback."""
     return [
         f"(revision {revision.number} of stack {revision.stack})"
         for revision in view.stack_revisions
-        if any(content_id in content_ids for content_id in _iter_needed_ids(revision))
+        if any(id_ in ids for id_ in _iter_needed_ids(revision))
     ]
 
 
 def _iter_needed_ids(revision: StackRevision) -> Iterator[str]:
-    """Yield the stack's own secrets and configs; during a deploy also the external ones."""
-    for content in (*revision.snapshot.contents, *revision.baseline.contents):
-        yield content.id
+    """Yield the ids of the stack's secrets and configs, including external ones during a deploy."""
+    for version in (*revision.snapshot.contents, *revision.baseline.contents):
+        yield version.id
     for saved in revision.baseline.services.values():
         yield from list_secret_and_config_ids(saved.spec.TaskTemplate)
 

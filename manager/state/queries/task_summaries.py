@@ -18,7 +18,7 @@ _MIN_TASKS: Final = 20  # smaller services are not cached, which avoids scanning
 
 
 class TaskSummaries:
-    """Named values that depend only on a service, its tasks, and which nodes are up.
+    """A cache of named values that depend only on a service, its tasks, and which nodes are up.
 
     An instance serves one request. The store keeps the values for later requests.
     """
