@@ -1,8 +1,8 @@
-"""Multiplex byte streams over one call of `Tunnel.Connect`; the manager and the node share this.
+"""Multiplex byte streams over one `Tunnel.Connect` gRPC call, between a manager and a node.
 
-As in SSH, each direction of a stream has a window: the sender waits while the receiver has not read
-that many bytes. Both sides therefore always read the call, a stalled stream stalls no other, and a
-stream's memory has a bound.
+As in SSH, each direction of a stream has a flow-control window: the sender waits while that many
+bytes are unread. Both sides can therefore always read from the call, a stalled stream blocks no
+other stream, and each stream's memory is bounded.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from skep.api.errors import InvalidArgument, Unavailable
 from skep.process.notifier import Notifier
 
 WINDOW_BYTES = 2 << 20
-# gRPC costs much per message, so packets are large. A packet is full at this size, and no
-# frame's data is larger. With one request's body, a packet thus stays within gRPC's limit.
+# gRPC has a high overhead per message, so packets are large. This size limits both a packet and a
+# frame's data. Even with one request body added, a packet thus stays within gRPC's message limit.
 _PACKET_BYTES = 1 << 20
 _MIN_CREDIT_BYTES = WINDOW_BYTES // 4
 
@@ -61,7 +61,7 @@ class TunnelStream:
         self._is_eof_written = False
 
     def write_head(self, head: RequestHead | ResponseHead) -> None:
-        """Send the head, which precedes all data."""
+        """Send the request or response head, which precedes all data."""
         self._unsent_head = head
         self._schedule()
 
@@ -96,10 +96,10 @@ class TunnelStream:
             await self._changed.wait_for(lambda: self._credit_bytes > 0 or self.ended.is_set())
             if self.ended.is_set():
                 raise ConnectionResetError("the stream is closed")
-            # A piece may exceed the credit, so that the frames of Docker's streams stay whole.
-            piece = data[start : start + _PACKET_BYTES]
-            self._credit_bytes -= len(piece)
-            self._unsent.append(piece)
+            # A chunk may exceed the credit, so that the frames of Docker's streams are not split.
+            chunk = data[start : start + _PACKET_BYTES]
+            self._credit_bytes -= len(chunk)
+            self._unsent.append(chunk)
             self._schedule()
 
     async def flush(self) -> None:
@@ -158,13 +158,13 @@ class TunnelStream:
             frame.eof, frame.close = self._is_eof_written, self.ended.is_set()
         return len(data) + (0 if head is None else head.ByteSize())
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         """End the stream because its tunnel has ended."""
         self.is_cut = True
         self._end()
 
     def _take_unsent(self, limit_bytes: int) -> tuple[bytes, bool]:
-        """Take the whole writes that fit, or else a part of the first; also return which it is."""
+        """Dequeue the writes that fit, or part of the first write; return (data, is_partial)."""
         if self._unsent and len(first := self._unsent[0]) > limit_bytes:
             self._unsent[0] = first[limit_bytes:]
             return first[:limit_bytes], True
@@ -211,7 +211,7 @@ class Multiplexer:
         stream = self._add(next(self._ids))
         stream.write_head(request)
         if self.is_closed:
-            stream.cut()
+            stream.abort()
         return stream
 
     async def receive(self, packets: AsyncIterable[Packet]) -> None:
@@ -246,14 +246,14 @@ class Multiplexer:
                     self.close()
 
     def close(self) -> None:
-        """End the tunnel, and cut its streams. Idempotent."""
+        """End the tunnel, and abort its streams. Idempotent."""
         self.is_closed = True
         for stream in list(self._streams.values()):
-            stream.cut()
+            stream.abort()
         self._changed.notify()
 
     def schedule(self, stream: TunnelStream) -> None:
-        """Give a stream a frame in one of the next packets; streams take turns."""
+        """Schedule a frame of this stream for an upcoming packet, in round-robin order."""
         self._scheduled[stream] = None
         self._changed.notify()
 

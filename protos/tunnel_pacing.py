@@ -1,4 +1,4 @@
-"""Limit a tunnel's bytes in flight to what its link delivers in a fraction of a second.
+"""Congestion control for a tunnel: limit the bytes in flight to 0.3 s of the link's throughput.
 
 gRPC's pings wait behind data that is already queued, and a connection whose ping is late by about a
 second counts as dead. Without a limit, a large copy over a slow link would break its own tunnel,
@@ -12,12 +12,12 @@ from collections import deque
 _TARGET_DELAY_S = 0.3
 _MIN_LIMIT_BYTES = 32 << 10
 _MAX_LIMIT_BYTES = 8 << 20
-# Fewer bytes need no acknowledgement, which spares short requests a message.
+# No acknowledgement is requested for fewer bytes, which saves a message on short requests.
 _ACK_THRESHOLD_BYTES = _MIN_LIMIT_BYTES // 2
 
 
 class Pacer:
-    """Adapts the limit to the time that the peer's acknowledgements take."""
+    """Adapts the in-flight limit to the delay of the peer's acknowledgements."""
 
     def __init__(self) -> None:
         self._limit_bytes = _MIN_LIMIT_BYTES

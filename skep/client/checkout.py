@@ -49,20 +49,17 @@ def _run_git(root: Path, *arguments: str) -> str | None:
     # Drop GIT_* variables: inside a Git hook, they would point git at another repository.
     environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
     try:
-        return (
-            subprocess.run(
-                ["git", "--no-optional-locks", "-c", "core.fsmonitor=", "-C", root, *arguments],
-                env=environment,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                timeout=_TIMEOUT_S,
-                check=True,
-            )
-            .stdout.decode(errors="replace")
-            .strip()
+        result = subprocess.run(
+            ["git", "--no-optional-locks", "-c", "core.fsmonitor=", "-C", root, *arguments],
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_TIMEOUT_S,
+            check=True,
         )
     except (OSError, subprocess.SubprocessError):
         return None
+    return result.stdout.decode(errors="replace").strip()
 
 
 def _matches_index(root: Path, git_dir: Path) -> bool:

@@ -43,7 +43,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("stack rollback", "skep.client.commands.stack_deploy:ROLLBACK", "return to an earlier revision, or undo the deploy in progress"),
         Entry("stack ls", "skep.client.commands.stack:LS", "list the stacks"),
         Entry("stack status", "skep.client.commands.stack:STATUS", "show the state of a deploy, or wait for its result"),
-        Entry("stack logs", "skep.client.commands.stack_logs:LOGS", "show the logs of a stack's services in order of time"),
+        Entry("stack logs", "skep.client.commands.stack_logs:LOGS", "show the logs of a stack's services chronologically"),
         Entry("stack history", "skep.client.commands.stack:HISTORY", "show a stack's revisions, and who deployed them"),
         Entry("stack config", "skep.client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
         Entry("stack schema", "skep.client.commands.stack_files:SCHEMA", "print a JSON Schema of Skep's labels, for editors"),
@@ -83,8 +83,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
     "Observe and debug": (
         Entry("dashboard", "skep.client.commands.dashboard:DASHBOARD", "open the dashboard in a browser"),
         Entry("events", "skep.client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
-        Entry("audit", "skep.client.commands.audit:AUDIT", "show who changed, entered or read what, and who was refused"),
-        Entry("status", "skep.client.commands.status:STATUS", "show what is wrong, and what is changing"),
+        Entry("audit", "skep.client.commands.audit:AUDIT", "search the audit log of changes, execs, reads and denials"),
+        Entry("status", "skep.client.commands.status:STATUS", "show the cluster's problems and the changes in progress"),
         Entry("top", "skep.client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
 
         Entry("gateway", "", "show HTTP routes and their certificates"),
@@ -114,15 +114,15 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("token ls", "skep.client.commands.token:LS", "list the valid tokens and certificates"),
         Entry("token rm", "skep.client.commands.token:RM", "revoke tokens or certificates"),
 
-        Entry("auth", "", "show who you are, and what you may do"),
+        Entry("auth", "", "show your identity and permissions"),
         Entry("auth whoami", "skep.client.commands.auth:WHOAMI", "show your name, groups and grants"),
-        Entry("auth can-i", "skep.client.commands.auth:CAN_I", "tell whether you have a right"),
+        Entry("auth can-i", "skep.client.commands.auth:CAN_I", "check whether you have a permission"),
         Entry("access", "", "set the policy of scopes, roles and grants"),
         Entry("access apply", "skep.client.commands.access:APPLY", "set the access policy from a file"),
         Entry("access show", "skep.client.commands.access:SHOW", "show the access policy"),
         Entry("access rm", "skep.client.commands.access:RM", "turn access control off"),
-        Entry("scope", "", "show what your stacks may use"),
-        Entry("scope ls", "skep.client.commands.access:SCOPE_LS", "list your scopes, with their limits and their use"),
+        Entry("scope", "", "show the resource limits of your stacks"),
+        Entry("scope ls", "skep.client.commands.access:SCOPE_LS", "list your scopes, with their limits and usage"),
         Entry("grant", "", "give users and groups a role in a scope"),
         Entry("grant add", "skep.client.commands.access:GRANT_ADD", "add a grant"),
         Entry("grant ls", "skep.client.commands.access:GRANT_LS", "list the grants"),
@@ -130,12 +130,12 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
     ),
     "Maintain the swarm": (
         Entry("node", "", "take nodes out of service"),
-        Entry("node drain", "skep.client.commands.node:DRAIN", "move the tasks of nodes away, and wait"),
-        Entry("node activate", "skep.client.commands.node:ACTIVATE", "let nodes get tasks again"),
+        Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
+        Entry("node activate", "skep.client.commands.node:ACTIVATE", "make nodes schedulable again"),
 
-        Entry("claim", "", "manage the home nodes of volumes and stateful services"),
+        Entry("claim", "", "manage the nodes that volumes and stateful services are pinned to"),
         Entry("claim ls", "skep.client.commands.claim:LS", "list the volumes and slots with their nodes"),
-        Entry("claim adopt", "skep.client.commands.claim:ADOPT", "keep a service with the volume that has its data"),
+        Entry("claim adopt", "skep.client.commands.claim:ADOPT", "pin a service to the volume that has its data"),
         Entry("claim move", "skep.client.commands.claim:MOVE", "bind a volume or slot to another node"),
         Entry("claim release", "skep.client.commands.claim:RELEASE", "let tasks start without their data"),
 
@@ -143,13 +143,13 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("identity keys", "skep.client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
         Entry("identity rotate", "skep.client.commands.identity:ROTATE", "publish the next signing key"),
 
-        Entry("trust", "", "let only signed images run"),
+        Entry("trust", "", "allow only signed images to run"),
         Entry("trust apply", "skep.client.commands.trust:APPLY", "set the trust policy from a file"),
         Entry("trust show", "skep.client.commands.trust:SHOW", "show the rules of the trust policy"),
         Entry("trust verify", "skep.client.commands.trust:VERIFY", "verify an image, and explain the verdict"),
         Entry("trust rm", "skep.client.commands.trust:RM", "remove the trust policy"),
 
-        Entry("compatibility", "", "keep the behaviour of an earlier release, or leave it"),
+        Entry("compatibility", "", "keep an earlier release's behaviour, or opt in to a newer one"),
         Entry("compatibility show", "skep.client.commands.cluster:COMPATIBILITY_SHOW", "show the compatibility level, and what a newer one changes"),
         Entry("compatibility set", "skep.client.commands.cluster:COMPATIBILITY_SET", "set the compatibility level"),
 

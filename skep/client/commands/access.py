@@ -34,7 +34,7 @@ def _print_change(change: AccessChange) -> None:
 def add_force_flag(parser: argparse.ArgumentParser) -> None:
     """Add the flag that lets administrators lock themselves out."""
     parser.add_argument(
-        "--force", action="store_true", help="proceed even if you are no administrator afterwards"
+        "--force", action="store_true", help="proceed even if you lose administrator access"
     )
 
 
@@ -179,8 +179,8 @@ APPLY = Command(
     run=_apply,
 )
 SHOW = Command(
-    description="Show the access policy. The format json has all of it, and `skep access apply` "
-    "reads it.",
+    description="Show the access policy. `--format json` prints the whole policy, in the form that "
+    "`skep access apply` reads.",
     examples=("skep access show", "skep access show --format json > access.json"),
     add_arguments=add_format_flags,
     run=_show,
@@ -209,14 +209,14 @@ GRANT_LS = Command(
     run=_list_grants,
 )
 GRANT_RM = Command(
-    description="Remove a grant. Open streams that depend on it end.",
+    description="Remove a grant, and close the open streams that depend on it.",
     examples=("skep grant rm deployer --user alice --scope shop",),
     add_arguments=_add_removal_arguments,
     run=_remove_grant,
 )
 SCOPE_LS = Command(
-    description="List your scopes with their limits. Tasks, CPUs and memory show the use, and the "
-    "quota if there is one. The format json has all limits.",
+    description="List your scopes with their limits. Tasks, CPUs and memory show the usage, and "
+    "the quota if there is one. `--format json` prints all limits.",
     examples=("skep scope ls", "skep scope ls --format json"),
     add_arguments=partial(add_format_flags, quiet_help="print only the scopes' names"),
     run=_list_scopes,

@@ -114,10 +114,10 @@ def _format_detail(value: object) -> str:
 
 
 AUDIT = Command(
-    description="Search the audit log: who changed, entered or read what, from where, and with "
-    "which result. Each manager and node keeps its own records while the cluster has an access "
-    "policy; a warning names any that did not respond.\n\n"
-    "A record must pass all filters. Repeat a filter to allow several values.",
+    description="Search the audit log, which records changes, execs and reads with their user, "
+    "source and result. Each manager and node keeps its own records while the cluster has an "
+    "access policy; a warning names any that did not respond.\n\n"
+    "A record must match all filters. Repeat a filter to allow several values.",
     examples=(
         "skep audit --kind rollout --stack shop  # who promoted what",
         "skep audit --user alice --since 24h",

@@ -1,4 +1,4 @@
-"""`skep auth`: show who you are, and ask what you may do."""
+"""`skep auth`: show the caller's identity, and check permissions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from skep.client.times import format_time
 
 
 def _add_whoami_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--rights", action="store_true", help="also list the verbs on each kind")
+    parser.add_argument("--rights", action="store_true", help="also list the allowed verbs by kind")
     add_format_flags(parser)
 
 
@@ -34,16 +34,12 @@ def _format_user(user: WhoAmI, *, with_rights: bool) -> Iterator[str]:
         summary = "all, as an administrator"
     else:
         summary = "" if user.Grants else "none: ask an administrator for a grant"
+    expiry = datetime.fromtimestamp(user.Expires, UTC).isoformat() if user.Expires else ""
     rows = (
         ("User:", user.User),
         ("Groups:", ", ".join(user.Groups)),
         ("Method:", user.Method),
-        (
-            "Expires:",
-            format_time(datetime.fromtimestamp(user.Expires, UTC).isoformat())
-            if user.Expires
-            else "",
-        ),
+        ("Expires:", format_time(expiry) if expiry else ""),
         ("Rights:", summary),
     )
     yield from format_table([row for row in rows if row[1]])
@@ -61,28 +57,28 @@ def _format_user(user: WhoAmI, *, with_rights: bool) -> Iterator[str]:
 def _add_can_i_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("verb", metavar="VERB", help="such as list, logs, update or exec")
     parser.add_argument("kind", metavar="KIND", help="such as service, container or secret")
-    parser.add_argument("--stack", default="", help="ask for this stack; by default, for any")
+    parser.add_argument("--stack", default="", help="check in this stack (default: any stack)")
     parser.add_argument(
         "--entitlement",
         action="append",
         default=[],
         choices=[entitlement.value for entitlement in Entitlement],
         metavar="NAME",
-        help="also ask for an entitlement (repeatable)",
+        help="also check an entitlement (repeatable)",
     )
     parser.add_argument(
         "--as",
         dest="user",
         default="",
         metavar="USER",
-        help="ask for another user (administrators)",
+        help="check as another user (administrators only)",
     )
     parser.add_argument(
         "--as-group",
         action="append",
         default=[],
         metavar="GROUP",
-        help="ask for a member of a group (administrators; repeatable)",
+        help="check as a member of a group (administrators only; repeatable)",
     )
     parser.add_argument("-q", "--quiet", action="store_true", help="only set the exit code")
 
@@ -109,8 +105,8 @@ WHOAMI = Command(
     run=_whoami,
 )
 CAN_I = Command(
-    description="Tell whether you have a right. Exit with 1 if not. The limits of a scope, such as "
-    "its quota and its nodes, can still refuse a request.",
+    description="Check whether you have a permission, and exit with 1 if not. A request can still "
+    "be refused because of a scope's limits, such as its quota and its nodes.",
     examples=(
         "skep auth can-i exec container --stack shop",
         "skep auth can-i create service --entitlement host-paths --as alice",

@@ -83,15 +83,15 @@ def _format_per_task(metric: MetricStatus, status: AutoscalerStatus) -> str:
 
 
 LS = Command(
-    description="List the autoscaled services, with the load and the target of one task, and the "
-    "reason if a service cannot follow its load.",
+    description="List the autoscaled services, with their load and target per task, and the "
+    "reason if a service cannot scale with its load.",
     examples=("skep autoscale ls", "skep autoscale ls --format '{{.Service}} {{.Replicas}}'"),
     add_arguments=_add_list_arguments,
     run=_list,
 )
 STATUS = Command(
-    description="Show an autoscaled service's metrics, the count that each recommends, and its "
-    "last ten changes with their reasons.",
+    description="Show an autoscaled service's metrics, the replica count that each recommends, and "
+    "the last ten scaling decisions with their reasons.",
     examples=("skep autoscale status web", "skep autoscale status web --format json"),
     add_arguments=_add_status_arguments,
     run=_show_status,

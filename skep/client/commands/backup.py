@@ -1,4 +1,4 @@
-"""`skep cluster backup` and `skep cluster restore`."""
+"""`skep cluster backup` and `restore`: save the cluster's state to a file, or restore it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""`skep claim`: list, adopt, move and release the claims that keep tasks with their data."""
+"""`skep claim`: list, adopt, move and release claims.
+
+A claim pins a volume, or a slot of a stateful service, to the node that has its data.
+"""
 
 from __future__ import annotations
 
@@ -81,15 +84,15 @@ def _send_claim_change(api: ApiClient, method: str, path: str, **query: str) -> 
 
 
 LS = Command(
-    description="List the volumes and the stateful slots that have a home node, and what their "
-    "tasks wait for.",
+    description="List the volumes and stateful slots that are pinned to a node, and the reason if "
+    "their tasks are waiting.",
     examples=("skep claim ls", "skep claim ls --format '{{.Name}} {{.Hostname}}'"),
     add_arguments=_add_list_arguments,
     run=_list,
 )
 ADOPT = Command(
-    description="Make the node that has a service's volumes their home. All services that mount "
-    "them then run there; tasks on other nodes are replaced.",
+    description="Pin a service's volumes to the node that has them. All services that mount them "
+    "then run there; tasks on other nodes are replaced.",
     examples=("skep claim adopt shop_db", "skep claim adopt shop_db node2"),
     add_arguments=_add_adopt_arguments,
     run=_adopt,

@@ -1,4 +1,4 @@
-"""`skep cluster status`, `label` and `update`, and `skep compatibility`."""
+"""`skep cluster` and `skep compatibility`: show the managers, and change cluster-wide settings."""
 
 from __future__ import annotations
 
@@ -65,10 +65,7 @@ def _set_labels(args: argparse.Namespace) -> int:
     api = connect(args)
     swarm = api.get("/swarm", dict[str, Any])
     spec = swarm["Spec"]
-    labels = {
-        **(spec.get("Labels") or {}),
-        **dict(label.split("=", 1) for label in args.swarm_labels),
-    }
+    labels = (spec.get("Labels") or {}) | dict(label.split("=", 1) for label in args.swarm_labels)
     query = {"version": swarm["Version"]["Index"]}
     api.call("POST", "/swarm/update", query=query, body={**spec, "Labels": labels})
     return ExitCode.OK

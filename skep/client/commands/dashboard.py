@@ -15,12 +15,12 @@ from skep.client.exit_codes import ExitCode
 DEFAULT_PORT = 7537  # SKEP on a phone keypad
 _MAX_PORT = 65535
 _SECTIONS = ("stacks", "services", "nodes", "secrets", "tasks", "events", "audit")
-_BEFORE_PAGE = re.compile(r"^(https?://[^/]*)?/?(dashboard(/|$))?")
+_URL_PREFIX = re.compile(r"^(https?://[^/]*)?/?(dashboard(/|$))?")
 
 
 def parse_page(text: str) -> str:
     """Return the encoded path and query of a page, which may be given as a full URL."""
-    page = _BEFORE_PAGE.sub("", text.partition("#")[0])
+    page = _URL_PREFIX.sub("", text.partition("#")[0])
     if re.split(r"[/?]", page)[0] not in ("", *_SECTIONS):
         raise argparse.ArgumentTypeError(
             f"unknown page {page!r}: a page starts with one of {', '.join(_SECTIONS)}"
@@ -61,7 +61,7 @@ def _run(args: argparse.Namespace) -> int:
         (endpoint.host or socket.gethostname()) if context == DEFAULT_CONTEXT else context,
         args.page,
         DEFAULT_PORT if args.port is None else args.port,
-        may_move=args.port is None,
+        may_use_other_port=args.port is None,
         should_open=not args.no_open,
     )
     return ExitCode.OK
@@ -69,8 +69,8 @@ def _run(args: argparse.Namespace) -> int:
 
 DASHBOARD = Command(
     description="Open the dashboard in a browser, and serve it on a loopback port until Ctrl-C. It "
-    "reaches a manager as the other commands do, and has your rights.\n\n"
-    "The printed address logs one browser in, and soon expires. Press Enter for another.",
+    "connects to a manager as the other commands do, and has your permissions.\n\n"
+    "The printed URL logs one browser in, and expires soon. Press Enter for a new one.",
     examples=(
         "skep dashboard",
         "skep --context prod dashboard services/web/rollout",

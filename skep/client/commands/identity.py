@@ -78,8 +78,8 @@ KEYS = Command(
     run=_show_keys,
 )
 ROTATE = Command(
-    description="Publish the next signing key. It signs a day later, once Vault accepts it. The "
-    "old key stays published until its tokens have expired.",
+    description="Publish the next signing key. It becomes active a day later, once Vault accepts "
+    "it. The old key stays published until its tokens have expired.",
     examples=("skep identity rotate", "skep identity rotate --now"),
     add_arguments=_add_rotate_arguments,
     run=_rotate,

@@ -41,7 +41,7 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         "address",
         metavar="ADDRESS",
         nargs="?",
-        help="a manager's TLS port, as HOST[:PORT] (default: that of the last login)",
+        help="a manager's TLS port, as HOST[:PORT] (default: the last login's address)",
     )
     auth_flags = parser.add_mutually_exclusive_group()
     auth_flags.add_argument(
@@ -51,7 +51,7 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
         "--flow",
         choices=("browser", "device"),
         default="",
-        help="browser: log in at the provider on this machine; device: confirm a code on any",
+        help="browser: log in with a browser on this machine; device: confirm a code on any device",
     )
     auth_flags.add_argument(
         "--id-token-file",
@@ -209,11 +209,9 @@ def _find_providers(
 
 
 def _read_token(args: argparse.Namespace) -> str:
-    if args.token_stdin and sys.stdin.isatty():
-        token, source = _prompt_for_token(), "the input"
-    elif args.token_stdin:
+    if args.token_stdin and not sys.stdin.isatty():
         token, source = sys.stdin.readline(_MAX_TOKEN_CHARS).strip(), "the standard input"
-    elif token := read_token_variable():
+    elif not args.token_stdin and (token := read_token_variable()):
         source = TOKEN_VARIABLE
     elif sys.stdin.isatty():
         token, source = _prompt_for_token(), "the input"
@@ -343,12 +341,11 @@ LOGIN = Command(
     description="Log in to a cluster, and write a Docker context with a short-lived certificate. "
     "docker, compose, buildx and skep then work with that context. The private key never leaves "
     "this machine.\n\n"
-    "If the cluster has a provider, you log in there, and a CI job uses its ID token. A token of "
-    f"the cluster comes from --token-stdin, the variable {TOKEN_VARIABLE}, or a prompt.\n\n"
-    "The context "
-    "has the manager's host name, unless --context gives another. --tlscacert FILE names the CA "
-    "that verifies the manager, instead of the system's CAs. Without an address, the command "
-    "renews the login of the current context.\n\n"
+    "If the cluster has an OIDC provider, you log in there, and a CI job uses its ID token. A "
+    f"cluster token is read from --token-stdin, the variable {TOKEN_VARIABLE}, or a prompt.\n\n"
+    "The context is named after the manager's host, unless --context gives a name. --tlscacert "
+    "FILE names the CA that verifies the manager, instead of the system's CAs. Without an address, "
+    "the command renews the login of the current context.\n\n"
     "Services and stacks need a manager; containers and builds run on the node that docker is "
     "connected to. --worker writes a context CONTEXT-HOST for such a node, which renewals and "
     "`skep logout` include. Without an address it adds the context to the current login.",

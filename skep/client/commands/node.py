@@ -1,4 +1,7 @@
-"""`skep node`: drain nodes for maintenance, and return them to service."""
+"""`skep node`: drain nodes for maintenance, and return them to service.
+
+A *hazard* is a warning that the drain will cause downtime or put data at risk.
+"""
 
 from __future__ import annotations
 
@@ -181,7 +184,7 @@ DRAIN = Command(
     description="Move the tasks of nodes to other nodes, and wait until the nodes are empty. The "
     "drain's hazards are printed first. For a node that is already being drained, wait for that "
     "drain. Exit with 6 if the deadline stopped tasks, with 3 if a service is left waiting for the "
-    "home of its volume, and with 1 if a drain was cancelled.",
+    "node that has its volume, and with 1 if a drain was cancelled.",
     examples=(
         "skep node drain worker1 --dry-run",
         "skep node drain worker1",
@@ -192,7 +195,7 @@ DRAIN = Command(
     run=_drain,
 )
 ACTIVATE = Command(
-    description="Let drained or paused nodes get tasks again. This cancels a running drain.",
+    description="Make drained or paused nodes schedulable again. This cancels a running drain.",
     examples=("skep node activate worker1",),
     add_arguments=_add_nodes_argument,
     run=_activate,

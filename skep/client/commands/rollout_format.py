@@ -1,7 +1,7 @@
 """Format the output of `skep rollout status` and `skep rollout history`.
 
-A rollout has two sides: the stable (old) tasks and the canary (new) tasks. A side's share is its
-percentage of the traffic.
+The API calls the stable (old) tasks and the canary (new) tasks the two *sides* of a rollout. A
+side's *share* is its percentage of the traffic.
 """
 
 from __future__ import annotations
@@ -60,20 +60,15 @@ def _format_side_rows(sides: Sequence[RolloutSide]) -> list[tuple[str, ...]]:
     )
     rows: list[tuple[str, ...]] = [("SIDE", "WANTED", "MEASURED", *headings)]
     for side in sides:
-        leading_cells = (
-            side.Side,
-            f"{side.WantedShare} %",
-            _format_quantity(side.MeasuredShare, "%"),
-        )
+        shares = f"{side.WantedShare} %", _format_quantity(side.MeasuredShare, "%")
         if has_request_metrics:
             # "Chosen" requests selected their side explicitly, rather than by weight.
             chosen_suffix = f" ({side.ChosenRequests} chosen)" if side.ChosenRequests else ""
             latencies = _format_quantity(side.P50Ms, "ms"), _format_quantity(side.P99Ms, "ms")
-            rows.append(
-                (*leading_cells, f"{side.Requests}{chosen_suffix}", str(side.Errors), *latencies)
-            )
+            requests = f"{side.Requests}{chosen_suffix}"
+            rows.append((side.Side, *shares, requests, str(side.Errors), *latencies))
         else:
-            rows.append((*leading_cells, str(side.Connections), str(side.Errors)))
+            rows.append((side.Side, *shares, str(side.Connections), str(side.Errors)))
     return rows
 
 

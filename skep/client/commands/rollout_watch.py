@@ -1,4 +1,4 @@
-"""`--watch`: wait for the result of a service's last update."""
+"""The `--watch` flag of rollouts and rollbacks: poll a service until its last update ends."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ _ACTION_DESCRIPTIONS = {
 
 WAIT_HELP = (
     "Exit codes of the wait: 0: all tasks have the version, or a rollout waits to be promoted; 1: "
-    "a service was rolled back, or another version has followed; 3: an update is paused by a "
+    "a service was rolled back, or a newer version has replaced it; 3: an update is paused by a "
     "failure, or makes no progress; 4: timed out; 5: no response from the daemon."
 )
 _UNFINISHED_STATES = (RotationState.UPDATING, RotationState.ROLLING_BACK)
@@ -265,7 +265,7 @@ def _report_result(
 
 SECRET = _define_rotate(
     "secret",
-    " Without FILE, a generated secret is generated anew, and a secret of Vault or of a driver is "
+    " Without FILE, a generated secret is regenerated, and a secret from Vault or a driver is "
     "fetched again.",
     "skep secret rotate db-password password.txt",
     "openssl rand -hex 32 | skep secret rotate session-key -",

@@ -32,7 +32,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="NAME[=VALUE]",
         action="append",
         default=[],
-        help="set a variable; without a value, to the one that it has here",
+        help="set an environment variable; without a value, copy it from this shell",
     )
     parser.add_argument("-u", "--user", metavar="NAME[:GROUP]", help="run as this user")
     parser.add_argument("-w", "--workdir", metavar="FOLDER", help="the working directory")
@@ -78,9 +78,9 @@ def _resolve_env_entry(entry: str) -> str:
 
 RUN = Command(
     description="Run a command in a one-off task, with the image, secrets, configs, volumes and "
-    "networks of a service, on the node that has its data. The task gets no traffic, is no "
-    "replica, and is removed afterwards. It has a terminal if this command has one. Flags go "
-    "before SERVICE.\n\n"
+    "networks of a service, on the node that has its data. The task gets no traffic, does not "
+    "count as a replica, and is removed afterwards. It has a terminal if this command has one. "
+    "Flags go before SERVICE.\n\n"
     "Without a command, start a job now, and show its output.\n\n"
     "The exit code is the command's or the job's. As with docker run, 125 means that Skep failed, "
     "126 that the command cannot be executed, and 127 that it was not found.",

@@ -99,7 +99,7 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--now",
         action="store_true",
-        help="replace all tasks at once, and wait for no delay or stream of the present ones",
+        help="replace all tasks at once, without waiting for delays or open streams",
     )
     add_secret_flags(parser)
     add_wait_flags(parser)
@@ -141,8 +141,8 @@ def _format_job(job: _ScheduledJob) -> Sequence[str]:
 
 
 SCHEDULES = Command(
-    description="List the jobs that have a schedule, with the time of each one's next run. "
-    "`docker service update --force JOB` runs one now.",
+    description="List the jobs that have a schedule, and their next run times. "
+    "`docker service update --force JOB` runs a job now.",
     examples=("skep service schedules", "skep service schedules --format '{{.Name}} {{.NextRun}}'"),
     add_arguments=partial(add_format_flags, quiet_help="print only the names"),
     run=_list_schedules,

@@ -1,11 +1,12 @@
-"""`skep stack ls`, `status` and `history`."""
+"""`skep stack ls`, `status` and `history`: show stacks, their deploys and their revisions."""
 
 from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator, Sequence
+from functools import partial
 
-from skep.api.types.stacks import StackHistoryEntry, StackStatus
+from skep.api.types.stacks import StackHistoryEntry, StackServiceStatus, StackStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.stack_format import format_result, format_service_state
 from skep.client.commands.stack_notes import format_note_cells, format_notes
@@ -79,7 +80,7 @@ def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
         "--revision", type=int, metavar="N", help="show this revision instead of the newest"
     )
     add_wait_flags(parser)
-    add_format_flags(parser, quiet_help="print only the state; in a wait, only failures")
+    add_format_flags(parser, quiet_help="print only the state; while waiting, only failures")
 
 
 def _show_status(args: argparse.Namespace) -> int:
@@ -103,23 +104,19 @@ def _format_status(status: StackStatus) -> Iterator[str]:
     else:
         yield from format_result(status.Name, status.Revision, status.FailedTasks)
         yield from format_notes(status.Revision)
-    rows = [
-        (
-            s.Name,
-            f"{s.RunningTasks}/{s.DesiredTasks}",
-            s.Image.partition("@")[0],
-            format_service_state(s),
-        )
-        for s in status.Services
-    ]
-    if rows:
+    if rows := [*map(_format_service, status.Services)]:
         yield from ("", *format_table([("SERVICE", "TASKS", "IMAGE", "PROGRESS"), *rows]))
+
+
+def _format_service(service: StackServiceStatus) -> Sequence[str]:
+    tasks = f"{service.RunningTasks}/{service.DesiredTasks}"
+    return service.Name, tasks, service.Image.partition("@")[0], format_service_state(service)
 
 
 LS = Command(
     description="List the stacks, with the result of each one's last deploy.",
     examples=("skep stack ls", "skep stack ls --format json"),
-    add_arguments=lambda parser: add_format_flags(parser, quiet_help="print only names"),
+    add_arguments=partial(add_format_flags, quiet_help="print only names"),
     run=_list_stacks,
 )
 STATUS = Command(

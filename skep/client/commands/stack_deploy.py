@@ -1,4 +1,7 @@
-"""`skep stack plan`, `deploy` and `rollback`."""
+"""`skep stack plan`, `deploy` and `rollback`: preview or apply a change to a whole stack.
+
+A *hazard* is a warning that the change may cause downtime or data loss.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +70,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--prune",
         action="store_true",
-        help="remove the stack's objects that the file lacks, once the deploy has succeeded",
+        help="after a successful deploy, remove the objects that are no longer in the file",
     )
     parser.add_argument(
         "--resolve-image",
@@ -85,7 +88,7 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         type=StackDefaults,
         choices=[*StackDefaults],
         help="switch the stack to the defaults of this release (default: a new stack gets the "
-        "newest, and another keeps its own)",
+        "newest, and an existing stack keeps its own)",
     )
     add_secret_flags(parser)
     add_show_values_flag(parser)
@@ -132,8 +135,9 @@ def _build_request(
         Defaults=args.defaults,
         RestoreSecrets=args.restore_secrets,
         DeniedServices=denied,
+        Project=loaded.project,
     )
-    return replace(request, Project=loaded.project), loaded
+    return request, loaded
 
 
 def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
@@ -187,7 +191,7 @@ def _print_phases(args: argparse.Namespace, phases: Sequence[PlannedPhase]) -> N
 def _add_deploy_arguments(parser: argparse.ArgumentParser) -> None:
     _add_spec_arguments(parser)
     parser.add_argument(
-        "--plan", metavar="ID", help="deploy only if the changes are still those of this plan"
+        "--plan", metavar="ID", help="deploy only if the changes still match this plan"
     )
     add_commit_flag(parser)
     _add_progress_arguments(parser)
@@ -200,7 +204,7 @@ def _deploy(args: argparse.Namespace) -> int:
     request, loaded = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
     request = apply_hotfix_flags(with_notes(request, args), args)
-    return _start(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
+    return _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
@@ -214,7 +218,7 @@ def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--now",
         action="store_true",
-        help="replace all tasks at once, and wait for no delay or stream of the present ones",
+        help="replace all tasks at once, without waiting for delays or open streams",
     )
     add_secret_flags(parser)
     add_show_values_flag(parser)
@@ -229,7 +233,7 @@ def _roll_back(args: argparse.Namespace) -> int:
     request = replace(request, Immediate=args.now)
     if args.dry_run:
         return _plan_rollback(args, request)
-    return _start(connect(args), args, args.stack, "rollback", request)
+    return _start_and_wait(connect(args), args, args.stack, "rollback", request)
 
 
 def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> int:
@@ -244,7 +248,7 @@ def _plan_rollback(args: argparse.Namespace, request: StackRollbackRequest) -> i
     return ExitCode.OK
 
 
-def _start(
+def _start_and_wait(
     api: ApiClient,
     args: argparse.Namespace,
     stack: str,
@@ -310,8 +314,9 @@ def _check_reachable(api: ApiClient, stack: str) -> None:
 
 PLAN = Command(
     description="Show what a deploy would change: objects, fields, and the tasks that would be "
-    "replaced or find no node. Nothing is changed.\n\nExit codes: 0: the stack can be deployed; "
-    "1: a deploy would be refused; with --detailed-exitcode, 7: there are changes.",
+    "replaced or be unschedulable. Nothing is changed.\n\n"
+    "Exit codes: 0: the stack can be deployed; 1: a deploy would be refused; with "
+    "--detailed-exitcode, 7: there are changes.",
     examples=(
         "skep stack plan -c shop.yml shop",
         "skep stack plan -c shop.yml --prune --detailed-exitcode shop",

@@ -1,4 +1,7 @@
-"""The flags that name a stack's compose files, and `skep stack config`."""
+"""The flags that name a stack's compose files, `skep stack config` and `skep stack schema`.
+
+A stack's *defaults* name the release whose default settings apply to its services.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
         "stack",
         nargs="?",
         metavar="STACK",
-        help="the stack's name (default: the file's `name`, or else its folder's)",
+        help="the stack's name (default: the file's `name`, or else its directory's name)",
     )
     for flags, metavar, text in (
         (("-c", "--compose-file"), "FILE", "a compose file, or - (default: compose.yaml)"),
@@ -47,7 +50,7 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
         )
 
 
-def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> StackSettings:
+def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
     """Return a stack's settings, with `--defaults` applied. Errors: SkepError."""
     try:
         settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
@@ -55,16 +58,18 @@ def fetch_settings(api: ApiClient, wanted: StackDefaults | None, stack: str) -> 
         # A manager that is newer than its leader responds with 409.
         if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
             raise
-        if wanted is StackDefaults.V0_4:  # an older manager would ignore the request's field
-            raise SkepError(f"--defaults {wanted} needs Skep {wanted} on all managers") from error
+        if requested is StackDefaults.V0_4:  # an older manager would ignore the request's field
+            raise SkepError(
+                f"--defaults {requested} needs Skep {requested} on all managers"
+            ) from error
         settings = StackSettings(IsNew=_is_missing(api, stack))
-    if settings.IsNew and settings.Defaults is StackDefaults.V0_3 and wanted is None:
+    if settings.IsNew and settings.Defaults is StackDefaults.V0_3 and requested is None:
         print_warning(
             f"a manager runs a release before 0.4.0, so the new stack {stack} gets the defaults "
             "0.3.0, and its volumes get no home: once all managers are upgraded, deploy it with "
             "--defaults 0.4.0"
         )
-    return msgspec.structs.replace(settings, Defaults=wanted or settings.Defaults)
+    return msgspec.structs.replace(settings, Defaults=requested or settings.Defaults)
 
 
 def _is_missing(api: ApiClient, stack: str) -> bool:
@@ -101,7 +106,7 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
         type=StackDefaults,
         choices=[*StackDefaults],
         default=StackDefaults.V0_3,
-        help="read the files for a stack with these defaults; a new one has 0.4.0 (default: 0.3.0)",
+        help="apply the defaults of this release; new stacks use 0.4.0 (default: 0.3.0)",
     )
     add_format_flags(parser, quiet_help="only check the files")
 
@@ -133,7 +138,7 @@ def _print_schema(_args: argparse.Namespace) -> int:
 
 
 SCHEMA = Command(
-    description="Print a JSON Schema by which an editor completes, explains and checks the "
+    description="Print a JSON Schema with which editors complete, document and validate the "
     "`skep.*` labels and `x-skep` blocks of compose files. It needs no cluster.",
     examples=("skep stack schema > skep.schema.json",),
     run=_print_schema,

@@ -27,7 +27,7 @@ def add_hotfix_flags(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--replace",
         action="store_true",
-        help="take the place of a deploy in progress, once its running jobs have ended",
+        help="supersede a deploy in progress, once its running jobs have ended",
     )
     group.add_argument(
         "--queue", action="store_true", help="wait until a deploy in progress has ended"
@@ -35,7 +35,7 @@ def add_hotfix_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--skip-canary",
         action="store_true",
-        help="this time, update services without their canary or blue-green rollouts",
+        help="skip the services' canary and blue-green rollouts in this deploy",
     )
 
 
@@ -81,13 +81,13 @@ def send_when_idle(
 
 
 def _poll(
-    api: ApiClient, stack: str, obstacle: str, before: StackStatus | None, progress: Progress
+    api: ApiClient, stack: str, reason: str, before: StackStatus | None, progress: Progress
 ) -> ExitCode | None:
     """Succeed once the deploy has ended, or the stack's status differs from `before`."""
     status = _fetch_status(api, stack)
     if status is None or status.Revision is None or status.Revision.State.is_final:
         return ExitCode.OK
-    progress.update(f"Waiting, because {obstacle}.")
+    progress.update(f"Waiting, because {reason}.")
     return ExitCode.OK if before is not None and status != before else None
 
 

@@ -118,11 +118,9 @@ def _inspect_remote_image(api: ApiClient, image: str, auth: str) -> _RemoteImage
 
 def _with_default_tag(service: ServiceSpec) -> ServiceSpec:
     image = get_image(service)
-    return (
-        _with_image(service, parse_normalized(image).with_default_tag().familiar)
-        if image
-        else service
-    )
+    if not image:
+        return service
+    return _with_image(service, parse_normalized(image).with_default_tag().familiar)
 
 
 def _with_image(service: ServiceSpec, image: str) -> ServiceSpec:

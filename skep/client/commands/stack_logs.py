@@ -38,7 +38,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         type=parse_since,
         default="",
         metavar="TIME",
-        help="only lines since a time, such as 2026-01-02T13:23:37Z, or of the last 10m",
+        help="only lines since a time (2026-01-02T13:23:37Z) or within a duration (10m)",
     )
     parser.add_argument("-t", "--timestamps", action="store_true", help="show each line's time")
     add_format_flags(parser)
@@ -67,7 +67,7 @@ def _show_logs(args: argparse.Namespace) -> int:
 
 
 LOGS = Command(
-    description="Print the logs of a stack's services in order of time, each line with its task "
+    description="Print the logs of a stack's services chronologically, each line with its task "
     "and node. Exit with 1 if a node's lines are missing, or the stream breaks.",
     examples=(
         "skep stack logs shop",

@@ -1,4 +1,4 @@
-"""Flags and output formatting for a revision's message, commit and images."""
+"""Flags and output formatting for a stack revision's notes: its message, commit and images."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def add_commit_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--commit",
         type=_parse_text,
-        help='the commit to record, or "" for none (default: that of the compose file\'s checkout)',
+        help='the commit to record, or "" for none (default: HEAD of the compose file\'s checkout)',
     )
 
 

@@ -28,8 +28,8 @@ def add_secret_flags(parser: argparse.ArgumentParser) -> None:
     """Add --keep-secrets and --restore-secrets, which set `restore_secrets`."""
     group = parser.add_mutually_exclusive_group()
     for flag, value, text in (
-        ("--keep-secrets", False, "return no secret to an earlier value"),
-        ("--restore-secrets", True, "let secrets return to values that rotations have replaced"),
+        ("--keep-secrets", False, "do not restore any secret to an earlier value"),
+        ("--restore-secrets", True, "also restore secret values that rotations have replaced"),
     ):
         group.add_argument(
             flag, dest="restore_secrets", action="store_const", const=value, help=text
@@ -41,7 +41,7 @@ def add_show_values_flag(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--show-values",
         action="store_true",
-        help="also print the values that may come from .env or env_file, but none of secrets",
+        help="also print values that may come from .env or env_file (never secrets)",
     )
 
 

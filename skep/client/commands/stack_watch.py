@@ -1,4 +1,4 @@
-"""Wait for the result of a stack's deploy."""
+"""Poll a stack's deploy until it ends, print its progress, and choose the exit code."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def add_wait_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--until-paused",
         action="store_true",
-        help="also succeed once only rollouts that wait to be promoted are left",
+        help="also succeed once all remaining rollouts are waiting for promotion",
     )
     add_timeout_flag(parser)
 

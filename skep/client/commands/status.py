@@ -1,4 +1,4 @@
-"""`skep status`: show the cluster's problems and ongoing changes."""
+"""`skep status`: show the cluster's problems, ongoing changes and hazards (risky settings)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _COLORS: Mapping[Level, Color] = {
 }
 _MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
-_SLOW_ANSWER_S = 1.0
+_SLOW_RESPONSE_S = 1.0
 _HANGING_MANAGER_S = 3.0  # grace period once the daemon reports its manager unresponsive
 _EMPTY_OVERVIEW = Overview(
     IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
@@ -63,7 +63,7 @@ def _fetch_overview(api: ApiClient) -> Overview:
     """Return the managers' overview. If there is no leader, add the node's own problems."""
     request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
     get_local_problems: Callable[[], list[Finding]] = partial(_fetch_local_problems, api)
-    if not wait([request], _SLOW_ANSWER_S).done:
+    if not wait([request], _SLOW_RESPONSE_S).done:
         diagnosis = _start_in_thread(partial(_fetch_local_problems, api))
         get_local_problems = diagnosis.result
         both_futures: list[Future[Any]] = [request, diagnosis]
@@ -144,7 +144,7 @@ def _format_object(finding: Finding) -> str:
 
 
 STATUS = Command(
-    description="Show what is wrong in the cluster and what is changing, each with the command to "
+    description="Show the cluster's problems and the changes in progress, each with the command to "
     "run next. Without a leader, and on a worker, it shows the problems that the node sees.\n\n"
     "Exit with 1 if there is an error; otherwise with 3 if a change waits for your decision.",
     examples=("skep status", "skep status -q --strict", "skep status --format json"),

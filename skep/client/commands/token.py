@@ -21,14 +21,14 @@ _HEADINGS = ("ID", "USER", "KIND", "EXPIRES", "DESCRIPTION")
 def _add_create_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--user", default="", help="the token's user (default: you)")
     parser.add_argument(
-        "--one-time", action="store_true", help="the token is good only for one `skep login`"
+        "--one-time", action="store_true", help="make the token valid for a single `skep login`"
     )
     parser.add_argument(
         "--ttl",
         type=parse_lifetime_s,
         default=0,
         metavar="DURATION",
-        help="lifetime, at most 365d (default: 30d); of a one-time token, 7d (default: 1d)",
+        help="lifetime: at most 365d (default: 30d), or 7d for a one-time token (default: 1d)",
     )
     parser.add_argument("--description", default="", metavar="TEXT", help="the token's purpose")
     add_format_flags(parser)
@@ -82,8 +82,8 @@ def _remove(args: argparse.Namespace) -> int:
 CREATE = Command(
     description="Create a token, and print it. Programs send it as a bearer token, `skep` reads it "
     "from SKEP_TOKEN, and `skep login` exchanges it for a certificate.\n\n"
-    "Your own token expires and is revoked with the certificate or token that you create it with. "
-    "Only administrators create one-time tokens, and tokens for other users.",
+    "A token for yourself expires and is revoked together with the credential that created it. "
+    "Only administrators can create one-time tokens, and tokens for other users.",
     examples=(
         "skep token create --user alice --one-time",
         "skep token create --user ci --ttl 90d --description 'deploys of the shop'",
@@ -93,14 +93,14 @@ CREATE = Command(
     run=_create,
 )
 LS = Command(
-    description="List your valid tokens and certificates. Administrators see those of all users.",
+    description="List your valid tokens and certificates. Administrators see every user's.",
     examples=("skep token ls", "skep token ls --user alice"),
     add_arguments=_add_list_arguments,
     run=_list,
 )
 RM = Command(
-    description="Revoke tokens or certificates, and all that were obtained with them. Their open "
-    "streams end.",
+    description="Revoke tokens or certificates, and all credentials that were obtained with them. "
+    "Their open streams are closed.",
     examples=("skep token rm 3f9c1a7be204",),
     add_arguments=_add_remove_arguments,
     run=_remove,

@@ -59,7 +59,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_parse_history,
         default=0,
         metavar="DURATION",
-        help="show graphs and peaks of this time, such as 15m; at most 1h",
+        help="show graphs and peaks for this period, such as 15m; at most 1h",
     )
     parser.add_argument(
         "-n",
@@ -181,7 +181,7 @@ def _list_warnings(args: argparse.Namespace, kind: str, page: StatsPage[Any]) ->
 TOP = Command(
     description="Show the CPU (in cores), memory and network usage of nodes, services or tasks, "
     "beside their reservations and limits. A percentage is the share of the limit, or of a node's "
-    "capacity. A row without data has the reason.\n\n"
+    "capacity. A row without data shows the reason.\n\n"
     "Without an argument, show nodes and services; with --filter, --format or -q, only services.",
     examples=(
         "skep top",

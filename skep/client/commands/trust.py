@@ -100,8 +100,8 @@ APPLY = Command(
     run=_apply,
 )
 SHOW = Command(
-    description="Show the rules of the trust policy. The format json includes the keys, and "
-    "`skep trust apply` reads it.",
+    description="Show the rules of the trust policy. `--format json` includes the keys, in the "
+    "form that `skep trust apply` reads.",
     examples=("skep trust show", "skep trust show --format json > trust.json"),
     add_arguments=add_format_flags,
     run=_show,

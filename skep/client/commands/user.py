@@ -90,7 +90,7 @@ def _report(name: str, response: AccessChangeResponse) -> None:
 
 
 CREATE = Command(
-    description="Create a user. `skep token create --user USER --one-time` then gives the token "
+    description="Create a user. `skep token create --user USER --one-time` then issues the token "
     "for the first login. Users of an OIDC provider are created when they log in.",
     examples=("skep user create alice --group shop",),
     add_arguments=_add_create_arguments,

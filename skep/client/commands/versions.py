@@ -1,4 +1,4 @@
-"""The `history` and `usage` subcommands of `skep secret` and `skep config`."""
+"""`history` and `usage` of `skep secret` and `skep config`: list versions and their consumers."""
 
 from __future__ import annotations
 
@@ -90,8 +90,8 @@ def _define_history(kind: str, name: str) -> Command:
 
 def _define_usage(kind: str, name: str) -> Command:
     return Command(
-        description=f"List the tasks with the version of a {kind} that each runs with, and the "
-        f"services and labels that refer to the {kind}.",
+        description=f"List which version of a {kind} each task is using, and the services and "
+        f"labels that refer to the {kind}.",
         examples=(f"skep {kind} usage", f"skep {kind} usage {name}"),
         add_arguments=partial(_add_usage_arguments, kind),
         run=partial(_show_usage, kind),

@@ -183,7 +183,7 @@ def _with_hazard(loaded: LoadedStack, message: str, remedy: str) -> LoadedStack:
 def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> LoadedStack:
     report = Report(
         dialect,
-        acts_as_compose=settings.Defaults is not StackDefaults.V0_3,
+        has_new_defaults=settings.Defaults is not StackDefaults.V0_3,
         is_pinned=settings.Defaults is not StackDefaults.V0_3 and bool(settings.Project.Dialect),
     )
     paths, scope = _find_project(request, report)
@@ -205,16 +205,18 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         for reference in iterate_file_users(model)
     }
     namespace, project_settings = Namespace(name, model, report), None
-    if report.acts_as_compose:
+    if report.has_new_defaults:
         model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
         sources = {mount["source"] for mount in iterate_local_binds(model)}
         trees = {source: read_tree(source) for source in sources}
         home_sources = {mount["source"] for mount in iterate_local_binds(model, "home")}
-        vacant = set(filter(is_missing_or_empty, home_sources))
-        binds = BindPlacer(namespace, scope.directory, settings.Project, trees, vacant, contents)
+        empty_sources = set(filter(is_missing_or_empty, home_sources))
+        binds = BindPlacer(
+            namespace, scope.directory, settings.Project, trees, empty_sources, contents
+        )
         binds.place()
         project_settings = StackProject(
-            Dialect=dialect, Directory=binds.node_directory, Folders=binds.folders
+            Dialect=dialect, Directory=binds.node_directory, Folders=binds.data_directories
         )
     spec = convert_stack(namespace, inactive, contents)
     report.check()

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Final
 
 from skep.client.compose.core.project_files import (
+    MAX_DIRECTORY_FILES,
     MAX_FILE_BYTES,
-    MAX_FOLDER_FILES,
     MAX_STACK_BYTES,
     LocalFile,
     LocalTree,
@@ -18,23 +18,27 @@ from skep.client.compose.core.project_files import (
 _IGNORED_NAMES: Final = frozenset({".gitkeep", ".gitignore", ".keep", ".DS_Store"})
 
 
-class _Obstacle(Exception):
+class _Unsendable(Exception):
     """A source cannot be sent to the nodes; the message gives the reason."""
 
 
 def read_tree(source: str) -> LocalTree | None:
     """Read a bind source, which is a file or directory; return None if it does not exist."""
-    path, is_folder = Path(source), False
+    path, is_directory = Path(source), False
     try:
-        is_folder = stat.S_ISDIR(path.stat().st_mode)
-        return _read_folder(path) if is_folder else LocalTree(is_folder, {"": _read_file(path)})
-    except _Obstacle as error:
-        return LocalTree(is_folder, obstacle=str(error))
+        is_directory = stat.S_ISDIR(path.stat().st_mode)
+        return (
+            _read_directory(path)
+            if is_directory
+            else LocalTree(is_directory, {"": _read_file(path)})
+        )
+    except _Unsendable as error:
+        return LocalTree(is_directory, unsendable_reason=str(error))
     except (OSError, ValueError) as error:
-        if isinstance(error, FileNotFoundError) and not is_folder:
+        if isinstance(error, FileNotFoundError) and not is_directory:
             return None
         reason = getattr(error, "strerror", None) or error
-        return LocalTree(is_folder, obstacle=f"it cannot be read ({reason})")
+        return LocalTree(is_directory, unsendable_reason=f"it cannot be read ({reason})")
 
 
 def is_missing_or_empty(source: str) -> bool:
@@ -45,38 +49,40 @@ def is_missing_or_empty(source: str) -> bool:
         return isinstance(error, FileNotFoundError)
 
 
-def _read_folder(root: Path) -> LocalTree:
+def _read_directory(root: Path) -> LocalTree:
     files: dict[str, LocalFile] = {}
-    folders, real_root, size_bytes = [root], root.resolve(), 0
-    for folder in folders:
-        for path in folder.iterdir():
+    directories, real_root, size_bytes = [root], root.resolve(), 0
+    for directory in directories:
+        for path in directory.iterdir():
             name = path.relative_to(root).as_posix()
             if path.name in _IGNORED_NAMES:
                 continue
             if path.name == ".git":
-                raise _Obstacle("it is a Git repository")
+                raise _Unsendable("it is a Git repository")
             # A symlink that escapes the directory would resolve differently in a container.
             if path.is_symlink() and not path.resolve().is_relative_to(real_root):
-                raise _Obstacle(f"the link {name} leads out of it")
+                raise _Unsendable(f"the link {name} leads out of it")
             if path.is_dir():
-                folders.append(path)
+                directories.append(path)
             else:
                 files[name] = _read_file(path)
                 size_bytes += len(files[name].data)
-            if len(files) + len(folders) - 1 > MAX_FOLDER_FILES:
-                raise _Obstacle(f"it has more than {MAX_FOLDER_FILES} files and folders")
+            if len(files) + len(directories) - 1 > MAX_DIRECTORY_FILES:
+                raise _Unsendable(f"it has more than {MAX_DIRECTORY_FILES} files and folders")
             if size_bytes > MAX_STACK_BYTES:
-                raise _Obstacle(f"it is larger than {MAX_STACK_BYTES >> 10} KiB")
-    names = sorted(folder.relative_to(root).as_posix() for folder in folders[1:])
-    return LocalTree(is_folder=True, files=dict(sorted(files.items())), folders=tuple(names))
+                raise _Unsendable(f"it is larger than {MAX_STACK_BYTES >> 10} KiB")
+    names = sorted(directory.relative_to(root).as_posix() for directory in directories[1:])
+    return LocalTree(
+        is_directory=True, files=dict(sorted(files.items())), subdirectories=tuple(names)
+    )
 
 
 def _read_file(path: Path) -> LocalFile:
     status = path.stat()
     if not stat.S_ISREG(status.st_mode):
-        raise _Obstacle(f"{path.name} is not a regular file")
+        raise _Unsendable(f"{path.name} is not a regular file")
     with path.open("rb") as file:
         data = file.read(MAX_FILE_BYTES + 1)
     if len(data) > MAX_FILE_BYTES:
-        raise _Obstacle(f"{path.name} is not smaller than {(MAX_FILE_BYTES + 1) >> 10} KiB")
+        raise _Unsendable(f"{path.name} is not smaller than {(MAX_FILE_BYTES + 1) >> 10} KiB")
     return LocalFile(data, stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid)

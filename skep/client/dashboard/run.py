@@ -37,13 +37,19 @@ _NOT_MANAGER_HINTS: Final = {
 
 
 def run_dashboard(
-    endpoint: Endpoint, name: str, page: str, port: int, *, may_move: bool, should_open: bool
+    endpoint: Endpoint,
+    name: str,
+    page: str,
+    port: int,
+    *,
+    may_use_other_port: bool,
+    should_open: bool,
 ) -> None:
-    """Serve until Ctrl-C. With `may_move`, fall back to a free port if `port` is in use."""
+    """Serve until Ctrl-C. With `may_use_other_port`, fall back to a free port if `port` is in use."""
     headers = build_token_headers(endpoint)
     check_daemon(endpoint, headers)
     with ExitStack() as stack:
-        listener = _listen(stack, port, may_move=may_move)
+        listener = _listen(stack, port, may_use_other_port=may_use_other_port)
         server = LoopbackDashboard(UpstreamPool(endpoint, headers), name, listener.getsockname()[1])
         stack.callback(server.close)
         _install_signal_handlers()
@@ -78,11 +84,11 @@ def check_daemon(endpoint: Endpoint, headers: Mapping[str, str]) -> None:
             print_warning(strip_rpc_prefix(error.message))
 
 
-def _listen(stack: ExitStack, port: int, *, may_move: bool) -> socket.socket:
+def _listen(stack: ExitStack, port: int, *, may_use_other_port: bool) -> socket.socket:
     try:
         return listen(stack, [HOST], port)[0]
     except SkepError as error:
-        if not may_move:
+        if not may_use_other_port:
             raise
         print_warning(f"{error.message}; using a free port")
         return listen(stack, [HOST], 0)[0]

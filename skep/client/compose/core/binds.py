@@ -3,7 +3,7 @@
     an absolute path                    a path on the node; the short syntax creates it
     a missing or empty directory        created on the node, in the stack's own directory
     small files that tasks only read    configs and secrets; a tmpfs masks the image's directory
-    anything else                       must exist on the node; reported as a hazard
+    anything else                       must exist on the node; reported as a hazard (a warning)
 
 The files become ordinary config and secret definitions, so later steps need no special cases.
 """
@@ -50,7 +50,7 @@ class BindPlacer:
     directory:  the project directory on the client.
     stored:     the project settings that earlier deploys have stored.
     trees:      the local contents of each bind source from `iterate_local_binds`.
-    vacant:     the bind sources under the home directory that are missing or empty.
+    empty_home_sources:  the bind sources under the home directory that are missing or empty.
     contents:   output; the data of each generated config or secret, keyed by its `file` value.
     """
 
@@ -58,11 +58,11 @@ class BindPlacer:
     directory: PurePath
     stored: StackProject
     trees: Mapping[str, LocalTree | None]
-    vacant: Collection[str]
+    empty_home_sources: Collection[str]
     contents: dict[str, bytes]
-    _written: set[str] = field(default_factory=set)
-    _folders: set[str] = field(default_factory=set)
-    _sent: dict[str, int] = field(default_factory=dict)
+    _writable_paths: set[str] = field(default_factory=set)
+    _data_directories: set[str] = field(default_factory=set)
+    _embedded_sizes: dict[str, int] = field(default_factory=dict)
 
     @property
     def node_directory(self) -> str:
@@ -70,16 +70,18 @@ class BindPlacer:
         return self.stored.Directory or _to_posix(self.directory)
 
     @property
-    def folders(self) -> tuple[str, ...]:
+    def data_directories(self) -> tuple[str, ...]:
         """The data directories on the nodes, from this deploy and earlier deploys."""
-        return tuple(sorted({*self.stored.Folders, *self._folders}))
+        return tuple(sorted({*self.stored.Folders, *self._data_directories}))
 
     def place(self) -> None:
         """Rewrite the model's bind mounts in place, adding secrets and configs as needed."""
         model = self.namespace.model
         for key, volume in model.get("volumes", {}).items():
             model["volumes"][key] = self._resolve_device_path(key, volume)
-        self._written = {self._get_path(m) for m in iterate_local_binds(model) if self._writes(m)}
+        self._writable_paths = {
+            self._get_path(m) for m in iterate_local_binds(model) if self._is_writable(m)
+        }
         for name, original in sorted(model["services"].items()):
             service = model["services"][name] = original.copy()
             service["volumes"] = [
@@ -108,13 +110,13 @@ class BindPlacer:
     def _get_path(self, mount: Section) -> str:
         return posixpath.relpath(_to_posix(mount["source"]), _to_posix(self.directory))
 
-    def _writes(self, mount: Section) -> bool:
+    def _is_writable(self, mount: Section) -> bool:
         """Return whether tasks may write to a bind mount of a project path."""
         if "read_only" in mount:
             return not mount["read_only"]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
         # A client on the node sees files that tasks wrote; do not mistake them for config files.
-        if tree is None or tree.is_empty or tree.obstacle or path in self.stored.Folders:
+        if tree is None or tree.is_empty or tree.unsendable_reason or path in self.stored.Folders:
             return True
         return not looks_like_config(path, mount["target"], tree)
 
@@ -123,7 +125,7 @@ class BindPlacer:
     ) -> list[Section]:
         if mount.get("type") != "bind":
             return [mount]
-        if mount.get("origin") == "home" and not self._is_new_folder(mount):
+        if mount.get("origin") == "home" and not self._is_new_directory(mount):
             text = f"{mount['source']} is in the home folder on this machine, and is not sent"
             remedy = f"move it into the project, or {_COPY_TO_NODES_HINT}"
             self._add_hazard(HazardKind.NODE, name, mount, text, remedy)
@@ -136,16 +138,16 @@ class BindPlacer:
             converted = _make_node_mount(mount, source, creates=creates)
             self._handle_empty_source(name, converted, path, is_missing=tree is None)
             return [converted]
-        if obstacle := self._check_embeddable(path, tree):
-            self._report_not_embedded(name, mount, path, source, obstacle)
+        if unsendable_reason := self._try_reserve_embedding(path, tree):
+            self._report_not_embedded(name, mount, path, source, unsendable_reason)
             # Create only known data directories: an empty directory would mask missing files.
             return [_make_node_mount(mount, source, creates=path in self.stored.Folders)]
         return self._embed_files(service, original, mount, path, tree)
 
-    def _is_new_folder(self, mount: Section) -> bool:
+    def _is_new_directory(self, mount: Section) -> bool:
         """Return whether the source is a missing or empty directory that nodes will create."""
         is_file = _FILE_NAME.fullmatch(posixpath.basename(mount["source"]))
-        return mount["source"] in self.vacant and mount["is_short"] and not is_file
+        return mount["source"] in self.empty_home_sources and mount["is_short"] and not is_file
 
     def _handle_empty_source(
         self, name: str, mount: Section, path: str, *, is_missing: bool
@@ -158,27 +160,32 @@ class BindPlacer:
                 HazardKind.NODE, name, mount, text, f"create it, or {_COPY_TO_NODES_HINT}"
             )
         elif creates and not mount.get("read_only"):
-            self._folders.add(path)
+            self._data_directories.add(path)
 
-    def _check_embeddable(self, path: str, tree: LocalTree) -> str:
-        if tree.obstacle:
-            return tree.obstacle
+    def _try_reserve_embedding(self, path: str, tree: LocalTree) -> str:
+        """Count the files towards the limits; return "", or why they cannot be embedded."""
+        if tree.unsendable_reason:
+            return tree.unsendable_reason
         # Do not send a copy if a writable mount overlaps the path: readers must see its writes.
-        if path in self._written or (
-            tree.is_folder
-            and any(_contains(other, path) or _contains(path, other) for other in self._written)
+        if path in self._writable_paths or (
+            tree.is_directory
+            and any(
+                _contains(other, path) or _contains(path, other) for other in self._writable_paths
+            )
         ):
             return "tasks may write to it"
-        sizes = self._sent | {_join(path, name): len(f.data) for name, f in tree.files.items()}
+        sizes = self._embedded_sizes | {
+            _join(path, name): len(f.data) for name, f in tree.files.items()
+        }
         if len(sizes) > MAX_STACK_FILES or sum(sizes.values()) > MAX_STACK_BYTES:
             return f"a stack sends at most {MAX_STACK_FILES} files and {MAX_STACK_BYTES >> 10} KiB"
-        self._sent = sizes
+        self._embedded_sizes = sizes
         return ""
 
     def _report_not_embedded(
-        self, name: str, mount: Section, path: str, source: str, obstacle: str
+        self, name: str, mount: Section, path: str, source: str, unsendable_reason: str
     ) -> None:
-        text = f"{_format_path(path)} is not sent to the nodes, because {obstacle}: "
+        text = f"{_format_path(path)} is not sent to the nodes, because {unsendable_reason}: "
         remedies = ["put it into the image", _COPY_TO_NODES_HINT]
         if path in self.stored.Folders:
             text += f"tasks see {source} of their node"
@@ -187,9 +194,9 @@ class BindPlacer:
             text += f"tasks start only on a node that has {source}"
         if not mount.get("read_only"):
             tree = self.trees[mount["source"]]
-            if tree is not None and not tree.obstacle:
+            if tree is not None and not tree.unsendable_reason:
                 remedies.insert(0, "add :ro if tasks only read it")
-            if tree is not None and tree.is_folder and path not in self.stored.Folders:
+            if tree is not None and tree.is_directory and path not in self.stored.Folders:
                 remedies.insert(-1, f"keep data in a volume (data:{mount['target']})")
         if path == "." and path not in self.stored.Folders:
             remedies.insert(0, "mount only the files and folders in it that tasks need")
@@ -208,7 +215,7 @@ class BindPlacer:
         """Add a bind source's files as configs or secrets; return tmpfs mounts for directories."""
         target = mount["target"]
         nested_targets = [other for other in _list_targets(original) if _contains(target, other)]
-        if not tree.is_folder and target in _list_file_targets(original):
+        if not tree.is_directory and target in _list_file_targets(original):
             return []
 
         def is_shadowed(name: str) -> bool:
@@ -217,10 +224,10 @@ class BindPlacer:
         for name, file in tree.files.items():
             if not is_shadowed(name):
                 self._add_file(service, mount, _join(path, name), _join(target, name), file)
-        if not tree.is_folder:
+        if not tree.is_directory:
             return []
-        names = [*tree.files, *tree.folders]
-        empty = [f for f in tree.folders if not any(_contains(f, name) for name in names)]
+        names = [*tree.files, *tree.subdirectories]
+        empty = [f for f in tree.subdirectories if not any(_contains(f, name) for name in names)]
         # Default to read-only, so that writes fail instead of being lost with the task.
         # Directories like `conf.d` stay writable, because entrypoints generate files there.
         is_read_only = mount.get("read_only", not target.endswith(".d"))
@@ -271,8 +278,8 @@ def _make_node_mount(mount: Section, source: str, *, creates: bool) -> Section:
 
 def _list_file_targets(service: Section) -> list[str]:
     return [
-        posixpath.join(folder, reference.get("target") or reference["source"])
-        for kind, folder in (("secrets", "/run/secrets"), ("configs", "/"))
+        posixpath.join(directory, reference.get("target") or reference["source"])
+        for kind, directory in (("secrets", "/run/secrets"), ("configs", "/"))
         for reference in service.get(kind, ())
     ]
 
@@ -282,12 +289,12 @@ def _list_targets(service: Section) -> list[str]:
     return [*(mount["target"] for mount in mounts), *_list_file_targets(service)]
 
 
-def _contains(folder: str, path: str) -> bool:
-    return path.startswith(f"{folder}/")
+def _contains(directory: str, path: str) -> bool:
+    return path.startswith(f"{directory}/")
 
 
-def _join(folder: str, name: str) -> str:
-    return posixpath.normpath(posixpath.join(folder, name))
+def _join(directory: str, name: str) -> str:
+    return posixpath.normpath(posixpath.join(directory, name))
 
 
 def _to_posix(path: PurePath | str) -> str:

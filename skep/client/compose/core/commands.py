@@ -38,14 +38,14 @@ def _split_command(value: Value) -> list[str]:
     position, is_in_word = 0, False
     while position < len(text):
         report.spend(value.location, 1)
-        piece = _TOKEN.match(text, position)
-        if piece is None:
+        token = _TOKEN.match(text, position)
+        if token is None:
             raise InvalidValue("a quote is not closed, or a backslash ends the text")
-        position = piece.end()
-        bare = piece["bare"] or ""
+        position = token.end()
+        bare = token["bare"] or ""
         if report.is_compose and _SHELL_OPERATOR.search(bare):
             raise InvalidValue("no shell runs this command, so ; & | < > need quotes, or sh -c '…'")
-        if piece["space"]:
+        if token["space"]:
             is_in_word = False
         elif bare.startswith("#") and not is_in_word and not report.is_compose:
             report.warn_of_dialect(value.location, "a # starts a comment")
@@ -54,11 +54,11 @@ def _split_command(value: Value) -> list[str]:
             if not is_in_word:
                 words.append([])
             is_in_word = True
-            words[-1].append(_unquote(piece))
+            words[-1].append(_unquote(token))
     return ["".join(word) for word in words]
 
 
-def _unquote(piece: re.Match[str]) -> str:
-    if piece["double"]:
-        return _ESCAPE.sub(r"\1", piece["double"])
-    return piece["single"] or piece["escaped"] or piece["bare"] or ""
+def _unquote(token: re.Match[str]) -> str:
+    if token["double"]:
+        return _ESCAPE.sub(r"\1", token["double"])
+    return token["single"] or token["escaped"] or token["bare"] or ""

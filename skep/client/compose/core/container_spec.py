@@ -95,7 +95,7 @@ def _convert_environment(service: Section, report: Report) -> list[str]:
     environment = service.get("environment", {})
     for name, value in environment.items():
         # Compose projects often list hundreds of optional variables this way, so do not warn there.
-        if value is None and not (report.is_compose and report.acts_as_compose):
+        if value is None and not (report.is_compose and report.has_new_defaults):
             report.warn(environment.locate(name), "has no value, and no such variable is set")
     return sorted(key if value is None else f"{key}={value}" for key, value in environment.items())
 

@@ -22,7 +22,7 @@ _read_secret_entry: Final = r.section_of({"secret": r.read_text}, required=["sec
 
 @dataclass(frozen=True, slots=True)
 class SecretCommand:
-    """A command whose output is a secret's data. It runs in the folder of its compose file."""
+    """A command whose output is a secret's data. It runs in its compose file's directory."""
 
     arguments: tuple[str, ...]
     directory: PurePath

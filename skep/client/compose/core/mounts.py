@@ -102,7 +102,7 @@ def read_mount(value: Value) -> Section:
     for key in _OPTION_SECTIONS:
         if key in mount and key != kind:
             text = f"a mount of the type {kind} cannot have {key} options"
-            if not value.report.acts_as_compose:
+            if not value.report.has_new_defaults:
                 raise InvalidValue(text)
             if mount.pop(key):  # Compose leaves them out too
                 value.report.warn(value.location, f"ignored: {text}")
@@ -110,9 +110,9 @@ def read_mount(value: Value) -> Section:
         raise InvalidValue(f"a mount of the type {kind} needs a source")
     if kind == "bind":
         written, mount["source"] = mount["source"], value.scope.resolve_path(mount["source"])
-        if value.report.acts_as_compose:
+        if value.report.has_new_defaults:
             mount.update(origin=_find_origin(value, written), is_short=not value.is_mapping)
-    if value.report.acts_as_compose:
+    if value.report.has_new_defaults:
         if kind == "bind" and not mount["target"].startswith("/"):  # `/data:ro` is a common typo
             raise InvalidValue("the path in the container must be absolute")
         mount["target"] = _clean_target(mount["target"])
@@ -120,7 +120,7 @@ def read_mount(value: Value) -> Section:
 
 
 def _find_origin(value: Value, source: str) -> str:
-    """Classify a bind source: `project` or `home` if relative to those, and otherwise `node`."""
+    """Classify a bind source by its base directory: `project`, `home`, or `node` if absolute."""
     written = dict(value.iterate_entries()).get("source", value) if value.is_mapping else value
     variable = _LEADING_VARIABLE.match(str(written.node.content))
     if source.startswith("~") or (variable and variable[1] == "HOME"):
@@ -137,7 +137,7 @@ def _clean_target(target: str) -> str:
 def read_tmpfs(value: Value) -> Section:
     """Read an item of `tmpfs`, `TARGET[:OPTIONS]`, into the long form of a mount."""
     target, _, options = value.as_text().partition(":")
-    target = _clean_target(target) if value.report.acts_as_compose else target
+    target = _clean_target(target) if value.report.has_new_defaults else target
     tmpfs = Section(value.location)
     mount = Section(value.location, type="tmpfs", target=target, tmpfs=tmpfs)
     for option in options.split(","):
@@ -161,7 +161,7 @@ def convert_mounts(service: Section, namespace: Namespace) -> list[Mount]:
     if size := service.get("shm_size"):
         target = "/dev/shm"  # noqa: S108 - in the container
         mounts.append(Section(service.location, type="tmpfs", target=target, tmpfs={"size": size}))
-    if namespace.report.acts_as_compose:  # as in the engine, a mount overrides `shm_size`
+    if namespace.report.has_new_defaults:  # as in the engine, a mount overrides `shm_size`
         first: dict[str, Section] = {}
         mounts = [mount for mount in mounts if first.setdefault(mount["target"], mount) is mount]
     return [_convert_mount(mount, namespace) for mount in mounts]
@@ -203,7 +203,7 @@ def _convert_mount(mount: Section, namespace: Namespace) -> Mount:
 def _report_relabel(mount: Section, report: Report) -> None:
     if not (option := mount.get("relabel")):
         return
-    if not report.acts_as_compose:
+    if not report.has_new_defaults:
         report.warn(mount.location, f"the option {option} is ignored: {_NO_SELINUX}")
     elif mount["type"] == "bind":  # nodes relabel volumes automatically
         text = "z and Z are ignored on bind mounts: if nodes have selinux-enabled, use volumes"

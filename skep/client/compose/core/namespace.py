@@ -59,7 +59,7 @@ class Namespace:
         return self._make_valid(kind, key, name), definition
 
     def _make_valid(self, kind: str, key: str, name: str) -> str:
-        if not self.report.acts_as_compose:
+        if not self.report.has_new_defaults:
             return name
         # Swarm names are case-insensitive: if two keys collide, rename the non-lowercase key.
         has_case_conflict = key != key.lower() and key.lower() in self.model.get(kind, ())

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 MAX_FILE_BYTES: Final = 500 * 1024 - 1  # the maximum size of a secret
-MAX_FOLDER_FILES: Final = 64
+MAX_DIRECTORY_FILES: Final = 64
 # A deploy is a single cluster state change, which must hold both the files and the specs.
 MAX_STACK_FILES: Final = 200
 MAX_STACK_BYTES: Final = 768 * 1024
@@ -58,20 +58,20 @@ class LocalFile:
 class LocalTree:
     """The source of a bind mount on the client's machine.
 
-    files:    the files by relative path; if the source is a single file, its path is "".
-    folders:  the relative paths of its subdirectories.
-    obstacle: the reason it cannot be sent to the nodes regardless of mount options, or "".
+    files:              the files by relative path; a source that is one file has the path "".
+    subdirectories:     their relative paths.
+    unsendable_reason:  why the source cannot be sent to the nodes with any mount options, or "".
     """
 
-    is_folder: bool
+    is_directory: bool
     files: Mapping[str, LocalFile] = field(default_factory=dict)
-    folders: tuple[str, ...] = ()
-    obstacle: str = ""
+    subdirectories: tuple[str, ...] = ()
+    unsendable_reason: str = ""
 
     @property
     def is_empty(self) -> bool:
         """Whether the source is a directory that contains no files."""
-        return self.is_folder and not self.files and not self.obstacle
+        return self.is_directory and not self.files and not self.unsendable_reason
 
 
 def is_secret(path: str, file: LocalFile) -> bool:
@@ -81,7 +81,7 @@ def is_secret(path: str, file: LocalFile) -> bool:
 
 def looks_like_config(path: str, target: str, tree: LocalTree) -> bool:
     """Return whether a bind source mounted without `ro` or `rw` clearly holds configuration."""
-    if not tree.is_folder:
+    if not tree.is_directory:
         file = tree.files[""]
         is_config = bool(file.data) and (file.is_text or is_secret(path, file))
         is_state = _is_state_file(path) or _STATE_FILE_TARGET.fullmatch(target)

@@ -1,4 +1,4 @@
-"""The building blocks of the schema: each reader checks a value and returns its long form."""
+"""Readers, the combinators of the compose schema: each validates a value and normalizes it."""
 
 from __future__ import annotations
 

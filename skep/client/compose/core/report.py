@@ -56,15 +56,16 @@ class InvalidValue(Exception):
 class Report:
     """The state of loading one project: its dialect, diagnostics and remaining size budget.
 
-    acts_as_compose:  the stack uses the 0.4.0 defaults, which enable Compose's behaviour.
-    is_pinned:        the stack has a stored dialect, which a Compose-only key cannot change.
+    is_compose:        the files are parsed by Compose's rules (see `Dialect`).
+    has_new_defaults:  the stack uses the 0.4.0 defaults, so services behave as under Compose.
+    is_pinned:         the stack has a stored dialect, which a Compose-only key cannot change.
     """
 
     def __init__(
-        self, dialect: Dialect, *, acts_as_compose: bool = False, is_pinned: bool = False
+        self, dialect: Dialect, *, has_new_defaults: bool = False, is_pinned: bool = False
     ) -> None:
         self.is_compose = dialect is Dialect.COMPOSE
-        self.acts_as_compose = acts_as_compose
+        self.has_new_defaults = has_new_defaults
         self.hazards: list[Hazard] = []
         self.private = PrivateValues()
         self._is_pinned = is_pinned
@@ -98,7 +99,7 @@ class Report:
     def add_hazard(
         self, kind: HazardKind, subject: str, location: Location, text: str, remedy: str
     ) -> None:
-        """Add a hazard, which the plan shows alongside those found by the managers."""
+        """Add a hazard: a warning with a remedy, which the plan shows with the managers' own."""
         self.spend(location, _VALUES_PER_WARNING)
         message = location._replace(key="").describe(text)
         self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))

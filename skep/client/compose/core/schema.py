@@ -33,7 +33,7 @@ def _read_network_driver(value: Value) -> str:
     driver = value.as_text()
     if driver != "bridge":
         return driver
-    if not value.report.acts_as_compose:
+    if not value.report.has_new_defaults:
         value.report.warn(value.location, "a bridge cannot connect nodes, so the driver is overlay")
     return "overlay"
 
@@ -51,7 +51,7 @@ def _objects_of(kind: str, keys: dict[str, r.Reader]) -> r.Reader:
 
 
 _DRIVER: Final = {"driver": r.read_text, "driver_opts": LABELS}
-_CONTENT: Final = {
+_SECRET_OR_CONFIG: Final = {
     "file": r.read_path,
     "environment": compose_only(_read_variable),
     "template_driver": r.read_text,
@@ -96,8 +96,12 @@ read_document: Final = r.section_of(
         "services": r.dictionary_of(read_service),
         "networks": _objects_of("networks", _NETWORK),
         "volumes": _objects_of("volumes", _DRIVER),
-        "secrets": _objects_of("secrets", _CONTENT | _DRIVER | {"command": read_secret_command}),
-        "configs": _objects_of("configs", _CONTENT | {"content": compose_only(r.read_text)}),
+        "secrets": _objects_of(
+            "secrets", _SECRET_OR_CONFIG | _DRIVER | {"command": read_secret_command}
+        ),
+        "configs": _objects_of(
+            "configs", _SECRET_OR_CONFIG | {"content": compose_only(r.read_text)}
+        ),
         "models": compose_only(ignored("Skep runs no models")),
     }
 )

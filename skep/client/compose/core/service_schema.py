@@ -89,7 +89,7 @@ def _read_network_mode(value: Value) -> Any:
     match value.as_text():
         case "host":
             return ignored_by_docker(r.read_text)(value)
-        case "bridge" | "default" if value.report.acts_as_compose:
+        case "bridge" | "default" if value.report.has_new_defaults:
             return read_ignored_silently(value)
         case "bridge" | "default":
             return ignored("the service joins the stack's networks")(value)

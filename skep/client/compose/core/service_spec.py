@@ -100,7 +100,7 @@ def convert_service(
             Mode=deploy.get("endpoint_mode", ""), Ports=convert_ports(service.get("ports", ()))
         ),
     )
-    return _with_compose_behavior(spec, service) if report.acts_as_compose else spec
+    return _with_compose_behavior(spec, service) if report.has_new_defaults else spec
 
 
 def _with_compose_behavior(spec: ServiceSpec, service: Section) -> ServiceSpec:
@@ -214,7 +214,7 @@ def _convert_restart(service: Section, report: Report) -> RestartPolicy | None:
     policy = service.get("deploy", {}).get("restart_policy")
     name, _, attempts = service.get("restart", "").partition(":")
     if policy is not None:
-        if name and not report.acts_as_compose:
+        if name and not report.has_new_defaults:
             report.warn(service.locate("restart"), "ignored: deploy.restart_policy replaces it")
         return RestartPolicy(
             Condition=policy.get("condition", ""),
@@ -224,7 +224,7 @@ def _convert_restart(service: Section, report: Report) -> RestartPolicy | None:
         )
     if name == "on-failure":
         return RestartPolicy(Condition=name, MaxAttempts=int(attempts or 0))
-    if name == "no" and not (report.is_compose or report.acts_as_compose):
+    if name == "no" and not (report.is_compose or report.has_new_defaults):
         report.warn_of_dialect(service.locate("restart"), "ignored, so tasks restart")
         return None
     return RestartPolicy(Condition="none" if name == "no" else "any") if name else None

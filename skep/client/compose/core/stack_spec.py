@@ -228,7 +228,7 @@ def collect_aliases(
                 if (owner := names.add(alias, target, key)) != target:
                     text = f"{alias} would name both {owner} and {target} on the network {key}"
                     report.reject(location, f"{text}: choose another alias")
-    if report.acts_as_compose and report.is_compose:
+    if report.has_new_defaults and report.is_compose:
         unnamed = {n: networks[n] for n in services if not services[n].get("container_name")}
         _add_generated_names(names, unnamed, namespace)
     return names.aliases

@@ -36,7 +36,7 @@ def forces_compose(read: Reader) -> Reader:
 
 def by_stack_defaults(old: Reader, new: Reader) -> Reader:
     """Return a reader that uses `new` for stacks with 0.4.0 defaults, and `old` otherwise."""
-    return lambda value: (new if value.report.acts_as_compose else old)(value)
+    return lambda value: (new if value.report.has_new_defaults else old)(value)
 
 
 def read_ignored_silently(_value: Value) -> Unsupported:
