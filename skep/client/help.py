@@ -165,7 +165,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         "words",
         nargs="*",
         metavar="COMMAND",
-        help="a command or a group; or `labels`, and a label's name or its beginning",
+        help="a command or a group; or `labels`, followed by a label's name or prefix",
     )
 
 

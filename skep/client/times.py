@@ -1,4 +1,4 @@
-"""Times on the command line and in output."""
+"""Parse times and durations on the command line, and format timestamps for output."""
 
 from __future__ import annotations
 

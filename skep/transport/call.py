@@ -1,4 +1,4 @@
-"""The part of a gRPC call that clients and servers share: reading and writing messages."""
+"""The base class of client-side and server-side gRPC calls: reading and writing messages."""
 
 from __future__ import annotations
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
-from datetime import UTC, datetime
 
 from skep.api.types.access import AccessDecision, Entitlement, WhoAmI
 from skep.client.command import Command
@@ -13,7 +12,7 @@ from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_object
 from skep.client.output.terminal import print_lines
-from skep.client.times import format_time
+from skep.client.times import format_unix_time
 
 
 def _add_whoami_arguments(parser: argparse.ArgumentParser) -> None:
@@ -34,12 +33,11 @@ def _format_user(user: WhoAmI, *, with_rights: bool) -> Iterator[str]:
         summary = "all, as an administrator"
     else:
         summary = "" if user.Grants else "none: ask an administrator for a grant"
-    expiry = datetime.fromtimestamp(user.Expires, UTC).isoformat() if user.Expires else ""
     rows = (
         ("User:", user.User),
         ("Groups:", ", ".join(user.Groups)),
         ("Method:", user.Method),
-        ("Expires:", format_time(expiry) if expiry else ""),
+        ("Expires:", format_unix_time(user.Expires) if user.Expires else ""),
         ("Rights:", summary),
     )
     yield from format_table([row for row in rows if row[1]])

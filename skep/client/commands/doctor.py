@@ -27,7 +27,7 @@ from skep.client.core.diagnosis import (
     diagnose_secrets,
     explain_disk_problem,
     format_node_problem,
-    is_known,
+    is_duplicate,
     is_tunnel_finding,
 )
 from skep.client.exit_codes import ExitCode
@@ -160,7 +160,7 @@ def _merge_daemon_problems(api: ApiClient, problems: Sequence[str]) -> list[str]
     """Merge the daemon's errors into `problems` without duplicates, and print its warnings."""
     findings = _fetch_problems_if_permitted(api)
     known = [explain_disk_problem(problem, findings) for problem in problems]
-    findings = [finding for finding in findings if not is_known(finding, known)]
+    findings = [finding for finding in findings if not is_duplicate(finding, known)]
     for finding in findings:
         if finding.Level is not FindingLevel.ERROR:
             print_warning(format_node_problem(finding))

@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Sequence
 from functools import partial
 
+from skep.api.ids import short_id
 from skep.api.types.contents import Cause, HistoryEntry, VersionUse
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
@@ -16,7 +17,6 @@ from skep.client.times import format_time
 
 _HISTORY_HEADINGS = ("VERSION", "ID", "CREATED", "EXPIRES", "BY", "CAUSE", "USED BY", "KEPT FOR")
 _USAGE_HEADINGS = ("NAME", "VERSION", "SERVICE", "USE", "TASK", "NODE", "STATE")
-_SHORT_ID_LENGTH = 12
 
 
 def _add_history_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
@@ -35,7 +35,7 @@ def _show_history(kind: str, args: argparse.Namespace) -> int:
 def _format_entry(entry: HistoryEntry) -> Sequence[str]:
     return (
         _format_number(entry),
-        entry.ID[:_SHORT_ID_LENGTH],
+        short_id(entry.ID),
         format_time(entry.CreatedAt),
         format_time(entry.ExpiresAt) if entry.ExpiresAt else "-",
         entry.Author or "-",

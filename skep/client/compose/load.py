@@ -31,7 +31,11 @@ from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.private_values import PrivateValues
 from skep.client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
-from skep.client.compose.core.stack_spec import convert_stack, iterate_file_users, select_profiles
+from skep.client.compose.core.stack_spec import (
+    convert_stack,
+    iterate_file_references,
+    select_profiles,
+)
 from skep.client.compose.core.support import is_written_for_swarm, report_unsupported
 from skep.client.compose.core.values import Scope, Section, Value
 from skep.client.compose.errors import ComposeError
@@ -112,11 +116,8 @@ class _Request:
 def _get_working_directory(environment: Mapping[str, str]) -> Path:
     """Return the logical working directory ($PWD), leaving symlinks unresolved as Docker does."""
     logical_cwd = Path(environment.get("PWD", ""))
-    return (
-        logical_cwd
-        if logical_cwd.is_absolute() and logical_cwd.resolve() == Path.cwd()
-        else Path.cwd()
-    )
+    is_current = logical_cwd.is_absolute() and logical_cwd.resolve() == Path.cwd()
+    return logical_cwd if is_current else Path.cwd()
 
 
 def _find_name(request: _Request) -> str:
@@ -202,7 +203,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     model = report_unsupported(model, report)
     contents = {
         reference["file"]: request.files.read_bytes(reference["file"], reference.locate("file"))
-        for reference in iterate_file_users(model)
+        for reference in iterate_file_references(model)
     }
     namespace, project_settings = Namespace(name, model, report), None
     if report.has_new_defaults:

@@ -14,7 +14,7 @@ from skep.client.compose.core.project_files import (
     LocalTree,
 )
 
-# Placeholders that keep an empty folder in a repository, and metadata of file managers.
+# Placeholders that keep an empty directory in a repository, and metadata of file managers.
 _IGNORED_NAMES: Final = frozenset({".gitkeep", ".gitignore", ".keep", ".DS_Store"})
 
 
@@ -42,7 +42,7 @@ def read_tree(source: str) -> LocalTree | None:
 
 
 def is_missing_or_empty(source: str) -> bool:
-    """Return whether a source is missing or an empty folder, without reading a file."""
+    """Return whether a source is missing or an empty directory, without reading a file."""
     try:
         return next(Path(source).iterdir(), None) is None
     except (OSError, ValueError) as error:

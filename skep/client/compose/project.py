@@ -1,4 +1,4 @@
-"""Assemble one model from compose files, following `include` and `extends`."""
+"""Merge compose files into one application model, following `include` and `extends`."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _VALUES_PER_FILE: Final = 20
 class Project:
     """Loads a stack's files in one dialect."""
 
-    def __init__(self, files: Files, shell: Mapping[str, str], report: Report) -> None:
+    def __init__(self, files: Files, shell_variables: Mapping[str, str], report: Report) -> None:
         self._files = files
-        self._shell = shell
+        self._shell = shell_variables
         self._report = report
         self._extended_files: dict[tuple[str, int], tuple[Scope, Section]] = {}
         # Maps each included service to the variables used to interpolate its `env_file`.

@@ -31,16 +31,16 @@ class SshTransport:
 
     def __init__(self, endpoint: Endpoint, relay: str) -> None:
         self._endpoint = endpoint
-        self._messages = tempfile.TemporaryFile()  # noqa: SIM115 - closed by close()
+        self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - closed by close()
         try:
             self._process = subprocess.Popen(
                 build_ssh_command(endpoint, relay),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
-                stderr=self._messages,
+                stderr=self._stderr,
             )
         except OSError as error:
-            self._messages.close()
+            self._stderr.close()
             raise Unsupported(f"cannot run ssh for {endpoint}: {error.strerror}") from error
         assert self._process.stdin is not None
         self._input = self._process.stdin
@@ -86,7 +86,7 @@ class SshTransport:
         self._process.wait()
         with suppress(OSError):
             self._input.close()
-        self._messages.close()
+        self._stderr.close()
         with suppress(queue.Empty):  # drain the queue, in case the thread is blocked on it
             while True:
                 self._chunks.get_nowait()
@@ -106,8 +106,8 @@ class SshTransport:
             self._process.wait(_EXIT_TIMEOUT_S)
         if not self._process.returncode or self._is_closed:
             return
-        self._messages.seek(max(self._messages.seek(0, os.SEEK_END) - _MAX_MESSAGE_BYTES, 0))
-        message = " ".join(self._messages.read().decode(errors="replace").split())
+        self._stderr.seek(max(self._stderr.seek(0, os.SEEK_END) - _MAX_MESSAGE_BYTES, 0))
+        message = " ".join(self._stderr.read().decode(errors="replace").split())
         if self._process.returncode == _COMMAND_NOT_FOUND:
             raise RelayNotFound(
                 f"{self._endpoint} has neither docker nor skep in its PATH: {message}"

@@ -86,11 +86,9 @@ def diagnose_managers(cluster: ClusterStatusView) -> list[str]:
         for member in cluster.Members
         if (error := member.AutoUnlockError)
     )
-    return (
-        problems
-        if cluster.HasQuorum
-        else ["managers: there is no quorum, nothing can change", *problems]
-    )
+    if not cluster.HasQuorum:
+        problems.insert(0, "managers: there is no quorum, nothing can change")
+    return problems
 
 
 def is_tunnel_finding(finding: Finding) -> bool:
@@ -98,7 +96,7 @@ def is_tunnel_finding(finding: Finding) -> bool:
     return finding.Reason in REASON_BY_FAULT.values()
 
 
-def is_known(finding: Finding, problems: Sequence[str]) -> bool:
+def is_duplicate(finding: Finding, problems: Sequence[str]) -> bool:
     """Return whether a node's finding duplicates a problem reported by another probe."""
     if finding.Reason in ("no-session", "manager-stopped"):
         return any(problem.startswith("swarm: ") for problem in problems)

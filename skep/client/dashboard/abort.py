@@ -1,4 +1,4 @@
-"""Abort blocked threads by closing their connections."""
+"""A cancellation signal for threads: aborting it closes the connections that they block on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HTTP/1.1 on a browser's connection."""
+"""Read HTTP/1.1 requests from a browser's connection, and write the responses."""
 
 from __future__ import annotations
 

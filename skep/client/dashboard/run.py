@@ -45,7 +45,7 @@ def run_dashboard(
     may_use_other_port: bool,
     should_open: bool,
 ) -> None:
-    """Serve until Ctrl-C. With `may_use_other_port`, fall back to a free port if `port` is in use."""
+    """Serve until Ctrl-C. With `may_use_other_port`, take a free port if `port` is in use."""
     headers = build_token_headers(endpoint)
     check_daemon(endpoint, headers)
     with ExitStack() as stack:
@@ -133,11 +133,11 @@ def _open_browser(stack: ExitStack, address: str) -> None:
 
 
 def _write_redirect(address: str) -> Path:
-    # Ubuntu's browsers are snaps, which can read neither /tmp nor hidden folders.
-    folder = Path.home() if (Path.home() / "snap").is_dir() else None
+    # Ubuntu's browsers are snaps, which can read neither /tmp nor hidden directories.
+    directory = Path.home() if (Path.home() / "snap").is_dir() else None
     url = html.escape(address)
     with tempfile.NamedTemporaryFile(
-        "w", encoding="ascii", prefix="skep-dashboard-", suffix=".html", dir=folder, delete=False
+        "w", encoding="ascii", prefix="skep-dashboard-", suffix=".html", dir=directory, delete=False
     ) as file:
         file.write(
             f'<!doctype html><meta http-equiv="refresh" content="0;url={url}">'

@@ -1,4 +1,4 @@
-"""Validate and route browser requests."""
+"""The HTTP server of `skep dashboard`: validate browser requests, and route them."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ class WebSocketRelay:
     def refuse(self, error: SkepError) -> None:
         """Send an error as the status, and close."""
         self._reader.start()
-        self._close(self._report(error))
+        self._close(self._send_error(error))
 
     def run(self, upstream: UpstreamPool, call: ApiCall, session: AbortSignal) -> None:
         """Relay until the response, the WebSocket or the session ends."""
@@ -65,7 +65,7 @@ class WebSocketRelay:
                     self._websocket.send(chunk)
             code = CLOSE_BROKEN if self._signal.is_aborted else CLOSE_COMPLETE
         except SkepError as error:
-            code = self._report(error)
+            code = self._send_error(error)
         finally:
             self._close(code)
 
@@ -76,7 +76,7 @@ class WebSocketRelay:
         threading.Thread(target=self._write_input, args=(stream,), daemon=True).start()
         return iter(lambda: stream.recv(_CHUNK_BYTES), b"")
 
-    def _report(self, error: SkepError) -> int:
+    def _send_error(self, error: SkepError) -> int:
         """Send an error as the status, unless a status was already sent; return the close code."""
         if self._has_sent_status:
             return CLOSE_BROKEN

@@ -83,11 +83,11 @@ class LoginContext:
         with self._translate_errors():
             key, certificate = ((login.tls_dir / n).read_text() for n in ("key.pem", "cert.pem"))
             ca = ca_file.read_bytes() if ca_file.exists() else None
-        mark = {
+        metadata = {
             "Description": f"Skep node of {login.name}",
             _WORKER_KEY: WorkerRecord(host, login.name),
         }
-        self._write(host, mark, key, certificate, ca)
+        self._write(host, metadata, key, certificate, ca)
 
     def check_writable(self) -> None:
         """Check that `write` can succeed before a one-time token is spent. Errors: SkepError."""
@@ -102,24 +102,28 @@ class LoginContext:
 
     def write(self, login: LoginRecord, key: str, certificate: str, ca: bytes | None) -> None:
         """Create or replace the context. Without `ca`, the system's CAs verify the server."""
-        mark = {"Description": f"Skep login of {login.User}", _LOGIN_KEY: login}
-        self._write(login.Host, mark, key, certificate, ca)
+        metadata = {"Description": f"Skep login of {login.User}", _LOGIN_KEY: login}
+        self._write(login.Host, metadata, key, certificate, ca)
 
     def _write(
-        self, host: str, mark: Mapping[str, object], key: str, certificate: str, ca: bytes | None
+        self,
+        host: str,
+        metadata: Mapping[str, object],
+        key: str,
+        certificate: str,
+        ca: bytes | None,
     ) -> None:
-        metadata = {
+        content = {
             "Name": self.name,
-            "Metadata": mark,
+            "Metadata": metadata,
             "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": False}},
         }
         files = {
             **({} if ca is None else {self.tls_dir / "ca.pem": ca}),
             self.tls_dir / "key.pem": key.encode(),
             self.tls_dir / "cert.pem": certificate.encode(),
-            self._meta_dir / "meta.json": msgspec.json.encode(
-                metadata
-            ),  # written last: this file makes the context visible
+            # Written last: this file makes the context visible.
+            self._meta_dir / "meta.json": msgspec.json.encode(content),
         }
         with self._translate_errors():
             for directory in (self._tls_root, self.tls_dir, self._meta_dir):
@@ -164,8 +168,8 @@ class LoginContext:
 def _read_record(meta_dir: Path, key: str, kind: type[_Record]) -> _Record | None:
     content = read_json(meta_dir / "meta.json", dict[str, Any]) or {}
     try:
-        mark = msgspec.convert(content["Metadata"][key], kind)
-        return mark if mark.Host == content["Endpoints"]["docker"]["Host"] else None
+        record = msgspec.convert(content["Metadata"][key], kind)
+        return record if record.Host == content["Endpoints"]["docker"]["Host"] else None
     except (KeyError, TypeError, msgspec.ValidationError):
         return None
 

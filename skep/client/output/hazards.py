@@ -1,4 +1,4 @@
-"""Print the hazards that a plan detects in a deploy, a rollback or a drain."""
+"""Print hazards: a plan's warnings that a deploy, rollback or drain risks downtime or data loss."""
 
 from __future__ import annotations
 

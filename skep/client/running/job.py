@@ -1,4 +1,4 @@
-"""Start a run of a job, show the output of its tasks, and return its result."""
+"""Start a job's next run, stream its tasks' output, and return its exit code."""
 
 from __future__ import annotations
 
@@ -59,10 +59,10 @@ def _follow(api: ApiClient, service: str, iteration: int) -> int:
     for task in run.Tasks:
         if task.ID in readers and task.State > TaskState.RUNNING:
             readers[task.ID].join()
-    return _report(service, run)
+    return _report_result(service, run)
 
 
-def _report(service: str, run: JobRunStatus) -> int:
+def _report_result(service: str, run: JobRunStatus) -> int:
     if run.State is JobRunState.COMPLETE:
         return 0
     if run.State is JobRunState.REPLACED:

@@ -30,6 +30,7 @@ from skep.client.running.polling import (
 _RENEWAL_S = LEASE_S / 10
 _STARTUP_GRACE_S = 5.0
 _EXIT_POLL_S = 0.1
+_RETRYABLE_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.SERVICE_UNAVAILABLE)
 # How long to wait for a task's exit status after its output has ended.
 _EXIT_STATUS_TIMEOUT_S = 30.0
 # Use an unlikely key sequence: one-off tasks cannot be detached from, and the default sequence
@@ -135,11 +136,7 @@ class _Session:
             try:
                 return stack.enter_context(self._api.hijack("POST", path, query=query))
             except ErrorResponse as error:
-                is_retryable = error.http_status in (
-                    HTTPStatus.NOT_FOUND,
-                    HTTPStatus.SERVICE_UNAVAILABLE,
-                )
-                if not is_retryable or time.monotonic() > deadline_s:
+                if error.http_status not in _RETRYABLE_STATUSES or time.monotonic() > deadline_s:
                     raise
             time.sleep(0.1)
 

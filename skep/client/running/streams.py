@@ -27,10 +27,7 @@ def has_terminal() -> bool:
 def has_input() -> bool:
     """Return whether the standard input is open, and is not the null device."""
     try:
-        return sys.stdin is not None and not os.path.samestat(
-            os.fstat(_STDIN),
-            os.stat(os.devnull),
-        )
+        return sys.stdin is not None and not os.path.samestat(os.fstat(_STDIN), os.stat(os.devnull))
     except OSError:
         return False
 

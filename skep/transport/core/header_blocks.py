@@ -29,7 +29,7 @@ _CACHED_BLOCK_LIMIT_BYTES: Final = 512
 _LITERAL_WITHOUT_INDEXING: Final = b"\x00"
 _LENGTH_PREFIX_BITS: Final = 7
 # Section 4.2 allows two size updates in a row. Thousands would take long to decode.
-_THREE_SIZE_UPDATES: Final = re.compile(rb"(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}")
+THREE_SIZE_UPDATES: Final = re.compile(rb"(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}")
 
 
 def encode_block(headers: Iterable[tuple[str, str]]) -> bytes:
@@ -71,7 +71,7 @@ _decode_cached = lru_cache(_CACHED_BLOCKS)(_decode_without_table)
 
 
 def _decode(decoder: hpack.Decoder, block: bytes) -> Headers:
-    if _THREE_SIZE_UPDATES.match(block):
+    if THREE_SIZE_UPDATES.match(block):
         raise Http2Error("too many table size updates", ErrorCode.COMPRESSION_ERROR)
     try:
         headers = decoder.decode(block, raw=True)

@@ -322,9 +322,8 @@ class Http2Connection(Generic[StreamT]):
     def _on_go_away(self, last_stream_id: int) -> None:
         self.is_going_away = True
         if self._accept_stream is None:
-            for stream in [
-                stream for stream in self.streams.values() if stream.id > last_stream_id
-            ]:
+            refused = [stream for stream in self.streams.values() if stream.id > last_stream_id]
+            for stream in refused:
                 self._on_reset(stream, ErrorCode.REFUSED_STREAM)
 
     def _on_reset(self, stream: StreamT, code: int) -> None:

@@ -23,10 +23,6 @@ MESSAGE_LIMIT_BYTES = 16 << 20
 Headers = Sequence[tuple[str, str]]
 
 
-def _identity(message: Message) -> Message:
-    return message
-
-
 class Call:
     """A gRPC call, on the client or the server side. `headers` are the request headers.
 
@@ -40,7 +36,7 @@ class Call:
         self.headers = headers
         self.trailers: dict[str, str] = {}
         self.access: AccessRequest | None = None
-        self.render: Callable[[Message], Message] = _identity
+        self.render: Callable[[Message], Message] = lambda message: message
         """Redacts the parts of a response that the caller may not see."""
         self.unsent = bytearray()
         self.end_stream: Callable[[], None] | None = None

@@ -7,7 +7,6 @@ Frame boundaries carry no meaning, so merging changes neither the content nor fl
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Sized
 from typing import Any
 
@@ -24,6 +23,7 @@ from skep.transport.core.frames import (
     MAX_31_BITS,
     SETTINGS,
 )
+from skep.transport.core.header_blocks import THREE_SIZE_UPDATES
 
 FRAME_LIMIT_BYTES = 256 << 10
 HEADERS_LIMIT_BYTES = 64 << 10
@@ -32,8 +32,6 @@ FRAME_HEADER_BYTES = FRAME_HEADER.size
 # Estimated CPU costs, in units of the cost of processing one byte of DATA.
 _WORK_PER_BATCH = 128 << 10
 _FRAME_WORK, _HEADER_BYTE_WORK, _STREAM_WORK = 1024, 128, 16
-# RFC 7541, section 4.2, allows two dynamic table size updates in a row.
-_THREE_SIZE_UPDATES = re.compile(rb"(?:[\x20-\x3e]|\x3f[\x80-\xff]*[\x00-\x7f]){3}")
 
 _SIZE_BYTES = 3
 _DATA_WITHOUT_FLAGS = b"\0\0"
@@ -113,7 +111,7 @@ class BoundedDecoder(hpack.Decoder):
         if len(data) > HEADERS_LIMIT_BYTES:
             limit_kib = HEADERS_LIMIT_BYTES >> 10
             raise ProtocolViolation(f"headers that are too long: the limit is {limit_kib} KiB")
-        if _THREE_SIZE_UPDATES.match(data):
+        if THREE_SIZE_UPDATES.match(data):
             raise ProtocolViolation("too many table size updates", ErrorCodes.COMPRESSION_ERROR)
         try:
             return super().decode(data, raw)

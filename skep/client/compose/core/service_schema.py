@@ -1,4 +1,4 @@
-"""The keys of a service, in Docker's schema 3.13 and in the Compose specification."""
+"""Schema of a service in a compose file: Docker's format 3.13, and the Compose specification."""
 
 from __future__ import annotations
 

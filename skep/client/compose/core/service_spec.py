@@ -167,24 +167,21 @@ def _convert_mode(service: Section, must_complete: bool, report: Report) -> Serv
 
 def _convert_resources(service: Section, report: Report) -> ResourceRequirements:
     resources = service.get("deploy", {}).get("resources", {})
+
+    def get_amount(key: str, path: str) -> int:
+        return _get_key_or_deploy_value(service, key, f"resources.{path}", report) or 0
+
     limits = Limit(
-        NanoCPUs=_get_key_or_deploy_value(service, "cpus", "resources.limits.cpus", report) or 0,
-        MemoryBytes=_get_key_or_deploy_value(
-            service, "mem_limit", "resources.limits.memory", report
-        )
-        or 0,
-        Pids=max(
-            _get_key_or_deploy_value(service, "pids_limit", "resources.limits.pids", report) or 0, 0
-        ),
+        NanoCPUs=get_amount("cpus", "limits.cpus"),
+        MemoryBytes=get_amount("mem_limit", "limits.memory"),
+        Pids=max(get_amount("pids_limit", "limits.pids"), 0),
     )
     reserved = resources.get("reservations", {})
     generic = [item["discrete_resource_spec"] for item in reserved.get("generic_resources", ())]
-    memory = _get_key_or_deploy_value(
-        service, "mem_reservation", "resources.reservations.memory", report
-    )
+    memory = get_amount("mem_reservation", "reservations.memory")
     reservations = ResourceObject(
         NanoCPUs=reserved.get("cpus", 0),
-        MemoryBytes=memory or 0,
+        MemoryBytes=memory,
         GenericResources=[
             GenericResource(
                 DiscreteResourceSpec=DiscreteGenericResource(
@@ -326,9 +323,8 @@ def escape_literal_braces(text: str) -> str:
         return text
     parts, position = [], 0
     for action in _TEMPLATE_ACTION.finditer(text):
-        if (action["escape"] or _TEMPLATE_FIELD.search(action[0])) and _is_valid_template(
-            action[0]
-        ):
+        is_intended = action["escape"] or _TEMPLATE_FIELD.search(action[0])
+        if is_intended and _is_valid_template(action[0]):
             parts += [_escape(text[position : action.start()]), action[0]]
             position = action.end()
     return "".join([*parts, _escape(text[position:])])

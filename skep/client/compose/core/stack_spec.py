@@ -48,7 +48,7 @@ def _find_used(services: Iterable[Section], kind: str) -> set[str]:
     return {reference["source"] for service in services for reference in service.get(kind, ())}
 
 
-def iterate_file_users(model: Section) -> Iterator[Section]:
+def iterate_file_references(model: Section) -> Iterator[Section]:
     """Yield the secrets, configs and security options whose `file` the stack needs."""
     for kind in ("secrets", "configs"):
         for definition in model[kind].values():
@@ -61,7 +61,7 @@ def iterate_file_users(model: Section) -> Iterator[Section]:
 def convert_stack(
     namespace: Namespace, inactive: Collection[str], contents: Mapping[str, bytes]
 ) -> StackSpec:
-    """Return the spec of a stack. `contents` holds the files from `iterate_file_users`, by path."""
+    """Return the spec of a stack. `contents` holds the data of the referenced files, by path."""
     model, report = namespace.model, namespace.report
     services = dict(sorted(model["services"].items()))
     if not services:
@@ -113,9 +113,8 @@ def _partition_external(
 
 
 def _list_external(namespace: Namespace, kind: str) -> list[str]:
-    return _partition_external(
-        namespace, kind, _find_used(namespace.model["services"].values(), kind)
-    )[1]
+    used = _find_used(namespace.model["services"].values(), kind)
+    return _partition_external(namespace, kind, used)[1]
 
 
 def _check_external(definition: Section, kind: str, report: Report) -> None:

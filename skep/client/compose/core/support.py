@@ -107,7 +107,7 @@ def is_written_for_swarm(model: Section) -> bool:
     services = model.get("services", {}).values()
     if any(service.keys() & _COMPOSE_KEYS for service in services):
         return False
-    contents = [*model.get("secrets", {}).values(), *model.get("configs", {}).values()]
+    objects = [*model.get("secrets", {}).values(), *model.get("configs", {}).values()]
     return any(service.get("deploy", {}).keys() & _SWARM_KEYS for service in services) or any(
-        content.keys() & {"driver", "external", "template_driver"} for content in contents
+        item.keys() & {"driver", "external", "template_driver"} for item in objects
     )

@@ -17,7 +17,7 @@ from skep.client.core.diagnosis import (
     diagnose_managers,
     diagnose_node,
     explain_disk_problem,
-    is_known,
+    is_duplicate,
 )
 
 ISSUED = datetime(2026, 1, 1, tzinfo=UTC)
@@ -52,7 +52,7 @@ def test_full_disk_is_named_once(path: str, is_same: bool) -> None:
     line = explain_disk_problem(diagnose_disk("/data", 0)[0], [finding])
 
     assert line.startswith("disk: 0 MiB are free at /data")
-    assert is_known(finding, [line]) is is_same
+    assert is_duplicate(finding, [line]) is is_same
 
 
 @pytest.mark.parametrize(
