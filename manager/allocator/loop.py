@@ -59,13 +59,8 @@ class AllocateLoop:
 
     async def run(self) -> None:
         """Allocate until cancelled."""
-        filters = (
-            WatchFilter(SERVICES),
-            WatchFilter(TASKS),
-            WatchFilter(NETWORKS),
-            WatchFilter(NODES),
-        )
-        await run_controller(self, self._store, self._clock, *filters)
+        tables = SERVICES, TASKS, NETWORKS, NODES
+        await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
         """Schedule a rebuild of the state for the start of the next reconciliation."""

@@ -104,15 +104,8 @@ class OrchestrateLoop:
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
-        filters = (
-            WatchFilter(SERVICES),
-            WatchFilter(TASKS),
-            WatchFilter(NODES),
-            WatchFilter(CLUSTERS),
-            WatchFilter(CLAIMS),
-            WatchFilter(ACCESS_SETTINGS),
-        )
-        await run_controller(self, self._store, self._clock, *filters)
+        tables = SERVICES, TASKS, NODES, CLUSTERS, CLAIMS, ACCESS_SETTINGS
+        await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
         """Reload the nodes; enqueue all services, including deleted services with tasks."""

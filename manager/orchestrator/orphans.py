@@ -15,8 +15,8 @@ from manager.state.core.tables import NODES, TASKS
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
-from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
+from manager.state.queries.targets import is_live_task
 from manager.state.queries.task_state import apply_status
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.types.tasks import TaskState
@@ -56,9 +56,7 @@ class OrphanLoop:
                 down_s = max(self._now_ns() - node.meta.updated_ns, 0) / SECOND_NS
                 self._set_deadline(node.id, max(_DOWN_TIMEOUT_S - down_s, _MIN_DOWN_TIMEOUT_S))
         for node_id in view.list_keys(TASKS, "node"):
-            if node_id not in view.nodes and any(
-                map(_may_still_be_running, view.tasks.by(node=node_id))
-            ):
+            if node_id not in view.nodes and any(map(is_live_task, view.tasks.by(node=node_id))):
                 self._set_deadline(node_id, 0)
 
     def on_event(self, event: StoreEvent) -> None:
@@ -89,10 +87,6 @@ def _is_gone(node: Node) -> bool:
     return not is_up(node) and not node.is_serving
 
 
-def _may_still_be_running(task: Task) -> bool:
-    return TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
-
-
 def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
     """Return a change that orphans the tasks of a lost node, and returns their number."""
 
@@ -100,7 +94,7 @@ def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
         node = tx.nodes.get(node_id)
         if node is not None and not _is_gone(node):
             return 0
-        lost_tasks = [task for task in tx.tasks.by(node=node_id) if _may_still_be_running(task)]
+        lost_tasks = [task for task in tx.tasks.by(node=node_id) if is_live_task(task)]
         for task in lost_tasks:
             status = replace(
                 task.status,

@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from functools import partial
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
 from manager.orchestrator.core.actions import DeleteTask
-from manager.orchestrator.core.apply_actions import apply_action
+from manager.orchestrator.core.apply_actions import apply_actions
 from manager.orchestrator.core.draft import get_slot_key
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, SlotKey
 from manager.orchestrator.core.reaper import reap
@@ -20,7 +20,6 @@ from manager.overload.core.cluster_size import get_reconnect_grace_s
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import CLUSTERS, SERVICES, TASKS
-from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.service import Service
@@ -88,9 +87,9 @@ class ReapLoop:
             if time_slice.is_over():
                 break
         if actions:
-            await self._store.batch(
-                map(_build_delete_change, split_into_batches(actions, _CHUNK_SIZE))
-            )
+            # No recheck is needed in the transaction: a task never restarts.
+            chunks = split_into_batches(actions, _CHUNK_SIZE)
+            await self._store.batch(partial(apply_actions, actions=chunk) for chunk in chunks)
         return self._queue.delay_s(self._clock.now_s())
 
     def _plan(self, service_id: str) -> list[DeleteTask]:
@@ -132,13 +131,3 @@ def _may_be_deletable(old: Task, task: Task) -> bool:
     """Return whether a change may allow a task to be deleted."""
     has_ended = task.status.State.rank > TaskState.RUNNING.rank >= old.status.State.rank
     return has_ended or task.desired_state is not old.desired_state
-
-
-def _build_delete_change(actions: Sequence[DeleteTask]) -> Callable[[Transaction], None]:
-    """Return a change that deletes tasks. No recheck is needed: a task never restarts."""
-
-    def change(tx: Transaction) -> None:
-        for action in actions:
-            apply_action(tx, action)
-
-    return change

@@ -1,6 +1,6 @@
 """Build the rollout metrics that the API returns: stable and canary traffic, and check results.
 
-A side is either the stable or the canary tasks. Its share is its percentage of the traffic.
+The API calls each of the two task groups a *side*, and its percentage of the traffic its *share*.
 """
 
 from __future__ import annotations

@@ -27,6 +27,7 @@ from manager.gateway.core.traefik_options import (
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.traffic import build_split, compute_target_weights
 from manager.state.core.query import View
+from manager.state.objects.rollout import FULL_SHARE
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout
@@ -42,7 +43,6 @@ from skep.api.labels.traefik import (
 from skep.api.node_networks import is_node_local
 from skep.api.types.gateway import RequestField, Split
 
-_FULL_WEIGHT: Final = 100
 _NAME = re.compile(r"[a-z0-9_-]{1,100}")
 _NO_LABELS: Final = TraefikLabels({})
 
@@ -91,7 +91,7 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
             http["services"][name] = stable_balancer
             continue
         http["services"] |= {f"{name}.stable": stable_balancer, f"{name}.canary": canary_balancer}
-        canary_weight = _FULL_WEIGHT if split.share and not targets else split.share
+        canary_weight = FULL_SHARE if split.share and not targets else split.share
         is_sticky = split.sticky is not None or "sticky" in stable_balancer["loadBalancer"]
         http["services"][name] = _build_weighted_service(
             name, canary_weight, split.salt if is_sticky else ""
@@ -165,7 +165,7 @@ def _build_weighted_service(name: str, canary_weight: int, salt: str) -> Documen
 
     A non-empty `salt` enables a sticky cookie, which keeps each user on one of the two.
     """
-    weights = {"stable": _FULL_WEIGHT - canary_weight, "canary": canary_weight}
+    weights = {"stable": FULL_SHARE - canary_weight, "canary": canary_weight}
     # Omit a service with weight 0, so that users with its sticky cookie move to the other one.
     children = [
         {"name": f"{name}.{side}", "weight": weight} for side, weight in weights.items() if weight

@@ -18,7 +18,7 @@ from manager.orchestrator.core.replicated import get_replicas
 from manager.rollouts.core.policy import parse_rollout_policy
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
-from manager.state.objects.rollout import Rollout
+from manager.state.objects.rollout import FULL_SHARE, Rollout
 from manager.state.objects.service import Service
 from manager.state.queries.node_status import is_up
 from manager.state.queries.rollouts import active_rollout, find_started_rollout, stable_service
@@ -33,7 +33,6 @@ from skep.api.types.gateway import GatewayReport
 from skep.api.types.nodes import NodeAvailability
 from skep.api.types.services import ServiceSpec
 
-_FULL_WEIGHT: Final = 100
 _MAX_NAMES: Final = 5
 _RELEASES_WITHOUT_GATEWAY: Final = ("0.1.", "0.2.")
 
@@ -62,7 +61,7 @@ def iter_canary_weight_warnings(
             "there, and their requests are not judged: upgrade these nodes"
         )
     # Weights of 0 % and 100 % work for every kind of client.
-    has_partial_weight = any(0 < step.share < _FULL_WEIGHT for step in rollout.steps)
+    has_partial_weight = any(0 < step.share < FULL_SHARE for step in rollout.steps)
     if has_partial_weight:
         yield from _iter_client_warnings(spec, traefik)
     if has_partial_weight and (names := _format_names(_find_dnsrr_clients(tx, service))):

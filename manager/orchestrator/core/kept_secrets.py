@@ -10,21 +10,22 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from manager.orchestrator.core.updater import has_unfinished_update
 from manager.state.core.query import View
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import get_original_name
+from manager.state.queries.stacks import find_latest
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.secrets import SecretReference
-from skep.api.types.services import ServiceSpec, UpdateState
+from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
 
 
 def keeps_secrets(view: View | Transaction, service: Service) -> bool:
     """Return whether a service's rollbacks keep its current secrets by default."""
-    revisions = view.stack_revisions.by(stack=service.spec.Labels.get(NAMESPACE_LABEL, ""))
-    latest = max(revisions, key=lambda revision: revision.number, default=None)
+    latest = find_latest(view, service.spec.Labels.get(NAMESPACE_LABEL, ""))
     return latest is not None and latest.defaults is not StackDefaults.V0_3
 
 
@@ -36,8 +37,7 @@ def with_current_secrets(
     Versions that an unfinished update has introduced are rolled back: they may be why it fails.
     """
     current_ids = _index_secret_ids(view, service.spec)
-    status = service.update_status
-    if status is not None and status.State in (UpdateState.UPDATING, UpdateState.PAUSED):
+    if has_unfinished_update(service):
         current_ids |= {
             name: version_id
             for name, version_id in _index_secret_ids(view, service.previous_spec).items()

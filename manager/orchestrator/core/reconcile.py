@@ -18,7 +18,7 @@ from manager.orchestrator.core.rebalance import rebalance
 from manager.orchestrator.core.replicated import remove_slot, scale
 from manager.orchestrator.core.restart import restart_tasks, start_waiting_tasks
 from manager.orchestrator.core.secret_rotation import rotate_job_tasks, rotate_rollout_tasks
-from manager.orchestrator.core.updater import update
+from manager.orchestrator.core.updater import advance_update
 from manager.orchestrator.core.view import NewId, ServiceView
 from manager.orchestrator.drain.core.moves import move_drained_tasks
 
@@ -64,7 +64,7 @@ def _replace_outdated_tasks(draft: ServiceDraft) -> None:
         roll_out(draft)
         rotate_rollout_tasks(draft)
     elif draft.service.job is None:
-        update(draft)
+        advance_update(draft)
         if draft.service.spec.Mode.Global is None:
             rebalance(draft)
     else:

@@ -95,7 +95,7 @@ def get_running_update(service: Service) -> RunningUpdate | None:
     return RunningUpdate(service.spec_version, from_api_time(status.StartedAt or ""), policy)
 
 
-def update(draft: ServiceDraft) -> None:
+def advance_update(draft: ServiceDraft) -> None:
     """Start, advance or end a service's update."""
     status = draft.service.update_status
     if status is None:
@@ -341,9 +341,8 @@ def _measure_progress(
         if task.status.State < TaskState.RUNNING or is_reloading(task):
             busy += 1
             continue
-        if task_started_ns + policy.delay_ns > draft.now_ns:
+        if draft.wait_until(task_started_ns + policy.delay_ns):
             delayed += 1
-            draft.wake_at(task_started_ns + policy.delay_ns)
         if _failed_early(task, policy):
             failed.append(task)
         elif task.status.State is TaskState.RUNNING:
@@ -475,8 +474,7 @@ def _has_healthy_old_task(slot: _Slot) -> bool:
 
 def _complete_update(draft: ServiceDraft, progress: _Progress, status: UpdateStatus) -> None:
     """Mark an update as completed once the monitor period of its last task has elapsed."""
-    if draft.now_ns < progress.monitor_until_ns:
-        draft.wake_at(progress.monitor_until_ns)
+    if draft.wait_until(progress.monitor_until_ns):
         return
     is_rollback = status.State == UpdateState.ROLLBACK_STARTED
     # The Docker CLI prints only this message, so it must include the cause of the rollback.

@@ -34,7 +34,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_store_reloads:   all managers can read a task's `reload`.
     may_store_crashes:   all managers can read a task's `crashes`.
     drains_stop_first:   the compatibility level makes drains stop-first unless a label overrides.
-    may_hand_over:       all managers can read a task's `replaced_task_id`.
+    may_hand_over:       all managers can read a task's `replaced_task_id` (handover.py).
     has_new_defaults:    the service's stack uses the 0.4.0 defaults.
     overlaps_by_default: updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.

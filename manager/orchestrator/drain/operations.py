@@ -15,7 +15,7 @@ from manager.orchestrator.data_loss.core.hazards import (
 )
 from manager.orchestrator.drain.core.lifecycle import request_drain
 from manager.orchestrator.drain.core.status import describe_drain
-from manager.orchestrator.drain.rehearsal import Outcome, simulate_drain
+from manager.orchestrator.drain.rehearsal import SimulationResult, simulate_drain
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, slot_key
@@ -77,30 +77,32 @@ def build_plan(
     view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
 ) -> DrainPlan:
     """Return the drain plan for the tasks that are visible in `view`."""
-    outcome = simulate_drain(view, node_ids, request, now_ns)
+    simulation = simulate_drain(view, node_ids, request, now_ns)
     tasks = [task for node_id in node_ids for task in view.tasks.by(node=node_id)]
     leaving = [task for task in tasks if task.service_id and is_live(task)]
-    leaving.sort(key=lambda task: (_get_round(outcome, task), task.service_name, task.slot))
-    rounds = dict.fromkeys(_get_round(outcome, task) for task in leaving)
+    leaving.sort(key=lambda task: (_get_round(simulation, task), task.service_name, task.slot))
+    rounds = dict.fromkeys(_get_round(simulation, task) for task in leaving)
     steps = {number: step for step, number in enumerate(rounds, 1)}
-    successors = {task.id: _find_successor(outcome.view, task) for task in leaving}
+    successors = {task.id: _find_successor(simulation.view, task) for task in leaving}
     moves = [
-        _describe_move(view, outcome, task, successors[task.id], steps[_get_round(outcome, task)])
+        _describe_move(
+            view, simulation, task, successors[task.id], steps[_get_round(simulation, task)]
+        )
         for task in leaving
     ]
     placed = [task for task in successors.values() if task is not None and task.node_id]
     return DrainPlan(
         Hazards=[
             *predict_move_hazards(view, placed),
-            *predict_idle_service_hazards(outcome.view, tasks),
+            *predict_idle_service_hazards(simulation.view, tasks),
             *_iter_downtimes(leaving, moves),
         ],
         Moves=moves,
     )
 
 
-def _get_round(outcome: Outcome, task: Task) -> float:
-    stop = outcome.stops.get(task.id)
+def _get_round(simulation: SimulationResult, task: Task) -> float:
+    stop = simulation.stops.get(task.id)
     return float("inf") if stop is None else stop.round
 
 
@@ -113,10 +115,10 @@ def _find_successor(after: View, task: Task) -> Task | None:
 
 
 def _describe_move(
-    view: View, outcome: Outcome, task: Task, successor: Task | None, step: int
+    view: View, simulation: SimulationResult, task: Task, successor: Task | None, step: int
 ) -> DrainMove:
-    action, reason = _choose_action(view, outcome, task, successor)
-    stop = outcome.stops.get(task.id)
+    action, reason = _choose_action(view, simulation, task, successor)
+    stop = simulation.stops.get(task.id)
     return DrainMove(
         Step=step,
         ID=task.id,
@@ -130,18 +132,18 @@ def _describe_move(
 
 
 def _choose_action(
-    view: View, outcome: Outcome, task: Task, successor: Task | None
+    view: View, simulation: SimulationResult, task: Task, successor: Task | None
 ) -> tuple[DrainAction, str]:
-    stop, service = outcome.stops.get(task.id), view.services.get(task.service_id)
+    stop, service = simulation.stops.get(task.id), view.services.get(task.service_id)
     if stop is None:
         return DrainAction.UNKNOWN, "the plan does not reach this far"
-    if outcome.view.tasks.require(task.id).status.State is TaskState.COMPLETE:
+    if simulation.view.tasks.require(task.id).status.State is TaskState.COMPLETE:
         kind = "one-off task" if task.one_off else "job"
         return DrainAction.FINISH, f"the {kind} may finish until the deadline"
     if successor is None or service is None:
         return DrainAction.STOP, "" if task.slot else "its service is global"
     if not successor.node_id:
-        has_claim = bool(pin_to_claim(outcome.view, successor).node_id)
+        has_claim = bool(pin_to_claim(simulation.view, successor).node_id)
         reason = successor.status.Err.partition(": use `")[0]  # the hazard lists the remedies
         return DrainAction.WAIT if has_claim else DrainAction.NO_NODE, reason
     if stop.was_replaced:

@@ -41,7 +41,7 @@ _MAX_IDLE_ROUNDS: Final = 30
 
 
 @dataclass(frozen=True, slots=True)
-class Stop:
+class SimulatedStop:
     """A simulated task stop.
 
     was_replaced:  another task in the same slot was already running.
@@ -53,16 +53,16 @@ class Stop:
 
 
 @dataclass(slots=True)
-class Outcome:
+class SimulationResult:
     """The simulated final state, and the stops by task id. Very long simulations are truncated."""
 
     view: View
-    stops: dict[str, Stop] = field(default_factory=dict)
+    stops: dict[str, SimulatedStop] = field(default_factory=dict)
 
 
 def simulate_drain(
     view: View, node_ids: Sequence[str], request: DrainRequest, now_ns: int
-) -> Outcome:
+) -> SimulationResult:
     """Return the outcome of draining these nodes together. Slow in a large cluster."""
     return _DrainSimulation(view.unfiltered, node_ids, now_ns).run(request)
 
@@ -88,7 +88,7 @@ class _DrainSimulation:
         self._draft = StoreDraft(view.state)
         self._view = _DraftView(self._draft)
         self._tx = Transaction(self._draft, now_ns)
-        self._outcome = Outcome(self._view)
+        self._result = SimulationResult(self._view)
         self._scheduler = create_scheduler(lambda: self._view)
         self._nodes = {node.id: node for node in view.nodes}
         tasks = (task for node_id in node_ids for task in view.tasks.by(node=node_id))
@@ -97,7 +97,7 @@ class _DrainSimulation:
         self._wake_times_ns: dict[str, int] = {}
         self._visited_count = 0
 
-    def run(self, request: DrainRequest) -> Outcome:
+    def run(self, request: DrainRequest) -> SimulationResult:
         self._start(request)
         self._advance_drains()  # the deadline may have passed already
         due_ids, idle_rounds = self._service_ids, 0
@@ -118,7 +118,7 @@ class _DrainSimulation:
             if idle_rounds > 1:
                 now_ns = max(now_ns, self._find_next_time_ns(idle_rounds))
             self._tx = Transaction(self._draft, now_ns)
-        return self._outcome
+        return self._result
 
     def _start(self, request: DrainRequest) -> None:
         tx = self._tx
@@ -171,7 +171,7 @@ class _DrainSimulation:
             if state is TaskState.COMPLETE and not is_leaving:
                 state = TaskState.RUNNING  # otherwise a long job would run all of its tasks
             if state > TaskState.RUNNING and is_leaving:
-                self._outcome.stops.setdefault(task.id, self._build_stop(task, number))
+                self._result.stops.setdefault(task.id, self._build_stop(task, number))
             if state > task.status.State and is_up(self._nodes.get(task.node_id)):
                 container = task.status.ContainerStatus or ContainerStatus()
                 status = TaskStatus(State=state, ContainerStatus=container)
@@ -179,10 +179,10 @@ class _DrainSimulation:
                 if state > TaskState.RUNNING:
                     self._release_volumes(task)
 
-    def _build_stop(self, task: Task, number: int) -> Stop:
+    def _build_stop(self, task: Task, number: int) -> SimulatedStop:
         slot = self._view.tasks.by(slot=slot_key(task.service_id, task.slot))
         drain = self._nodes[task.node_id].drain
-        return Stop(
+        return SimulatedStop(
             round=number,
             was_replaced=any(t.id != task.id and t.status.State is TaskState.RUNNING for t in slot),
             is_after_deadline=drain is not None and task.name in drain.forced,

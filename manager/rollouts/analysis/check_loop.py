@@ -47,7 +47,7 @@ from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import ROLLOUTS
 from manager.state.core.watch import WatchFilter
-from manager.state.objects.rollout import Analysis, Check, Rollout, RolloutState
+from manager.state.objects.rollout import FULL_SHARE, Analysis, Check, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.queries.rollouts import describe
 from manager.state.queries.targets import is_live_task
@@ -59,7 +59,6 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-_FULL_WEIGHT = 100
 PASSED = Verdict()
 _SMOKE_POLL_S = 0.5
 
@@ -176,12 +175,8 @@ class AnalysisLoop:
         if current is not None and current.analysis == analysis:
             for outcome in outcomes:
                 self._check_results.record(rollout, outcome.result)
-        return combine_verdicts(
-            [
-                *(outcome.verdict for outcome in outcomes),
-                self._get_connection_verdict(rollout, analysis),
-            ]
-        )
+        verdicts = [outcome.verdict for outcome in outcomes]
+        return combine_verdicts([*verdicts, self._get_connection_verdict(rollout, analysis)])
 
     def _get_connection_verdict(self, rollout: Rollout, analysis: Analysis) -> Verdict:
         """Return the verdict on failed connections; it passes while the canary has no traffic."""
@@ -194,7 +189,7 @@ class AnalysisLoop:
         self, view: View, rollout: Rollout, analysis: Analysis, check: Check
     ) -> CheckOutcome:
         name = result_name(check)
-        if rollout.share == _FULL_WEIGHT and uses_stable(check):
+        if rollout.share == FULL_SHARE and uses_stable(check):
             return build_skipped_outcome(name, "the old tasks have no traffic to compare with")
         service = view.services.require(rollout.id)
         canary_tasks, stable_tasks = (

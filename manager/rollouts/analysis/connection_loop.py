@@ -47,7 +47,7 @@ class ConnectionAnalysisLoop:
         self._now_ns = now_ns
         self._reports = reports
         self._check_results = check_results
-        self._stats: dict[str, ConnectionWindow] = {}
+        self._windows: dict[str, ConnectionWindow] = {}
 
     async def run(self) -> None:
         """Analyse rollouts until cancelled."""
@@ -71,12 +71,12 @@ class ConnectionAnalysisLoop:
             for rollout in rollouts
             if is_monitored(rollout) and rollout.share
         }
-        for service_id, stats in [*self._stats.items()]:
-            if since_ns_by_service.get(service_id) != stats.since_ns:
-                del self._stats[service_id]
+        for service_id, window in [*self._windows.items()]:
+            if since_ns_by_service.get(service_id) != window.since_ns:
+                del self._windows[service_id]
                 self._reports.verdicts.pop(service_id, None)
         for service_id, since_ns in since_ns_by_service.items():
-            self._stats.setdefault(service_id, ConnectionWindow(since_ns))
+            self._windows.setdefault(service_id, ConnectionWindow(since_ns))
 
     def on_event(self, event: StoreEvent) -> None:
         """Resync after any change to a rollout."""
@@ -105,11 +105,11 @@ class ConnectionAnalysisLoop:
         task_groups = _group_tasks(view, rollout, rollout.analysis, now_ns)
         totals = self._reports.totals.setdefault((service_id, rollout.canary), ConnectionTotals())
         totals.add(self._reports, task_groups, rollout.share, now_ns)
-        stats = self._stats.get(service_id)
-        if stats is None or stats.since_ns != rollout.since_ns:
+        window = self._windows.get(service_id)
+        if window is None or window.since_ns != rollout.since_ns:
             return
-        verdict = stats.evaluate(rollout.analysis, self._reports, task_groups, now_ns)
-        self._check_results.record(rollout, stats.result(rollout.analysis.connections))
+        verdict = window.evaluate(rollout.analysis, self._reports, task_groups, now_ns)
+        self._check_results.record(rollout, window.result(rollout.analysis.connections))
         self._reports.verdicts[service_id] = verdict
         if verdict.failure:
             log.warning("rollout.connections_failed", service_id=service_id, why=verdict.failure)

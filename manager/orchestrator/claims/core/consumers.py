@@ -20,10 +20,10 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim, claim_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
-from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
+from manager.state.queries.stacks import find_latest
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
@@ -69,7 +69,7 @@ ConsumersByName: TypeAlias = Mapping[str, VolumeConsumer | None]
 
 def has_auto_claims(state: State, stack: str) -> bool:
     """Return whether a stack's defaults enable automatic claims for its data."""
-    latest = _find_latest_revision(state, stack)
+    latest = find_latest(state, stack) if stack else None
     return latest is not None and latest.defaults is not StackDefaults.V0_3
 
 
@@ -318,18 +318,13 @@ def _is_pinned_by_slot_claim(state: State, consumer: VolumeConsumer, claim: Clai
 def _get_planned_services(
     state: State, consumer: VolumeConsumer
 ) -> dict[str, VolumeConsumer | None]:
-    revision = _find_latest_revision(state, consumer.stack)
+    revision = find_latest(state, consumer.stack) if consumer.stack else None
     if revision is None or revision.state.is_final:
         return {}
     return {
         name: build_consumer(saved.spec, consumer.stack, has_auto_claims=consumer.has_auto_claims)
         for name, saved in revision.snapshot.services.items()
     }
-
-
-def _find_latest_revision(state: State, stack: str) -> StackRevision | None:
-    revisions = state.stack_revisions.by(stack=stack) if stack else []
-    return max(revisions, key=lambda revision: revision.number, default=None)
 
 
 def dedupe_claims(claims: Iterable[Claim]) -> list[Claim]:

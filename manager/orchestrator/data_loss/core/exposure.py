@@ -55,13 +55,13 @@ def list_slot_volume_copies(
     If several slots use the same volume name, only copies used by this slot's tasks count.
     """
     tasks = state.tasks.by(slot=slot_key(service.id, slot))
-    is_sole_user = get_replicas(service.spec) <= 1 or all(
+    is_sole_consumer = get_replicas(service.spec) <= 1 or all(
         mount.name != name for mount in list_service_mounts(service, slot + 1)
     )
     return [
         copy
         for copy in locate_slot_copies(state, get_owner(service), name, tasks)
-        if copy.is_local and (copy.used_ns or (is_sole_user and copy.is_reported))
+        if copy.is_local and (copy.used_ns or (is_sole_consumer and copy.is_reported))
     ]
 
 

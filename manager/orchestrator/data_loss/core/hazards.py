@@ -1,4 +1,7 @@
-"""Report volume data that unclaimed services have left behind on another node, or may leave."""
+"""Report volume data that services without claims have left behind on another node, or may leave.
+
+A *hazard* is one such finding, with a remedy. A *risk* is a hazard that has caused no loss yet.
+"""
 
 from __future__ import annotations
 
@@ -200,21 +203,19 @@ def _iter_shared_volume_hazards(
 
     names:  the volumes to check; by default all.
     """
-    users: dict[str, dict[str, Service]] = {}
+    consumers: dict[str, dict[str, Service]] = {}
     writers: dict[str, Service] = {}
     for service in services:
         for mount in list_exposed_mounts(state, service):
-            users.setdefault(mount.name, {})[service.spec.Name] = service
+            consumers.setdefault(mount.name, {})[service.spec.Name] = service
             if mount.is_writable and (names is None or mount.name in names):
                 writers.setdefault(mount.name, service)
     for name, writer in writers.items():
-        sharing = users[name]
-        only_nodes = (
-            {find_sole_eligible_node(state, s) for s in sharing.values()}
-            if len(sharing) > 1
-            else ()
-        )
-        if None in only_nodes or len(only_nodes) > 1:
+        sharing = consumers[name]
+        if len(sharing) < 2:
+            continue
+        sole_node_ids = {find_sole_eligible_node(state, service) for service in sharing.values()}
+        if None in sole_node_ids or len(sole_node_ids) > 1:
             message = _describe_shared_volume(state, name, [*sharing.values()])
             yield build_hazard(state, writer, message)
 

@@ -75,12 +75,8 @@ def _list_unavailable(draft: ServiceDraft, slots: Iterable[list[Task]]) -> list[
 
 def _is_recovering(draft: ServiceDraft, task: Task) -> bool:
     """Return whether a task is likely to run soon; if so, recheck at the move timeout."""
-    until_ns = task.meta.created_ns + MOVE_TIMEOUT_NS
     is_stuck = task.running_ns or task.consecutive_early_exits or is_refused_by_scheduler(task)
-    if is_stuck or draft.now_ns >= until_ns:
-        return False
-    draft.wake_at(until_ns)
-    return True
+    return not is_stuck and draft.wait_until(task.meta.created_ns + MOVE_TIMEOUT_NS)
 
 
 def _to_slots(spec: ServiceSpec, percent: int) -> int:

@@ -5,7 +5,8 @@
 
 A failed replacement is retried. If it is unschedulable, the old task either stops or keeps running
 until the deadline: see `_waits_for_node`.
-Unhealthy tasks, and all tasks after the deadline, are displaced by `core/restart.py`.
+Stops are limited by the service's disruption budget (budget.py). Unhealthy tasks, and all tasks
+after the deadline, are replaced at once by `core/restart.py`.
 """
 
 from __future__ import annotations
@@ -112,10 +113,7 @@ def _stops_first(draft: ServiceDraft, old: Task) -> bool:
 
 
 def _is_retry_delayed(draft: ServiceDraft, last: Task) -> bool:
-    retry_ns = last.ended_ns + RETRY_DELAY_NS if last.ended_ns else 0
-    if draft.now_ns < retry_ns:
-        draft.wake_at(retry_ns)
-    return draft.now_ns < retry_ns
+    return bool(last.ended_ns) and draft.wait_until(last.ended_ns + RETRY_DELAY_NS)
 
 
 def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:

@@ -39,8 +39,7 @@ def to_drain_status(drain: NodeDrain) -> DrainStatus:
 
 def describe_drain(view: View, node: Node) -> DrainStatus:
     """Return the status of a node's last drain, with its tasks; State is "" if there is none."""
-    is_drained = node.spec.Availability == NodeAvailability.DRAIN
-    if not is_drained:
+    if node.spec.Availability != NodeAvailability.DRAIN:
         return DrainStatus() if node.drain is None else to_drain_status(node.drain)
     tasks = view.tasks.by(node=node.id)
     remaining = sorted(list_remaining_tasks(node, tasks), key=_eviction_order)

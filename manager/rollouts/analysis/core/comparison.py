@@ -116,9 +116,8 @@ def _compute_max_error_ratio(baseline: RequestCount) -> float:
         return 0.5
     ratio, z2_over_n = baseline.errors / baseline.requests, _Z_SCORE**2 / baseline.requests
     # The upper bound of the Wilson score interval.
-    upper = (ratio + z2_over_n / 2 + sqrt(z2_over_n * (ratio * (1 - ratio) + z2_over_n / 4))) / (
-        1 + z2_over_n
-    )
+    half_width = sqrt(z2_over_n * (ratio * (1 - ratio) + z2_over_n / 4))
+    upper = (ratio + z2_over_n / 2 + half_width) / (1 + z2_over_n)
     return min(upper + _BASELINE_ERROR_MARGIN, (1 + ratio) / 2)
 
 

@@ -1,7 +1,7 @@
 """The `max-failed-connections` check: fail a rollout if too many canary connections fail.
 
 Each node counts the connections that it load-balances to the tasks, and reports the counts to the
-leader. Below, `sides` holds the ids of the canary and stable tasks; `share` is the canary weight.
+leader. `share` is the canary weight, in percent.
 """
 
 from __future__ import annotations
@@ -101,21 +101,17 @@ class ConnectionTotals:
         self._last_counts: dict[CountKey, ConnectionCount] = {}
 
     def add(
-        self, reports: ConnectionReports, sides: RolloutTaskIds, share: int, now_ns: int
+        self, reports: ConnectionReports, tasks: RolloutTaskIds, share: int, now_ns: int
     ) -> None:
         """Add the connections that nodes have reported since the last call."""
         if share != self.share:
             self.share, self._weight_changed_ns = share, now_ns
             self.step_canary = self.step_stable = 0
-        counts = reports.get_counts(sides.canary | sides.warming_up | sides.stable)
+        counts = reports.get_counts(tasks.canary | tasks.warming_up | tasks.stable)
         increase = _compute_increase(counts, self._last_counts)
         self._last_counts |= counts
-        canary = _sum_counts(
-            count for key, count in increase.items() if key.task_id not in sides.stable
-        )
-        stable = _sum_counts(
-            count for key, count in increase.items() if key.task_id in sides.stable
-        )
+        canary = _sum_counts(increase[key] for key in increase if key.task_id not in tasks.stable)
+        stable = _sum_counts(increase[key] for key in increase if key.task_id in tasks.stable)
         self.canary += canary
         self.stable += stable
         # Skip the first reports of a step, which may still reflect the previous canary weight.
@@ -141,7 +137,7 @@ class ConnectionWindow:
         self._recent = ConnectionCount()
 
     def evaluate(
-        self, analysis: Analysis, reports: ConnectionReports, sides: RolloutTaskIds, now_ns: int
+        self, analysis: Analysis, reports: ConnectionReports, tasks: RolloutTaskIds, now_ns: int
     ) -> Verdict:
         """Return the verdict on the connections to the canary tasks.
 
@@ -150,16 +146,16 @@ class ConnectionWindow:
         """
         limit = analysis.connections
         assert limit is not None
-        current = reports.get_counts(sides.canary | sides.warming_up)
+        current = reports.get_counts(tasks.canary | tasks.warming_up)
         excluded = {
             key: count
             for key, count in current.items()
-            if key.node_id not in self._nodes or key.task_id in sides.warming_up
+            if key.node_id not in self._nodes or key.task_id in tasks.warming_up
         }
         self._nodes = {*reports.nodes}
         self._previous_baseline |= excluded
         self._baseline |= excluded
-        closed_ports = _find_closed_ports(reports.get_counts(sides.stable))
+        closed_ports = _find_closed_ports(reports.get_counts(tasks.stable))
         open_port_counts = {
             key: count for key, count in current.items() if key.port not in closed_ports
         }
@@ -172,11 +168,8 @@ class ConnectionWindow:
             window.begun >= limit.min_connections
             and now_ns >= self._window_start_ns + analysis.interval_ns
         ):
-            self._previous_baseline, self._baseline, self._window_start_ns = (
-                self._baseline,
-                current,
-                now_ns,
-            )
+            self._previous_baseline, self._baseline = self._baseline, current
+            self._window_start_ns = now_ns
             self._has_passed = True
         if self._has_passed or not limit.is_required:
             return _PASSED

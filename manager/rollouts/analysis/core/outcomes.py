@@ -1,4 +1,7 @@
-"""The outcome of one run of a check: a verdict for the rollout, and a result for its status."""
+"""Canary analysis: build the outcome of one run of a Prometheus check, webhook or smoke test.
+
+An outcome has a verdict, which decides the rollout's step, and a result, which its status shows.
+"""
 
 from __future__ import annotations
 

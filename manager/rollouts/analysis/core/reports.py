@@ -91,6 +91,6 @@ class GatewayReports:
         analyzer = self.ensure_analyzer(view, rollout)
         if analyzer is None:
             return Verdict()
-        return (
-            analyzer.end_step() if has_step_elapsed(rollout, now_ns) else Verdict(is_pending=True)
-        )
+        if not has_step_elapsed(rollout, now_ns):
+            return Verdict(is_pending=True)
+        return analyzer.end_step()

@@ -24,7 +24,7 @@ from manager.rollouts.analysis.core.results import CheckResult, CheckState
 from manager.rollouts.analysis.core.statuses import StatusComparison
 from manager.rollouts.core.machine import Verdict
 from manager.rollouts.core.traffic import current_period, is_period_of, is_sticky
-from manager.state.objects.rollout import Rollout
+from manager.state.objects.rollout import FULL_SHARE, Rollout
 from skep.api.labels.table.rollout_requests import ERRORS, LATENCY, STATUSES
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 from skep.process.times import SECOND_NS
@@ -36,7 +36,6 @@ _MAX_INSTANCES_PER_NODE: Final = 3
 # The last reported count, by (period, side, whether the request matched a routing rule).
 _ReportedCounts = dict[tuple[str, Side, bool], RequestCount]
 
-_FULL_WEIGHT: Final = 100
 _LATENCY_BATCH_NS: Final = SECOND_NS
 
 _Check = ErrorComparison | StatusComparison | LatencyComparison | RequestLimit
@@ -80,7 +79,7 @@ class RequestCounter:
             del instances[next(iter(instances))]
         batches: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
         for entry in counts:
-            key = entry.period, entry.side, entry.is_chosen
+            key = entry.period, entry.side, entry.is_chosen  # `is_chosen`: it matched a rule
             previous = reported.get(key, _ZERO_COUNT)
             if (
                 entry.count.requests > previous.requests
@@ -220,7 +219,7 @@ class RequestAnalyzer:
             return
         pending = self._unpaired_batches.setdefault(node_id, RolloutRequestCounts())
         pending.add(batch)
-        if all(side.requests or side.abandoned for side in (pending.canary, pending.stable)):
+        if all(count.requests or count.abandoned for count in (pending.canary, pending.stable)):
             self._errors.add(pending.canary, pending.stable)
             self._statuses.add(pending.canary, pending.stable)
             del self._unpaired_batches[node_id]
@@ -237,15 +236,13 @@ class RequestAnalyzer:
             self._latency_comparison.add(pending.canary, pending.stable)
         else:
             return
-        self._latency_batch, self._latency_due_ns = (
-            RolloutRequestCounts(),
-            now_ns + _LATENCY_BATCH_NS,
-        )
+        self._latency_batch = RolloutRequestCounts()
+        self._latency_due_ns = now_ns + _LATENCY_BATCH_NS
 
     def _is_canary_only(self, batch: RolloutRequestCounts) -> bool:
         """Return whether the canary gets all traffic: at 100 %, or in a single-node rollout."""
         has_replaced_stable = self.rollout.is_single_node and not batch.stable.requests
-        return has_replaced_stable or self.rollout.share == _FULL_WEIGHT
+        return has_replaced_stable or self.rollout.share == FULL_SHARE
 
     def _iter_checks(self) -> Iterator[_Check]:
         if ERRORS in self._criteria.compared:
@@ -266,11 +263,7 @@ class RequestAnalyzer:
         """Return the number of canary requests in this step that every check has evaluated."""
         step_counts = self.counter.periods[current_period(self.rollout)]
         matched_requests = (
-            step_counts.matched_canary.requests if self.rollout.share == _FULL_WEIGHT else 0
+            step_counts.matched_canary.requests if self.rollout.share == FULL_SHARE else 0
         )
-        return min(
-            [
-                step_counts.canary.requests + matched_requests,
-                *(limit.requests for limit in self._limits),
-            ]
-        )
+        requests = step_counts.canary.requests + matched_requests
+        return min([requests, *(limit.requests for limit in self._limits)])
