@@ -80,7 +80,7 @@ async def run(
     access: AccessControl | None = None,
     on_unlock_attempt: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Run a manager with the real adapters until `stop` is set. Errors: as `run_process`.
+    """Run a manager with the real adapters until `stop` is set. See `run_process` for errors.
 
     access: replaces the enforcement of the cluster's access policy.
     """

@@ -10,7 +10,7 @@ from manager.access.feed import AccessFeed
 from manager.reporting.finding import join_names
 from manager.routing.env import ClusterEnv
 from manager.state.objects.node import Node
-from manager.trust.core.checks import list_older_nodes
+from manager.trust.core.checks import list_outdated_nodes
 from skep.api.types.nodes import NodeState, has_engine
 
 _TIMEOUT_S: Final = 2.0
@@ -41,4 +41,4 @@ async def wait_for_nodes(env: AccessEnv) -> list[str]:
 
 def _has_enforcing_daemon(node: Node) -> bool:
     has_registered = bool(node.description.Engine.EngineVersion)
-    return has_registered and has_engine(node.description) and not list_older_nodes([node])
+    return has_registered and has_engine(node.description) and not list_outdated_nodes([node])

@@ -191,7 +191,7 @@ async def deploy_stack(
         check_idle(tx, stack, may_replace=request.Replace)
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
-        images.check_kept(tx)
+        images.check_image_unchanged(tx)
         changeset = Changeset(tx, stack, principal.author, env.rollout_collector())
         baseline = take_snapshot(tx, stack, uses_stable_side=True)
         with tx.savepoint():

@@ -24,10 +24,10 @@ class StackImages(Struct, frozen=True):
 
     admissions: Mapping[str, ImageAdmission]
 
-    def check_kept(self, tx: Transaction) -> None:
+    def check_image_unchanged(self, tx: Transaction) -> None:
         """Check that images that skipped verification are unchanged. Errors: ImageChanged."""
         for name, admission in self.admissions.items():
-            admission.check_kept(tx.services.find(name=name))
+            admission.check_image_unchanged(tx.services.find(name=name))
 
     def pin_request(self, request: StackDeployRequest) -> StackDeployRequest:
         """Return a request with the verified digests."""

@@ -72,7 +72,7 @@ async def request_certificate(state: StateDirectory, address: str, token_text: s
 class CertificateRenewer:
     """Keeps the certificate valid, and its key encrypted with the manager's node key.
 
-    managers:           addresses to request it from, in order, until one succeeds.
+    managers:           the addresses to request a renewal from, tried in order.
     renewal_requested:  set when the leader requests a renewal, as in a root rotation.
     """
 

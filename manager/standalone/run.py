@@ -1,8 +1,8 @@
 """Background tasks of a standalone manager, which an agent would otherwise perform.
 
-One task removes the stale node that the manager left behind when it lost its state.
-The stale node is the node that has this manager's address. After `--force-new-cluster` it is
-instead a node with the same host name and no engine, which is no longer a Raft member.
+A manager that loses its state rejoins as a new node, and one task removes its old, *stale* node.
+That node is recognized by this manager's address. After `--force-new-cluster` it is no longer a
+Raft member, and is recognized by its host name and its lack of an engine.
 
 Removal takes two steps: demote and label the node, then delete it once it has left Raft. The next
 step is derived from the cluster state, so a crash between the steps is harmless.
@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
+from http import HTTPStatus
 
 import msgspec
 import structlog
@@ -33,7 +34,6 @@ from skep.transport.channel import Channel
 log = structlog.get_logger(__name__)
 
 _RETRY_INTERVAL_S = 1.0
-_HTTP_OK = 200
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
 _NODES_DECODER = msgspec.json.Decoder(list[Node])
 
@@ -114,9 +114,10 @@ class StaleNodeRemover:
     async def step(self) -> bool:
         """Take the next removal step for each stale node; return whether there was any."""
         listing = await self._call_api(ApiRequest("GET", "/nodes", b"", (), b""))
-        if listing.status != _HTTP_OK:
+        if listing.status != HTTPStatus.OK:
             raise NodeListFailed(listing.body.decode(errors="replace"))
-        stale_nodes = self._find_stale_nodes(_NODES_DECODER.decode(listing.body))
+        nodes = _NODES_DECODER.decode(listing.body)
+        stale_nodes = [node for node in nodes if self._node_id != node.ID and self._is_stale(node)]
         for node in stale_nodes:
             if node.ManagerStatus is None:
                 request = ApiRequest("DELETE", f"/nodes/{node.ID}", b"force=1", (), b"")
@@ -131,9 +132,6 @@ class StaleNodeRemover:
             response = await self._call_api(request)
             log.info("node.replaced", node_id=node.ID, step=request.method, status=response.status)
         return bool(stale_nodes)
-
-    def _find_stale_nodes(self, nodes: Sequence[Node]) -> list[Node]:
-        return [node for node in nodes if self._node_id != node.ID and self._is_stale(node)]
 
     def _is_stale(self, node: Node) -> bool:
         if node.ManagerStatus is not None:

@@ -126,11 +126,11 @@ class AutolockWatcher:
 
     async def _reconcile(self) -> None:
         await self._wait_until_caught_up()
-        key = self._cluster_key()
+        key = self._get_cluster_key()
         if key and not self._keys.is_locked_by(key):
             await self._wait_until_fetched(key)
         # If the cluster's key changed during the wait, the next round waits for the new one.
-        if key is not None and key == self._cluster_key():
+        if key is not None and key == self._get_cluster_key():
             await self._apply_key(key)
 
     async def _wait_until_caught_up(self) -> None:
@@ -147,7 +147,7 @@ class AutolockWatcher:
             else:
                 return
 
-    def _cluster_key(self) -> bytes | None:
+    def _get_cluster_key(self) -> bytes | None:
         """Return the cluster's key, b"" if it has none; None before it is known."""
         return next((cluster.unlock_key for cluster in self._store.view().clusters), None)
 
@@ -173,7 +173,7 @@ class AutolockWatcher:
 
         async def wait_for_other_key() -> None:
             with self._store.watch(WatchFilter(CLUSTERS)) as changes:
-                while self._cluster_key() == key:
+                while self._get_cluster_key() == key:
                     await anext(changes)
 
         await wait_first(

@@ -145,11 +145,9 @@ def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> N
                 hostname=manager.description.Hostname,
                 labels=" ".join(f"{key}={value}" for key, value in manager.spec.Labels.items()),
             )
-    return (
-        node
-        if former_node is None
-        else replace(node, spec=replace(node.spec, Labels=former_node.spec.Labels))
-    )
+    if former_node is None:
+        return node
+    return replace(node, spec=replace(node.spec, Labels=former_node.spec.Labels))
 
 
 def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[Node]]:

@@ -22,7 +22,6 @@ from skep.api.types.swarm import (
     PeerNode,
     Swarm,
     SwarmInfo,
-    SwarmSpec,
     UnlockKeyResponse,
 )
 from skep.pki.certificates import tls_info
@@ -38,7 +37,9 @@ TWO_MANAGERS_WARNING = (
 
 async def inspect_swarm(env: ClusterEnv) -> Swarm:
     """Return the swarm, with its join tokens."""
-    return _to_swarm(get_cluster(env.store.view().clusters))
+    cluster = get_cluster(env.store.view().clusters)
+    tokens = JoinTokens(Worker=cluster.root.worker_token, Manager=cluster.root.manager_token)
+    return Swarm(**asdict(_to_info(cluster)), JoinTokens=tokens)
 
 
 async def describe_swarm(env: ClusterEnv, *, has_leader: bool = True) -> SwarmInfo:
@@ -91,23 +92,13 @@ def _to_info(cluster: Cluster) -> ClusterInfo:
         Version=ObjectVersion(Index=cluster.meta.version_index),
         CreatedAt=to_api_time(cluster.meta.created_ns),
         UpdatedAt=to_api_time(cluster.meta.updated_ns),
-        Spec=_without_signing_key(cluster.spec),
+        Spec=replace(cluster.spec, CAConfig=replace(cluster.spec.CAConfig, SigningCAKey="")),
         TLSInfo=_tls_info(cluster.root.certificate),
         RootRotationInProgress=cluster.root.rotation is not None,
         DefaultAddrPool=cluster.address_pools,
         SubnetSize=cluster.subnet_size,
         DataPathPort=cluster.data_path_port,
     )
-
-
-def _to_swarm(cluster: Cluster) -> Swarm:
-    """Return the swarm's information, including its join tokens."""
-    tokens = JoinTokens(Worker=cluster.root.worker_token, Manager=cluster.root.manager_token)
-    return Swarm(**asdict(_to_info(cluster)), JoinTokens=tokens)
-
-
-def _without_signing_key(spec: SwarmSpec) -> SwarmSpec:
-    return replace(spec, CAConfig=replace(spec.CAConfig, SigningCAKey=""))
 
 
 @lru_cache(maxsize=4)

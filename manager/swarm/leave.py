@@ -1,9 +1,10 @@
-"""`docker swarm leave` on a manager."""
+"""`docker swarm leave` on a manager: refuse without `--force`, and otherwise demote it first."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from http import HTTPStatus
 
 import msgspec
 import structlog
@@ -29,7 +30,6 @@ CallApi = Callable[[ApiRequest], Awaitable[ApiResponse]]
 DEMOTION_TIMEOUT_S = 6.0
 _POLL_INTERVAL_S = 0.05
 _JSON_HEADERS = ((b"content-type", b"application/json"),)
-_HTTP_OK = 200
 
 
 async def leave(env: ClusterEnv, call_api: CallApi, *, force: bool) -> None:
@@ -87,7 +87,7 @@ async def _demote(env: ClusterEnv, call_api: CallApi) -> bool:
                 body=msgspec.json.encode(spec),
             )
         )
-        if response.status == _HTTP_OK:
+        if response.status == HTTPStatus.OK:
             return True
         # Retry only after a version conflict ("update out of sequence").
         if b"out of sequence" not in response.body:

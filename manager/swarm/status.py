@@ -67,22 +67,15 @@ async def get_cluster_status(env: ManagerEnv) -> ClusterStatus:
     members = await env.members.list_from_leader()
     local = env.statuses.local_status()
     statuses = await asyncio.gather(*(_query_status(env, member, local) for member in members))
-    max_commit_index = max(
-        (status.commit_index for status in statuses if isinstance(status, RaftMemberStatus)),
-        default=0,
-    )
+    received = [status for status in statuses if isinstance(status, RaftMemberStatus)]
+    max_commit_index = max((status.commit_index for status in received), default=0)
     leader_id = next((member.node_id for member in members if member.raft_id == local.leader), "")
     voter_reachability = [
         isinstance(status, RaftMemberStatus)
         for member, status in zip(members, statuses, strict=True)
         if not member.is_learner
     ]
-    saturated_peers = {
-        peer
-        for status in statuses
-        if isinstance(status, RaftMemberStatus)
-        for peer in status.saturated_peers
-    }
+    saturated_peers = {peer for status in received for peer in status.saturated_peers}
     return ClusterStatus(
         ClusterID=next((cluster.id for cluster in env.store.view().clusters), ""),
         NodeID=local.node_id,

@@ -75,7 +75,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
 
 
 async def set_level(env: ClusterEnv, level: CompatibilityLevel) -> None:
-    """Store the level; the nodes get it with their sessions. Errors: FeatureUnavailable."""
+    """Store the compatibility level; nodes get it in their sessions. Errors: FeatureUnavailable."""
 
     def change(tx: Transaction) -> None:
         if tx.schema < COMPATIBILITY_LEVELS.schema:

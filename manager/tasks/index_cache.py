@@ -17,9 +17,9 @@ from skep.process.time_slice import TimeSlice
 _IDLE_TIMEOUT_S: Final = 120.0
 _TASKS_PER_STEP: Final = 100
 _STEPS_PER_REPORT: Final = 30
-_FREQUENT_S: Final = 6.0
-# Status reports build the index only in this range of task counts. With fewer tasks, direct
-# counting is fast enough; with more, the index uses too much memory.
+_FREQUENT_REPORT_INTERVAL_S: Final = 6.0
+# Status reports (`skep status`) build the index only in this range of task counts. With fewer
+# tasks, direct counting is fast enough; with more, the index uses too much memory.
 _TASK_COUNT_RANGE: Final = range(1_000, 150_000)
 
 
@@ -32,7 +32,7 @@ class TaskIndexCache:
         self._index: TaskIndex | None = None
         self._last_report_s = -inf
         self._lock = asyncio.Lock()
-        self._expiry: asyncio.TimerHandle | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
 
     @asynccontextmanager
     async def open(self, store: Store) -> AsyncIterator[tuple[View, TaskIndex]]:
@@ -52,7 +52,7 @@ class TaskIndexCache:
         """
         now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
         self._last_report_s = now_s
-        is_frequent = now_s - previous_s < _FREQUENT_S
+        is_frequent = now_s - previous_s < _FREQUENT_REPORT_INTERVAL_S
         is_worthwhile = is_frequent and len(store.view().unfiltered.tasks) in _TASK_COUNT_RANGE
         if (self._index is not None or is_worthwhile) and not self._lock.locked():
             async with self._lock:
@@ -60,9 +60,9 @@ class TaskIndexCache:
         return self.is_built
 
     async def _update(self, view: View, steps: Iterable[int]) -> TaskIndex:
-        if self._expiry is not None:
-            self._expiry.cancel()
-        self._expiry = asyncio.get_running_loop().call_later(self._idle_s, self._free)
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        self._idle_timer = asyncio.get_running_loop().call_later(self._idle_s, self._free)
         index = self._index = self._index or TaskIndex()
         time_slice = TimeSlice()
         index.switch_view(view)

@@ -32,9 +32,8 @@ def to_api(task: StoredTask, view: View) -> Task:
         UpdatedAt=to_api_time(task.meta.updated_ns),
         Spec=task.spec,
         ServiceID=task.service_id,
-        Slot=0
-        if task.one_off
-        else task.api_slot,  # clients would mistake a one-off task for the slot's replica
+        # Hide a one-off task's slot, or clients would mistake it for the slot's replica.
+        Slot=0 if task.one_off else task.api_slot,
         NodeID=task.node_id,
         Status=get_displayed_status(task, view),
         DesiredState=task.desired_state,

@@ -79,16 +79,16 @@ class ImageAdmission(Struct, frozen=True):
     policy:     the policy at the time of the decision.
     requested:  the image in the spec.
     check:      the result; its image is pinned if a signature was accepted.
-    kept:       the image that was not checked, because the service already uses it.
-    reminder:   a warning if the `kept` image has failed a check, or its signature has expired.
+    unchanged_image:    the image that was not checked, because the service already uses it.
+    unchanged_warning:  set if that image has failed a check, or its signature has expired.
     """
 
     policy: TrustPolicy | None
     requested: str = ""
     rule: RuleMatch = RuleMatch()
     check: ImageCheck | None = None
-    kept: str = ""
-    reminder: str = ""
+    unchanged_image: str = ""
+    unchanged_warning: str = ""
 
     @property
     def violation(self) -> str:
@@ -107,9 +107,11 @@ class ImageAdmission(Struct, frozen=True):
             return spec
         return with_image(spec, self.check.image)
 
-    def check_kept(self, service: Service | None) -> None:
+    def check_image_unchanged(self, service: Service | None) -> None:
         """Check that a service still uses the unchecked image. Errors: ImageChanged."""
-        if self.kept and (service is None or get_image(service.spec) != self.kept):
+        if self.unchanged_image and (
+            service is None or get_image(service.spec) != self.unchanged_image
+        ):
             raise ImageChanged
 
     def record(self, tx: Transaction, service_id: str) -> list[str]:
@@ -118,7 +120,7 @@ class ImageAdmission(Struct, frozen=True):
             raise PolicyChanged
         if self.check is not None:
             record_check(tx, service_id, self.check)
-        return [*filter(None, (self.violation, self.reminder))]
+        return [*filter(None, (self.violation, self.unchanged_warning))]
 
 
 async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
@@ -134,8 +136,8 @@ async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[I
         by_index.get(index)
         or ImageAdmission(
             policy,
-            kept=get_image(change.spec),
-            reminder=_describe_unchanged_image(policy, change, mirrors, now_ns),
+            unchanged_image=get_image(change.spec),
+            unchanged_warning=_describe_unchanged_image(policy, change, mirrors, now_ns),
         )
         for index, change in enumerate(changes)
     ]

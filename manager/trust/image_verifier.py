@@ -1,4 +1,4 @@
-"""Verify images with the registry client."""
+"""Verify the signatures of images, which are fetched from their registries."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class RegistryImageVerifier:
 
     @property
     def mirrors(self) -> Sequence[str]:
-        """Implement `ImageVerifier.mirrors`."""
+        """The URLs of Docker Hub's mirrors."""
         return self.current.registry_mirrors
 
     async def open(self) -> Self:
@@ -38,7 +38,7 @@ class RegistryImageVerifier:
         return self
 
     async def verify(self, image: Reference, auth: str, signers: Sequence[Signer]) -> SignedImage:
-        """Implement `ImageVerifier.verify`."""
+        """Resolve a tag, and verify that one of the signers has signed its digest."""
         credentials = parse_credentials(auth)
         digest = image.digest or (await self._registry.manifest(image, credentials)).digest
         repository = RegistryRepository(self._registry, image, credentials)

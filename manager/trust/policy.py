@@ -20,7 +20,7 @@ from manager.trust.admission import (
     try_verify,
 )
 from manager.trust.core.checks import get_policy, record_check
-from manager.trust.core.findings import describe_older_nodes
+from manager.trust.core.findings import describe_outdated_nodes
 from skep.api.errors import NotFound
 from skep.api.references import parse_normalized
 from skep.api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyResponse
@@ -72,10 +72,12 @@ async def apply_policy(
             for service, a in admissions
             if a.check is not None
         )
-    warnings = [_describe(service.spec.Name, a) for service, a in admissions if a.violation]
+    warnings = [
+        _describe_violation(service.spec.Name, a) for service, a in admissions if a.violation
+    ]
     if (others := len(warnings) - _MAX_WARNINGS) > 0:
         warnings[_MAX_WARNINGS:] = [f"{others} more services have such images: see `skep status`"]
-    warnings += filter(None, [describe_older_nodes(view)])
+    warnings += filter(None, [describe_outdated_nodes(view)])
     return TrustPolicyResponse(IsChanged=is_changed, Warnings=warnings)
 
 
@@ -114,6 +116,6 @@ async def explain_verdict(env: TrustEnv, image: str, auth: str) -> ImageVerdict:
     return replace(verdict, Digest=result.digest, SignedBy=result.signer, Identity=result.identity)
 
 
-def _describe(service: str, admission: ImageAdmission) -> str:
+def _describe_violation(service: str, admission: ImageAdmission) -> str:
     effect = "its tasks keep running, but none can start: " if admission.is_refused else ""
     return f"service {service}: {effect}{admission.violation}"

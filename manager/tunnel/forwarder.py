@@ -66,8 +66,8 @@ class TunnelForwarder:
         match = find_operation(scope["method"], scope["path"])
         assert match is not None
         operation, resolved_ref = match
-        checked = get_access_request(scope)
-        ref = resolved_ref if checked is None else checked.target
+        access_request = get_access_request(scope)
+        ref = resolved_ref if access_request is None else access_request.target
         request, path = Request(scope, receive), scope["path"]
         if path.startswith("/exec/"):
             task = self._find_exec(operation, ref)
@@ -141,8 +141,8 @@ class TunnelForwarder:
                 raise Unavailable("it does not answer")
             return await cancel_on_disconnect(request, self._tunnels.open(task.node_id, head))
         except SkepError as error:
-            kind = Conflict if isinstance(error, Conflict) else Unavailable
-            raise kind(
+            error_class = Conflict if isinstance(error, Conflict) else Unavailable
+            raise error_class(
                 f"cannot reach {task.name} on node {self._get_node_name(task)}: {error.message}"
             ) from error
 

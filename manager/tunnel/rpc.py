@@ -86,7 +86,7 @@ async def order_dial(
     node_id: str,
     address: str,
 ) -> None:
-    """Ask the leader to send a node the order to dial an address. Errors: Unavailable, Conflict."""
+    """Ask the leader to tell a node to dial an address. Errors: Unavailable, Conflict."""
     leader = leader_address()
     if leader is None:
         raise NoLeader

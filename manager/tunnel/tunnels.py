@@ -26,7 +26,7 @@ class Tunnels:
     """Opens streams to nodes.
 
     address:    this manager's address, which the nodes dial.
-    order_dial: asks the leader to send a node the order to dial an address.
+    order_dial: asks the leader to tell a node to dial an address.
     """
 
     def __init__(self, address: str, order_dial: Callable[[str, str], Awaitable[None]]) -> None:

@@ -44,7 +44,7 @@ async def _run(command: Sequence[str], stdin: bytes) -> bytes:
     except OSError as error:
         raise Unavailable(f"cannot run {program}: {error.strerror}") from error
     try:
-        _, output, errors = await asyncio.gather(
+        _, output, stderr = await asyncio.gather(
             _write_input(process, stdin),
             _read_output(process, process.stdout),
             _read_output(process, process.stderr),
@@ -53,10 +53,10 @@ async def _run(command: Sequence[str], stdin: bytes) -> bytes:
     except BaseException:
         _kill(process)
         raise
-    if max(len(output), len(errors)) > _MAX_OUTPUT_BYTES:
+    if max(len(output), len(stderr)) > _MAX_OUTPUT_BYTES:
         raise Unavailable(f"{program} wrote more than {_MAX_OUTPUT_BYTES} bytes")
     if exit_code != 0:
-        raise Unavailable(f"{program} ended with {exit_code}{_describe(errors)}")
+        raise Unavailable(f"{program} ended with {exit_code}{_format_stderr(stderr)}")
     return output
 
 
@@ -84,7 +84,7 @@ def _kill(process: Process) -> None:
         os.killpg(process.pid, signal.SIGKILL)
 
 
-def _describe(errors: bytes) -> str:
+def _format_stderr(stderr: bytes) -> str:
     """Return the last line of a command's standard error."""
-    lines = redact_unlock_keys(errors.decode(errors="replace")).strip().splitlines()
+    lines = redact_unlock_keys(stderr.decode(errors="replace")).strip().splitlines()
     return f": {sanitize_line(lines[-1], _MAX_REASON_LENGTH)}" if lines else ""

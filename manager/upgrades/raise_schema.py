@@ -39,12 +39,12 @@ class SchemaLoop:
         self._members = members
         self._statuses = statuses
         self._clock = clock
-        self._newest = newest
+        self._newest_schema = newest
         self._outdated_managers: tuple[str, ...] = ()
 
     async def run(self) -> None:
         """Raise the schema when all managers are ready, until cancelled."""
-        while (current := self._store.view().schema) < self._newest:
+        while (current := self._store.view().schema) < self._newest_schema:
             common_schema = await self._find_common_schema(current)
             if common_schema > current:
                 await self._store.update(partial(raise_schema_and_keep_level, schema=common_schema))
@@ -60,12 +60,12 @@ class SchemaLoop:
         outdated = tuple(
             member.node_id
             for member, schema in zip(members, schemas, strict=True)
-            if schema < self._newest
+            if schema < self._newest_schema
         )
         if outdated != self._outdated_managers:
             self._outdated_managers = outdated
-            log.info("schema.waits", written=current, newest=self._newest, managers=outdated)
-        return min((*schemas, self._newest))
+            log.info("schema.waits", written=current, newest=self._newest_schema, managers=outdated)
+        return min((*schemas, self._newest_schema))
 
     async def _query_schema(self, member: RaftMember, current: int) -> int:
         """Return the newest schema that a manager supports; `current` if it is unreachable."""

@@ -12,7 +12,7 @@ Invariants:
 - The transaction that assigns a task also reserves its volumes.
 - Only the node or an operator ends a reservation. Neither a timeout nor a task's stored state does,
   because containers outlive their daemon.
-- A call is replicated before it is made. Until it is answered or has expired, no other is made.
+- A call is replicated before it is made. No other call is made until it returns or expires.
 
 The node side is in agent/volumes.
 """

@@ -56,7 +56,7 @@ class VolumeLoop:
         self._connect = connect
         self._group = asyncio.TaskGroup()
         self._wakeups: dict[str, asyncio.Event] = {}
-        self._limits: dict[str, asyncio.Semaphore] = defaultdict(
+        self._semaphores: dict[str, asyncio.Semaphore] = defaultdict(
             partial(asyncio.Semaphore, _MAX_CALLS_PER_PLUGIN)
         )
 
@@ -86,16 +86,16 @@ class VolumeLoop:
     def _wake(self, volume_id: str) -> None:
         if volume_id not in self._wakeups:
             self._wakeups[volume_id] = asyncio.Event()
-            self._group.create_task(self._work(volume_id), name=f"volume:{volume_id}")
+            self._group.create_task(self._run_worker(volume_id), name=f"volume:{volume_id}")
         self._wakeups[volume_id].set()
 
-    async def _work(self, volume_id: str) -> None:
+    async def _run_worker(self, volume_id: str) -> None:
         worker = _VolumeWorker(self._store, self._clock, self._connect, volume_id)
         wakeup = self._wakeups[volume_id]
         while volume := self._store.view().volumes.get(volume_id):
             wakeup.clear()
             try:
-                delay_s = await worker.step(volume, self._limits[volume.driver.Name])
+                delay_s = await worker.step(volume, self._semaphores[volume.driver.Name])
             except SkepError as error:
                 log.info("volume.not_stored", volume=volume.name, error=error.message)
                 delay_s = _STORE_RETRY_S
@@ -117,14 +117,14 @@ class _VolumeWorker:
         self._connect = connect
         self._volume_id = volume_id
         self._failures: Counter[CsiCall] = Counter()
-        self._retry_s: dict[CsiCall, float] = {}
+        self._retry_at_s: dict[CsiCall, float] = {}
         self._open_call_id, self._expiry_s = "", NEVER
 
-    async def step(self, volume: Volume, limit: asyncio.Semaphore) -> float:
+    async def step(self, volume: Volume, semaphore: asyncio.Semaphore) -> float:
         """Perform the next action that is due; return the delay until the following action."""
         now_s = self._clock.now_s()
-        self._observe(volume)
-        due_s = {call: self._retry_s.get(call, 0.0) for call in calls.list_calls(volume)}
+        self._track_open_call(volume)
+        due_s = {call: self._retry_at_s.get(call, 0.0) for call in calls.list_calls(volume)}
         nodes = self._store.view().nodes
         if now_s >= self._expiry_s:
             await self._commit(partial(calls.expire, call_id=self._open_call_id))
@@ -132,14 +132,14 @@ class _VolumeWorker:
             await self._commit(lambda unchanged: unchanged)
         elif due_s and min(due_s.values()) <= now_s:
             call = min(due_s, key=due_s.__getitem__)
-            async with limit:
+            async with semaphore:
                 error = await self._call(volume.driver.Name, call)
             self._schedule_retry(volume, call, error)
         else:
             return min([self._expiry_s, *due_s.values()]) - now_s
         return 0.0
 
-    def _observe(self, volume: Volume) -> None:
+    def _track_open_call(self, volume: Volume) -> None:
         """Start the expiry timer when this leader first sees an open call."""
         if volume.open_call is None:
             self._open_call_id, self._expiry_s = "", NEVER
@@ -158,7 +158,7 @@ class _VolumeWorker:
         volume = await self._commit(partial(calls.begin, call=call, call_id=call_id))
         if volume is None or not calls.is_open(volume, call_id):
             return ""
-        self._observe(volume)
+        self._track_open_call(volume)
         secrets = read_secrets(self._store.view(), volume)
         result = await plugin.call(call, volume, secrets, deadline_s - self._clock.now_s())
         await self._commit(partial(calls.finish, call_id=call_id, result=result))
@@ -170,7 +170,7 @@ class _VolumeWorker:
             return
         log.warning("volume.call_failed", volume=volume.name, node_id=call.node_id, error=error)
         self._failures[call] += 1
-        self._retry_s[call] = self._clock.now_s() + _BACKOFF.delay_s(self._failures[call], 0)
+        self._retry_at_s[call] = self._clock.now_s() + _BACKOFF.delay_s(self._failures[call], 0)
 
     async def _commit(self, transition: Callable[[Volume], Volume]) -> Volume | None:
         """Commit a transition and any follow-ups that need no CSI call; return the volume."""

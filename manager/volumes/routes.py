@@ -1,4 +1,4 @@
-"""Routes of cluster volumes, which the daemon combines with those of its local volumes."""
+"""Routes for cluster volumes. The daemon merges the results with its local volumes."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from manager.state.objects.access import AccessSettings
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.queries.scopes import get_access_policy
-from manager.trust.core.checks import list_older_nodes
+from manager.trust.core.checks import list_outdated_nodes
 from skep.api.access.roles import ALL, BUILT_IN_ROLES
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels import limited_socket
@@ -41,7 +41,7 @@ def check_audit_log(problems: Iterable[str]) -> Iterator[Finding]:
 
 def describe_unprotected_nodes(view: View) -> str:
     """Return a warning about nodes that are too old to enforce the policy; "" if there are none."""
-    if not (names := list_older_nodes(view.nodes.scan())):
+    if not (names := list_outdated_nodes(view.nodes.scan())):
         return ""
     return (
         f"the access policy is not enforced on {join_names(names)}, whose version of Skep is too "

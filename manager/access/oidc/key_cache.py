@@ -55,7 +55,7 @@ class KeyCache:
         return await self._issuers[key].verify(text, provider)
 
     async def fetch_userinfo(self, access_token: str, provider: Provider) -> dict[str, Any]:
-        """Implement `IdTokenVerifier.fetch_userinfo`."""
+        """Return the claims at a provider's `/userinfo`; {} if it has no such endpoint."""
         if not (url := self._issuers[provider.Issuer, provider.CA].userinfo_url):
             return {}
         content = await self._fetch(provider, url, access_token)

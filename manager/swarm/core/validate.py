@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from ipaddress import IPv4Network, IPv6Network
 
 from manager.state.core.names import quoted
@@ -71,12 +72,10 @@ def check_address_pools(pools: Sequence[str], subnet_size: int) -> None:
 
 
 def _parse_pool(text: str) -> IPv4Network | IPv6Network:
-    try:
-        if "/" not in text:
-            raise InvalidArgument(f"invalid base pool {text}: invalid CIDR address: {text}")
-        return parse_cidr(text)
-    except ValueError as error:
-        raise InvalidArgument(f"invalid base pool {text}: invalid CIDR address: {text}") from error
+    if "/" in text:
+        with suppress(ValueError):
+            return parse_cidr(text)
+    raise InvalidArgument(f"invalid base pool {text}: invalid CIDR address: {text}")
 
 
 def check_data_path_port(port: int) -> None:

@@ -131,11 +131,11 @@ class TaskIndex:
 
     def switch_view(self, view: View) -> None:
         """Switch to `view`, and mark changed entries as stale. Safe to call during an update."""
-        earlier, self._view = self._view, view.unfiltered
-        self._stale_ids.update(view.list_changed_ids(TASKS, earlier))
-        if len(earlier.tasks):  # otherwise all tasks are marked already
-            self._mark_dependents(earlier, NODES, get_node_inputs)
-            self._mark_dependents(earlier, SERVICES, get_service_inputs)
+        previous, self._view = self._view, view.unfiltered
+        self._stale_ids.update(view.list_changed_ids(TASKS, previous))
+        if len(previous.tasks):  # otherwise all tasks are marked already
+            self._mark_dependents(previous, NODES, get_node_inputs)
+            self._mark_dependents(previous, SERVICES, get_service_inputs)
 
     def refresh_stale(self, count: int) -> bool:
         """Update up to `count` stale entries, and return whether any remain."""
@@ -146,11 +146,11 @@ class TaskIndex:
         return bool(self._stale_ids)
 
     def _mark_dependents(
-        self, earlier: View, table: Table[T], get_inputs: Callable[[T | None], object]
+        self, previous: View, table: Table[T], get_inputs: Callable[[T | None], object]
     ) -> None:
         view = self._view
-        old, new = earlier.rows(table), view.rows(table)
-        for id_ in view.list_changed_ids(table, earlier):
+        old, new = previous.rows(table), view.rows(table)
+        for id_ in view.list_changed_ids(table, previous):
             if get_inputs(old.get(id_)) != get_inputs(new.get(id_)):
                 self._stale_ids.update(view.tasks.list_ids(**{table.kind: id_}))
 
@@ -174,8 +174,11 @@ class TaskIndex:
 
 
 class SlotCounts(Struct, frozen=True):
-    """Counts of a replicated service's slots, so that the overview can skip its steady tasks."""
+    """Counts of a replicated service's slots, so that the overview can skip the steady slots.
+
+    A slot is *steady* if it has a task that needs no attention: see `is_steady`.
+    """
 
     steady_count: int
-    other_slots: Collection[int]
+    unsteady_slots: Collection[int]
     has_running_errors: bool

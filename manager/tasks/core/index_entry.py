@@ -1,4 +1,4 @@
-"""The fields by which summaries sort, select and count a task."""
+"""An entry of the task index: precomputed fields for sorting, selecting and counting tasks."""
 
 from __future__ import annotations
 
@@ -95,8 +95,6 @@ def get_resources(task: Task) -> tuple[ResourceAmount, ResourceAmount]:
         return _NO_RESOURCES, _NO_RESOURCES
     reserved, limit = resources.Reservations, resources.Limits
     return (
-        _NO_RESOURCES
-        if reserved is None
-        else ResourceAmount(reserved.NanoCPUs, reserved.MemoryBytes),
-        _NO_RESOURCES if limit is None else ResourceAmount(limit.NanoCPUs, limit.MemoryBytes),
+        ResourceAmount(reserved.NanoCPUs, reserved.MemoryBytes) if reserved else _NO_RESOURCES,
+        ResourceAmount(limit.NanoCPUs, limit.MemoryBytes) if limit else _NO_RESOURCES,
     )

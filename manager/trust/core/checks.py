@@ -1,4 +1,4 @@
-"""Read and record the results of verifying a service's images."""
+"""Read and record the results of verifying the signatures of a service's images."""
 
 from __future__ import annotations
 
@@ -23,10 +23,8 @@ _FIRST_ENFORCING_VERSION: Final = 2
 
 
 def get_policy(view: View | Transaction) -> TrustPolicy | None:
-    """Return the swarm's policy, if it has one."""
-    for cluster in view.clusters.scan():
-        return cluster.trust_policy
-    return None
+    """Return the swarm's trust policy, if it has one."""
+    return next((cluster.trust_policy for cluster in view.clusters.scan()), None)
 
 
 def get_image(spec: ServiceSpec) -> str:
@@ -88,11 +86,11 @@ def record_check(tx: Transaction, service_id: str, check: ImageCheck) -> None:
         tx.services.update(replace(service, image_checks=checks))
 
 
-def list_older_nodes(nodes: Iterable[Node]) -> list[str]:
+def list_outdated_nodes(nodes: Iterable[Node]) -> list[str]:
     """Return the names of the nodes whose release cannot enforce a policy."""
-    return [node.display_name for node in nodes if _is_older(node.description)]
+    return [node.display_name for node in nodes if _is_outdated(node.description)]
 
 
-def _is_older(node: NodeDescription) -> bool:
+def _is_outdated(node: NodeDescription) -> bool:
     has_registered = bool(node.Engine.EngineVersion)
     return has_registered and supported_version(node) < _FIRST_ENFORCING_VERSION

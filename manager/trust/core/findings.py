@@ -17,7 +17,7 @@ from manager.trust.core.checks import (
     find_signing_rule,
     get_image,
     get_policy,
-    list_older_nodes,
+    list_outdated_nodes,
 )
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
@@ -29,7 +29,7 @@ def check_trust(view: View, mirrors: Sequence[str], now_ns: int) -> Iterator[Fin
     """Report the services and nodes that do not follow the swarm's trust policy."""
     if (policy := get_policy(view)) is None:
         return
-    if message := describe_older_nodes(view):
+    if message := describe_outdated_nodes(view):
         subject = FindingSubject("cluster")
         yield subject.report(Level.WARNING, "trust-not-enforced", message, "docker node ls")
     for service in view.services.scan():
@@ -38,9 +38,9 @@ def check_trust(view: View, mirrors: Sequence[str], now_ns: int) -> Iterator[Fin
             yield finding
 
 
-def describe_older_nodes(view: View) -> str:
+def describe_outdated_nodes(view: View) -> str:
     """Return a warning about the nodes that cannot enforce a policy; "" if all can."""
-    if not (names := list_older_nodes(view.nodes.scan())):
+    if not (names := list_outdated_nodes(view.nodes.scan())):
         return ""
     return (
         f"the trust policy is not enforced on {join_names(names)}, whose version of Skep is too "

@@ -41,8 +41,8 @@ def _suggest_task(view: View, ref: str) -> str:
     if service is None or service.is_removed:
         return ""
     mode, name = service.spec.Mode, service.spec.Name
-    position = "1" if mode.Replicated else "0" if mode.ReplicatedJob else "NODE_ID"
-    return f": it is a service, so name one of its tasks, as in {name}.{position}"
+    slot_or_node = "1" if mode.Replicated else "0" if mode.ReplicatedJob else "NODE_ID"
+    return f": it is a service, so name one of its tasks, as in {name}.{slot_or_node}"
 
 
 def require_exec_task(view: View, exec_id: str) -> Task:
@@ -73,15 +73,15 @@ def _find_by_id(view: View, ref: str) -> Task | None:
 def _find_by_name(view: View, name: str) -> Task | None:
     """Resolve `SERVICE.SLOT` or `SERVICE.NODE`, optionally followed by `.` and a task id prefix."""
     service_name, _, rest = name.partition(".")
-    position, _, id_prefix = rest.partition(".")
+    slot_or_node, _, id_prefix = rest.partition(".")
     service = view.services.find(name=service_name)
     if service is None:
         return None
-    if _SLOT.fullmatch(position):
-        slot = int(position) + (service.job is not None)  # the API numbers a job's slots from 0
+    if _SLOT.fullmatch(slot_or_node):
+        slot = int(slot_or_node) + (service.job is not None)  # the API numbers a job's slots from 0
         candidates = view.tasks.by(slot=slot_key(service.id, slot))
     else:
-        candidates = view.tasks.by(service=service.id, node=position)
+        candidates = view.tasks.by(service=service.id, node=slot_or_node)
     tasks = [task for task in candidates if task.id.startswith(id_prefix)]
     if id_prefix and len(tasks) > 1:
         raise AmbiguousPrefix(name)

@@ -126,17 +126,9 @@ FEATURES: Final = (
         is_used=policy.uses_new_syntax,
     ),
     _ROTATION_BY_SOURCE,
-    Feature(
-        name="generated secrets",
-        schema=3,
-        driver="generate",
-    ),
+    Feature(name="generated secrets", schema=3, driver="generate"),
     NODE_LOCAL_DRIVERS,
-    Feature(
-        name="secrets from Vault",
-        schema=3,
-        driver="vault",
-    ),
+    Feature(name="secrets from Vault", schema=3, driver="vault"),
     Feature(
         name="newer settings of secrets from Vault",
         schema=4,
@@ -239,8 +231,8 @@ def _uses_feature(request: WriteRequest, feature: Feature) -> bool:
     # An older release may have stored the labels, so allow updates that leave them unchanged.
     return (
         stored is None
-        or (usage, _labels(feature, spec))
-        != (_get_usage(feature, stored), _labels(feature, stored))
+        or (usage, _select_labels(feature, spec))
+        != (_get_usage(feature, stored), _select_labels(feature, stored))
         or _triggers_feature(feature, spec, stored)
     )
 
@@ -258,13 +250,13 @@ def _get_usage(feature: Feature, spec: Spec) -> object:
         and fnmatchcase(spec.Driver.Name, feature.driver)
     ):
         return True
-    values = [*_labels(feature, spec).values()]
+    values = [*_select_labels(feature, spec).values()]
     # The swarm's labels cannot be removed, only emptied.
     is_set = any(values) if isinstance(spec, SwarmSpec) else bool(values)
     return is_set and SCOPE_BY_SPEC_TYPE[type(spec)] in feature.scopes
 
 
-def _labels(feature: Feature, spec: Spec) -> dict[str, str]:
+def _select_labels(feature: Feature, spec: Spec) -> dict[str, str]:
     return {key: value for key, value in spec.Labels.items() if feature.has_label(key)}
 
 

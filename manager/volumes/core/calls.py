@@ -1,9 +1,9 @@
-"""Choose and record the calls to a plugin's controller.
+"""Choose and record the calls to a CSI plugin's controller service for a cluster volume.
 
 CSI has no fencing token, so a plugin cannot tell that its caller was deposed. A late attach could
 therefore follow the next leader's detach. To rule that out, `Volume.open_call` acts as a lease:
 
-    none ── begin ──► open ── answer, or CALL_EXPIRY_S ──► none
+    none ── begin ──► open ── response, or CALL_EXPIRY_S ──► none
                         └── begin the same call ──► repeated ── CALL_EXPIRY_S ──► none
 
 The caller's deadline counts from before the commit of `begin`. The expiry counts from the moment

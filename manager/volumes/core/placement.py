@@ -99,9 +99,11 @@ def _choose_volumes(
                 state, volume, node, chosen
             )
             if not problem and (
-                use := find_conflicting_publication(volume, node.id, is_writer=not mount.ReadOnly)
+                conflict := find_conflicting_publication(
+                    volume, node.id, is_writer=not mount.ReadOnly
+                )
             ):
-                problem = describe_volume_use(state, volume, use)
+                problem = describe_volume_use(state, volume, conflict)
             if not problem:
                 chosen.append(volume)
                 break

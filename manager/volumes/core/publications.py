@@ -1,4 +1,4 @@
-"""The state machine of a publication, and the list of published volumes that a node receives.
+"""The state machine of a *publication*, a cluster volume's attachment to one node.
 
     reserve ──► pending-publish ── ControllerPublishVolume ──► published
                        │                                           │

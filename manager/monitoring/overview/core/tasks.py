@@ -98,7 +98,7 @@ def check_tasks(
         tasks = (
             summaries.compute("looping", service, list_crash_looping_tasks)
             if slot_counts is None
-            else _list_slot_tasks(view, service, slot_counts.other_slots)
+            else _list_slot_tasks(view, service, slot_counts.unsteady_slots)
         )
         yield from check_crash_loop(view, service, tasks, now_ns)
 
@@ -112,7 +112,7 @@ def _check_slots(
 ) -> Iterator[Finding]:
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
     unsteady_tasks = (
-        None if slot_counts is None else _list_slot_tasks(view, service, slot_counts.other_slots)
+        None if slot_counts is None else _list_slot_tasks(view, service, slot_counts.unsteady_slots)
     )
     slots = group_slot_histories(view, service, node_ids, unsteady_tasks).values()
     unfilled = [
