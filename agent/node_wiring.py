@@ -158,7 +158,7 @@ def new_node(
             overlays=overlays,
             usage=UsageSampler(counters.read, clock),
             health=health,
-            follow_mtu=mtu.run,
+            track_mtu=mtu.run,
             set_cluster_mtu=mtu.set_cluster_mtu,
             host_networks=host_networks,
             set_address_ranges=bridges.set_ranges,
@@ -166,7 +166,7 @@ def new_node(
             access=AccessSync(access),
             report_volumes=reporter.run,
             set_trust_policy=engine.containers.trust.set_swarm_policy,
-            follow_compatibility_level=partial(follow_cluster_level, settings),
+            set_compatibility_level=partial(follow_cluster_level, settings),
         ),
         state,
     )

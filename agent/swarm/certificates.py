@@ -79,7 +79,7 @@ class NodeCertificates:
         self._fetch_unlock_key = fetch_unlock_key
         self._clock = clock
         self._random = random
-        self._public_certificate: _PublicCertificate | None = None
+        self._certificate: _PublicCertificate | None = None
         self._credentials: Credentials | None = None
         self._passphrase: bytes | None = None
         self._changed = Notifier()
@@ -89,16 +89,12 @@ class NodeCertificates:
     @property
     def node_id(self) -> str:
         """The node's id; "" without a certificate."""
-        return "" if self._public_certificate is None else self._public_certificate.identity.node_id
+        return "" if self._certificate is None else self._certificate.identity.node_id
 
     @property
     def role(self) -> NodeRole | None:
         """The role in the certificate, which is known even while the key is locked."""
-        return (
-            None
-            if self._public_certificate is None
-            else _ROLES[self._public_certificate.identity.role]
-        )
+        return None if self._certificate is None else _ROLES[self._certificate.identity.role]
 
     @property
     def credentials(self) -> Credentials | None:
@@ -108,24 +104,24 @@ class NodeCertificates:
     @property
     def expiry_s(self) -> float:
         """The certificate's expiry in seconds since the epoch; 0 without one."""
-        return 0.0 if self._public_certificate is None else self._public_certificate.expiry_s
+        return 0.0 if self._certificate is None else self._certificate.expiry_s
 
     @property
     def is_expired(self) -> bool:
         """Whether the certificate has expired."""
         return (
-            self._public_certificate is not None
-            and self._clock.now_ns() / 1e9 > self._public_certificate.expiry_s
+            self._certificate is not None
+            and self._clock.now_ns() / 1e9 > self._certificate.expiry_s
         )
 
     def tls_info(self) -> TLSInfo:
         """Return the trusted roots, and the issuer of the node's certificate."""
-        if self._public_certificate is None:
+        if self._certificate is None:
             return TLSInfo()
-        roots = self._public_certificate.roots
+        roots = self._certificate.roots
         # After a cancelled rotation, the chain still contains the root that is no longer trusted.
-        candidates = [*load_chain(roots), *load_chain(self._public_certificate.chain)[1:]]
-        issuer = find_issuer(self._public_certificate.leaf, candidates)
+        candidates = [*load_chain(roots), *load_chain(self._certificate.chain)[1:]]
+        issuer = find_issuer(self._certificate.leaf, candidates)
         info = TLSInfo() if issuer is None else tls_info(to_pem(issuer))
         return replace(info, TrustRoot=roots.decode())
 
@@ -179,17 +175,17 @@ class NodeCertificates:
 
         If a different root signed the node's certificate, a renewal is triggered.
         """
-        if self._public_certificate is None or not roots:
+        if self._certificate is None or not roots:
             return
         new_roots = load_chain(roots)
-        if roots != self._public_certificate.roots:
+        if roots != self._certificate.roots:
             async with self._write_lock:
                 await self._store.replace_roots(roots)
-                self._set_public_certificate(roots, self._public_certificate.chain)
+                self._set_public_certificate(roots, self._certificate.chain)
                 if self._credentials is not None:
                     self._credentials = dataclasses.replace(self._credentials, roots=roots)
             self._changed.notify()
-        if find_issuer(self._public_certificate.leaf, new_roots[-1:]) is None:
+        if find_issuer(self._certificate.leaf, new_roots[-1:]) is None:
             self.request_renewal()
 
     async def changed(self) -> None:
@@ -199,7 +195,7 @@ class NodeCertificates:
     async def decrypt_key(self, delete_manager_keys: Callable[[], Awaitable[None]]) -> None:
         """On demotion, store the node's key unencrypted, and then call `delete_manager_keys`."""
         async with self._write_lock:
-            if self._public_certificate is not None and await self._store.is_key_encrypted():
+            if self._certificate is not None and await self._store.is_key_encrypted():
                 if self._passphrase is None:
                     log.warning("certificate.locked", node_id=self.node_id)
                 else:
@@ -211,7 +207,7 @@ class NodeCertificates:
     async def _load(self) -> None:
         public = await self._store.read_certificates()
         if public is None:
-            self._public_certificate = self._credentials = None
+            self._certificate = self._credentials = None
             return
         self._set_public_certificate(*public)
         if self._passphrase is None:
@@ -250,9 +246,9 @@ class NodeCertificates:
         await wait_first(self._renewal_requested.wait(), self._clock.sleep(_POLL_S))
 
     def _is_renewal_due(self) -> bool:
-        if self._public_certificate is None or self._credentials is None:
+        if self._certificate is None or self._credentials is None:
             return False
-        return self._renewal_requested.is_set() or self._now() >= self._public_certificate.renew_at
+        return self._renewal_requested.is_set() or self._now() >= self._certificate.renew_at
 
     async def _renew(self, managers: ManagerAddresses) -> None:
         credentials = self._credentials
@@ -324,7 +320,7 @@ class NodeCertificates:
         return self._credentials is not None
 
     def _set_public_certificate(self, roots: bytes, chain: bytes) -> None:
-        self._public_certificate = _parse_public_certificate(roots, chain, self._random())
+        self._certificate = _parse_public_certificate(roots, chain, self._random())
 
     def _now(self) -> datetime:
         return _EPOCH + timedelta(microseconds=self._clock.now_ns() // 1000)

@@ -33,7 +33,7 @@ class RelayUnavailable(Unavailable):
         )
 
 
-class Detour:
+class RelayFallback:
     """Holds the current session's relay route to the leader, if the direct link is down."""
 
     def __init__(self, relays: Relays, clock: Clock) -> None:
@@ -69,12 +69,12 @@ class Detour:
         return route.dial_address if route and route.leader_address == address else address
 
     async def wait_for_direct_link(
-        self, is_leader_reachable: Callable[[], Awaitable[bool]], spread_s: float
+        self, is_leader_reachable: Callable[[], Awaitable[bool]], extra_delay_s: float
     ) -> None:
         """Wait until the direct link passes several consecutive checks."""
         successes = 0
         while successes < _SUCCESS_THRESHOLD:
-            await self._clock.sleep(_CHECK_INTERVAL_S + spread_s)
+            await self._clock.sleep(_CHECK_INTERVAL_S + extra_delay_s)
             successes = successes + 1 if await is_leader_reachable() else 0
         log.info("session.direct_again")
 

@@ -37,7 +37,7 @@ class Heartbeats:
     get_reconnect_window_s: Callable[[], float]
     wait_for_other_leader: Callable[[float], Awaitable[LeaderRedirect]]
 
-    async def run(self, period_s: float, response_s: float) -> LeaderRedirect:
+    async def run(self, period_s: float, latency_s: float) -> LeaderRedirect:
         """Send heartbeats until a response is late because the leader changed; return a redirect.
 
         response_s:  the latency of the leader's last response.
@@ -45,17 +45,17 @@ class Heartbeats:
         while True:
             delay_s = period_s * (1 - _JITTER * self.random())
             self.before_send(delay_s)
-            if redirect := await self._ping_for(delay_s, response_s):
+            if redirect := await self._ping_for(delay_s, latency_s):
                 return redirect
             sent_s = self.clock.now_s()
             outcome: float | LeaderRedirect = await wait_first(
-                self.send(_TIMEOUT_S), self.wait_for_other_leader(response_s)
+                self.send(_TIMEOUT_S), self.wait_for_other_leader(latency_s)
             )
             if isinstance(outcome, LeaderRedirect):
                 return outcome
-            period_s, response_s = outcome, self.clock.now_s() - sent_s
+            period_s, latency_s = outcome, self.clock.now_s() - sent_s
 
-    async def _ping_for(self, duration_s: float, response_s: float) -> LeaderRedirect | None:
+    async def _ping_for(self, duration_s: float, latency_s: float) -> LeaderRedirect | None:
         """Ping the leader for `duration_s`, or until the leader changes."""
         end_s = self.clock.now_s() + duration_s
         interval_s = get_ping_interval_s(self.get_reconnect_window_s())
@@ -64,7 +64,7 @@ class Heartbeats:
             if self.clock.now_s() >= end_s:
                 return None
             outcome: LeaderRedirect | None = await wait_first(
-                self.ping(_TIMEOUT_S), self.wait_for_other_leader(response_s)
+                self.ping(_TIMEOUT_S), self.wait_for_other_leader(latency_s)
             )
             if outcome is not None:
                 return outcome

@@ -41,24 +41,14 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
             # Advertise the source address of the route to the managers: they can most likely
             # reach it.
             advertise = source
-        addresses = choose_addresses(
-            host_interfaces, request.ListenAddr, advertise, request.DataPathAddr, source
-        )
-        sources = find_sources(
-            host_interfaces,
-            addresses,
-            request.ListenAddr,
-            request.AdvertiseAddr,
-            request.DataPathAddr,
-        )
+        listen, data_path = request.ListenAddr, request.DataPathAddr
+        addresses = choose_addresses(host_interfaces, listen, advertise, data_path, source)
+        sources = find_sources(host_interfaces, addresses, listen, request.AdvertiseAddr, data_path)
         await env.file.clear_leftovers()
-        state = initial_state(
-            addresses,
-            PendingJoin(
-                remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()
-            ),
-            sources,
+        pending = PendingJoin(
+            remotes=remotes, token=request.JoinToken, availability=request.Availability.lower()
         )
+        state = initial_state(addresses, pending, sources)
         arguments = ManagerArguments(
             state_dir=env.file.directory,
             listen=state.listen,
@@ -101,9 +91,6 @@ def _validate(request: SwarmJoinRequest) -> None:
         raise InvalidArgument(f'invalid Availability: "{request.Availability}"')
 
 
-# Refuse a join whose automatically chosen address is hidden from the cluster by NAT.
-
-
 class BehindNat(InvalidArgument):
     """The source address that the managers see is not one of this machine's addresses."""
 
@@ -127,10 +114,10 @@ async def check_not_behind_nat(
     Errors are ignored: the manager may be too old for this check, and the join itself reports any
     other error.
     """
-    own = await env.list_addresses()
+    local_addresses = await env.list_addresses()
     for remote in remotes:
         try:
-            seen = await _find_nat_address(env, remote, token, own)
+            seen = await _find_nat_address(env, remote, token, local_addresses)
         except SkepError as error:
             log.debug("swarm.nat_not_checked", manager=remote, error=error.message)
             continue
@@ -139,17 +126,19 @@ async def check_not_behind_nat(
         return
 
 
-async def _find_nat_address(env: SwarmEnv, remote: str, token: str, own: Collection[str]) -> str:
+async def _find_nat_address(
+    env: SwarmEnv, remote: str, token: str, local_addresses: Collection[str]
+) -> str:
     """Return the source address that a manager sees if every direct path is NATed; else ""."""
     first_response = await env.ask_source_address(remote, token)
-    if first_response.source in own:
+    if first_response.source in local_addresses:
         return ""
     seen = ""
     for address in first_response.direct_addresses:
         response = (
             first_response if address == remote else await env.ask_source_address(address, token)
         )
-        if response.source in own:
+        if response.source in local_addresses:
             return ""
         seen = response.source
     return seen

@@ -146,9 +146,8 @@ async def inspect_node_network(
     record = env.engine.store.find(cluster_network.Id)
     network = replace(cluster_network, Containers={})
     if record is not None:
-        local_network = await inspect(
-            _get_unrestricted_env(env), record.id
-        )  # authorized by the manager
+        # The manager has already authorized the request.
+        local_network = await inspect(_get_unrestricted_env(env), record.id)
         network = replace(network, Containers=local_network.Containers)
         if record.is_instance and not network.IPAM.Config:  # each node has its own subnets
             network = replace(local_network, Created=network.Created, Services=network.Services)
@@ -319,11 +318,7 @@ async def _call_manager(
         raise Overloaded("too many requests", int(delay))
     if response.status >= _FIRST_ERROR_STATUS:
         raise ManagerHttpError(response.status, _parse_error_message(response.body))
-    return (
-        msgspec.json.decode(response.body, type=response_type)
-        if response_type is not None
-        else None
-    )
+    return None if response_type is None else msgspec.json.decode(response.body, type=response_type)
 
 
 def _parse_error_message(body: bytes) -> str:

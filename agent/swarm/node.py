@@ -35,7 +35,7 @@ from agent.ports.manager import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.stats.sampler import UsageSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
-from agent.swarm.detour import Detour
+from agent.swarm.detour import RelayFallback
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor
@@ -78,7 +78,7 @@ class NodeEnv:
     random: RandomSource
     describe: Callable[[], Awaitable[NodeDescription]]
     host_networks: Callable[[], Awaitable[HostNetworks]]
-    follow_mtu: Callable[[], Coroutine[Any, Any, None]]
+    track_mtu: Callable[[], Coroutine[Any, Any, None]]
     set_cluster_mtu: Callable[[int], None]
     set_address_ranges: Callable[[Sequence[str], Sequence[str], str], None]
     worker: TaskWorker
@@ -91,7 +91,7 @@ class NodeEnv:
     access: AccessSync
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     set_trust_policy: Callable[[bytes], Awaitable[None]]
-    follow_compatibility_level: Callable[[str], Awaitable[None]]
+    set_compatibility_level: Callable[[str], Awaitable[None]]
 
 
 class SwarmNode:
@@ -102,8 +102,8 @@ class SwarmNode:
         self.state = state
         self._changed = Notifier()
         self._supervisor = Supervisor(env.launcher, env.clock, env.random, self._changed.notify)
-        self._detour = Detour(env.relays, env.clock)
-        env.health.add_problem_source("the link to the leader", self._detour.list_problems)
+        self._relay_fallback = RelayFallback(env.relays, env.clock)
+        env.health.add_problem_source("the link to the leader", self._relay_fallback.list_problems)
         self._tunnels = TunnelDialer(self._serve_tunnel)
         self._task: asyncio.Task[None] | None = None
         self._session: ManagerSession | None = None
@@ -295,7 +295,7 @@ class SwarmNode:
                 await self._load_or_request_certificate(should_retry=isinstance(mode, ResumeSwarm))
             async with asyncio.TaskGroup() as group:
                 await self._start_role(group, mode)
-                group.create_task(self._env.follow_mtu(), name="swarm.mtu")
+                group.create_task(self._env.track_mtu(), name="swarm.mtu")
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
                 group.create_task(self._env.watch_disks(), name="swarm.disks")
                 group.create_task(self._env.overlays.run(), name="swarm.overlays")
@@ -390,7 +390,7 @@ class SwarmNode:
                 before_heartbeat=self._env.usage.schedule,
                 dial_address=self._resolve_dial_address,
                 is_own_manager=self.is_own_manager,
-                detour=self._detour,
+                relay_fallback=self._relay_fallback,
             ),
             peers,
         )
@@ -422,7 +422,7 @@ class SwarmNode:
         return reply.period_s
 
     async def _serve_tunnel(self, address: str) -> None:
-        dial_address = self._resolve_dial_address(self._detour.resolve(address))
+        dial_address = self._resolve_dial_address(self._relay_fallback.resolve(address))
         await self._env.serve_tunnel(dial_address, self._get_credentials())
 
     async def _follow_events(self) -> None:
@@ -451,7 +451,7 @@ class SwarmNode:
         # Enable access control first: the node must not count as joined before it enforces it.
         await self._env.access.set_enabled(is_enabled=message.has_access_policy)
         await self._env.set_trust_policy(message.trust_policy)
-        await self._env.follow_compatibility_level(message.compatibility_level)
+        await self._env.set_compatibility_level(message.compatibility_level)
         self._env.health.jitter_s = message.reconnect_window_s
         self._env.set_address_ranges(message.address_pools, message.node_blocks, self.state.local)
         self._env.overlays.heartbeat_s = message.heartbeat_s
@@ -500,7 +500,7 @@ class SwarmNode:
         return local_address(self.state.listen)
 
     def _list_dial_addresses(self) -> list[str]:
-        addresses = map(self._detour.resolve, self._list_manager_addresses())
+        addresses = map(self._relay_fallback.resolve, self._list_manager_addresses())
         return [self._resolve_dial_address(address) for address in addresses]
 
     def _list_join_addresses(self) -> list[str]:

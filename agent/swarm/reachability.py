@@ -24,7 +24,7 @@ class Unreachable(Unavailable):
 
     def __init__(self, address: str, reason: str = "") -> None:
         super().__init__(f"failed to connect to {address}: {reason or 'no answer'}")
-        self.is_silent = not reason
+        self.has_timed_out = not reason
 
 
 async def find_reachable(

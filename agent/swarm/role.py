@@ -50,12 +50,8 @@ class RoleReconciler:
         if first_ready is not None:
             await self._run_as_manager(arguments, first_ready)
         elif self._certificates.role is NodeRole.MANAGER:
-            has_raft_log = await self._file.has_manager()
-            await self._run_as_manager(
-                resume_arguments
-                if has_raft_log
-                else replace(resume_arguments, join=tuple(self._join_addresses()))
-            )
+            join = () if await self._file.has_manager() else tuple(self._join_addresses())
+            await self._run_as_manager(replace(resume_arguments, join=join))
         while True:
             # Delete the manager's state even if the node was promoted again while its manager was
             # stopping: the cluster has removed that Raft member, and would reject its log.

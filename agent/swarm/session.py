@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Never
@@ -37,7 +37,7 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from agent.swarm.detour import Detour
+from agent.swarm.detour import RelayFallback
 from agent.swarm.heartbeats import Heartbeats
 from agent.swarm.reachability import Unreachable, find_reachable
 from agent.swarm.standby import StandbyConnection
@@ -95,7 +95,7 @@ class SessionEnv:
     before_heartbeat:     receives the delay in seconds until the next heartbeat.
     dial_address:         returns the address to dial for a manager's advertised address.
     is_own_manager:       returns whether an address belongs to this node's own manager.
-    detour:               relays through a follower while the direct link to the leader is down.
+    relay_fallback:       relays through a follower while the direct link to the leader is down.
     """
 
     dispatchers: DispatcherClientFactory
@@ -115,7 +115,7 @@ class SessionEnv:
     before_heartbeat: Callable[[float], None] = lambda _delay_s: None
     dial_address: Callable[[str], str] = str  # by default, the address is unchanged
     is_own_manager: Callable[[str], bool] = lambda _address: False
-    detour: Detour | None = None
+    relay_fallback: RelayFallback | None = None
 
 
 class RemovedFromSwarm(Forbidden):
@@ -171,17 +171,15 @@ class ManagerSession:
         with suppress(TimeoutError):
             async with asyncio.timeout(_LEAVE_TIMEOUT_S):
                 for address in (peer.address for peer in peers if peer.address != own_address):
-                    client = await self._open_client(address)
                     try:
-                        await client.leave(_LEAVE_TIMEOUT_S)
+                        async with self._open_client(address) as client:
+                            await client.leave(_LEAVE_TIMEOUT_S)
                     except SkepError as error:
                         log.info(
                             "session.leave_not_announced", manager=address, error=error.message
                         )
                     else:
                         return
-                    finally:
-                        await client.close()
 
     async def run(self) -> None:
         """Maintain the session, reconnecting with back-off, until cancelled."""
@@ -189,8 +187,8 @@ class ManagerSession:
             await self._follow_leader()
         finally:
             await self._standby.close()
-            if self._env.detour is not None:
-                await self._env.detour.close()
+            if self._env.relay_fallback is not None:
+                await self._env.relay_fallback.close()
 
     async def _follow_leader(self) -> None:
         leader_address = referrer = ""  # `referrer` is the follower that sent the redirect
@@ -233,17 +231,16 @@ class ManagerSession:
 
     def _remember_attempt(self, address: str) -> None:
         """Record an attempt, so that the other managers are tried before this one is retried."""
-        self._recent_attempts = [*self._recent_attempts, address][
-            -max(len(self.peers.entries) - 1, 1) :
-        ]
+        limit = max(len(self.peers.entries) - 1, 1)
+        self._recent_attempts = [*self._recent_attempts, address][-limit:]
 
     async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
         """Run a session with the leader: directly, or else through the referring follower.
 
         Errors:  as `_connect`.
         """
-        detour = self._env.detour
-        if detour is None or any(map(self._env.is_own_manager, (address, referrer))):
+        relay_fallback = self._env.relay_fallback
+        if relay_fallback is None or any(map(self._env.is_own_manager, (address, referrer))):
             self._link = LeaderLink()
             return await self._connect_directly(address)
         self._link = self._link.start_attempt(address)
@@ -254,7 +251,7 @@ class ManagerSession:
                 self._link = self._link.record_failure(self._classify_link_failure(error))
                 if not self._link.is_relayed:
                     raise
-        async with detour.open(referrer, address, self._env.credentials()):
+        async with relay_fallback.open(referrer, address, self._env.credentials()):
             return await self._connect(address)
 
     async def _connect_directly(self, address: str) -> LeaderRedirect | None:
@@ -263,13 +260,13 @@ class ManagerSession:
 
     def _classify_link_failure(self, error: Unavailable) -> LinkFailure:
         if isinstance(error, Unreachable):
-            return LinkFailure.NO_RESPONSE if error.is_silent else LinkFailure.INCONCLUSIVE
-        has_answered = self._has_lost_session or isinstance(error, NoLeader)
+            return LinkFailure.NO_RESPONSE if error.has_timed_out else LinkFailure.INCONCLUSIVE
+        has_responded = self._has_lost_session or isinstance(error, NoLeader)
         # In a large cluster, a handshake that times out was probably only slow.
         is_large_cluster = self._reconnect_window_s > 0
         return (
             LinkFailure.ERROR_RESPONSE
-            if has_answered or is_large_cluster
+            if has_responded or is_large_cluster
             else LinkFailure.INCONCLUSIVE
         )
 
@@ -278,11 +275,8 @@ class ManagerSession:
             await self._find_reachable(address, may_change=False)
         except Unreachable:
             return False
-        client = await self._open_client(address)
-        try:
+        async with self._open_client(address) as client:
             return await self._ask_for_leader(client, address) is not None
-        finally:
-            await client.close()
 
     async def _find_reachable(self, address: str, *, may_change: bool = True) -> str:
         """Return this address if it accepts connections, or else another manager's.
@@ -314,15 +308,24 @@ class ManagerSession:
         return has_timed_out and self._reconnect_window_s > 0 and not should_ask_follower
 
     def _resolve(self, address: str) -> str:
-        return address if self._env.detour is None else self._env.detour.resolve(address)
+        return (
+            address
+            if self._env.relay_fallback is None
+            else self._env.relay_fallback.resolve(address)
+        )
 
     async def _prepare_client(self, address: str) -> None:
         if not self._env.is_own_manager(address):
             await self._env.dispatchers.prepare_remote()
 
-    async def _open_client(self, address: str) -> DispatcherClient:
+    @asynccontextmanager
+    async def _open_client(self, address: str) -> AsyncIterator[DispatcherClient]:
         await self._prepare_client(address)
-        return self._dial(address, self._env.credentials())
+        client = self._dial(address, self._env.credentials())
+        try:
+            yield client
+        finally:
+            await client.close()
 
     def _dial(self, address: str, credentials: Credentials) -> DispatcherClient:
         return self._env.dispatchers.connect(self._env.dial_address(address), credentials)
@@ -350,7 +353,7 @@ class ManagerSession:
         first_message, messages = await self._register(dispatcher, address, request)
         if isinstance(first_message, LeaderRedirect):
             return first_message
-        response_s = self._env.clock.now_s() - started_s
+        latency_s = self._env.clock.now_s() - started_s
         self._failures, self._link = 0, self._link.record_session()
         self._session_id = first_message.session_id
         self.peers = self.peers.observe(address, succeeded=True)
@@ -369,7 +372,7 @@ class ManagerSession:
         try:
             return await wait_first(
                 self._receive_messages(messages),
-                heartbeats.run(first_message.heartbeat_s, response_s),
+                heartbeats.run(first_message.heartbeat_s, latency_s),
                 self._poll_description(request),
                 self._check_description_on_request(request),
                 self._env.credentials_changed(credentials),
@@ -431,20 +434,17 @@ class ManagerSession:
             others = [other for other in self.peers.addresses if other != address]
             if others:
                 other = others[int(self._env.random() * len(others))]
-                client = await self._open_client(other)
-                try:
+                async with self._open_client(other) as client:
                     leader = await self._ask_for_leader(client, other)
-                finally:
-                    await client.close()
                 if leader is not None and leader.address not in {"", address}:
                     return leader
 
     async def _wait_for_direct_link(self, address: str) -> None:
         """Wait until a relayed session's direct link works again; never return if not relayed."""
-        if self._env.detour is None or self._resolve(address) == address:
+        if self._env.relay_fallback is None or self._resolve(address) == address:
             await asyncio.Event().wait()
         else:
-            await self._env.detour.wait_for_direct_link(
+            await self._env.relay_fallback.wait_for_direct_link(
                 partial(self._is_directly_reachable, address), self._reconnect_window_s
             )
 

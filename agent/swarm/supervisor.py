@@ -153,8 +153,6 @@ def _describe_exit(manager_exit: ManagerExit) -> str:
     """Return why the manager exited. Errors: _ManagerRemoved if it must not be restarted."""
     if manager_exit.code == EXIT_CODE_REMOVED:
         raise _ManagerRemoved
-    return (
-        f"the manager ended: {manager_exit.reason}"
-        if manager_exit.reason
-        else (f"the manager ended with {manager_exit.code}")
-    )
+    if manager_exit.reason:
+        return f"the manager ended: {manager_exit.reason}"
+    return f"the manager ended with {manager_exit.code}"

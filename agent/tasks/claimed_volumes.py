@@ -1,4 +1,7 @@
-"""Protect claimed volumes: a missing volume is an error, and is never recreated empty."""
+"""Protect claimed volumes: a missing volume is an error, and is never recreated empty.
+
+A claim is the managers' record that a service's slot (replica) has its data on this node.
+"""
 
 from __future__ import annotations
 

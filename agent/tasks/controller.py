@@ -114,7 +114,7 @@ class TaskController:
             await self._env.executor.label_volume(volume, {VOLUME_CLAIM.name: volume})
 
     def list_unnamed_volumes(self) -> list[str]:
-        """Return the container's volumes that carry over to the next task of its slot."""
+        """Return the anonymous volumes that carry over to the next task of the same slot."""
         task = self._task
         container = self.inspect() if KEEPS_ANONYMOUS_LABEL in task.ServiceLabels else None
         volumes = () if container is None else container.volumes
@@ -185,12 +185,8 @@ class TaskController:
                 return
             if not self._has_started:
                 await self._reopen_socket(container_id)
-            async with race(
-                executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
-            ) as (
-                exit_future,
-                _,
-            ):
+            waits = executor.wait_exit(container_id), executor.wait_unhealthy(container_id)
+            async with race(*waits) as (exit_future, _):
                 if not exit_future.done():
                     cause = UNHEALTHY
                     await on_unhealthy()

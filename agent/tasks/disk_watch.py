@@ -18,7 +18,7 @@ _CHECK_INTERVAL_S = 5.0
 _PAUSE_TIMEOUT_S = 3.0
 
 
-class DiskMonitor:
+class DiskFailureMonitor:
     """Probes the disk after a task or write has failed, and then repeatedly until it recovers.
 
     `error_message` describes the disk error, and is "" while the disk works.

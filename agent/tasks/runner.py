@@ -56,7 +56,7 @@ class RuntimeController(Protocol):
         """Return the container's pid and ports; None if there is no container."""
 
     def list_unnamed_volumes(self) -> list[str]:
-        """Return the container's volumes that carry over to the next task of its slot."""
+        """Return the anonymous volumes that carry over to the next task of the same slot."""
 
     async def prepare(self) -> None:
         """Do the setup that can run before the previous task has ended."""
@@ -140,14 +140,11 @@ class TaskRunner:
         """
         if step.call is ControllerCall.TRANSITION:
             return True, None
-        async with race(self._call(step.call), self._wait_for_interruption(step)) as (
-            call_future,
-            _,
-        ):
+        async with race(self._call(step.call), self._wait_for_interruption(step)) as (call, _):
             pass
-        if call_future.cancelled():
+        if call.cancelled():
             return False, None
-        return True, call_future.result()
+        return True, call.result()
 
     async def _wait_for_interruption(self, step: TaskStep) -> None:
         if step.call is ControllerCall.SHUT_DOWN:

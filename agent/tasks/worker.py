@@ -37,7 +37,7 @@ from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.controller import ControllerEnv, TaskController
-from agent.tasks.disk_watch import DiskMonitor
+from agent.tasks.disk_watch import DiskFailureMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner
@@ -102,7 +102,7 @@ class TaskWorker:
         self._runner_tasks: dict[str, asyncio.Task[None]] = {}
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
-        self._disk = DiskMonitor(env.records, env.clock)
+        self._disk = DiskFailureMonitor(env.records, env.clock)
         # Tasks and networks not yet persisted, because the session broke or the disk failed.
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
@@ -217,9 +217,8 @@ class TaskWorker:
         except SkepError as error:
             log.warning("tasks.not_kept", tasks=len(task_ids), error=error.message)
             self._disk.request_check()
-            for runner in [
-                self._runners[task_id] for task_id in task_ids if task_id not in self._runner_tasks
-            ]:
+            unstarted = [self._runners[id_] for id_ in task_ids if id_ not in self._runner_tasks]
+            for runner in unstarted:
                 if not is_terminal(runner.status.State):
                     await runner.abort(f"this node cannot store the task: {error.message}")
         else:

@@ -125,7 +125,7 @@ class SwarmHarness:
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
-                follow_mtu=lambda: asyncio.sleep(0),
+                track_mtu=lambda: asyncio.sleep(0),
                 set_cluster_mtu=lambda _: None,
                 host_networks=no_host_networks,
                 set_address_ranges=lambda *_: None,
@@ -133,7 +133,7 @@ class SwarmHarness:
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),
-                follow_compatibility_level=lambda _: asyncio.sleep(0),
+                set_compatibility_level=lambda _: asyncio.sleep(0),
             ),
             state,
         )

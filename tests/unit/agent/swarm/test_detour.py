@@ -67,8 +67,8 @@ class Cluster(SessionHarness):
                 await asyncio.sleep(0)
 
     def list_messages(self) -> list[str]:
-        assert self.detour is not None
-        return [problem.message for problem in self.detour.list_problems()]
+        assert self.relay_fallback is not None
+        return [problem.message for problem in self.relay_fallback.list_problems()]
 
 
 @pytest.fixture

@@ -69,7 +69,7 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
-                follow_mtu=lambda: asyncio.sleep(0),
+                track_mtu=lambda: asyncio.sleep(0),
                 set_cluster_mtu=lambda _: None,
                 host_networks=no_host_networks,
                 set_address_ranges=lambda *_: None,
@@ -77,7 +77,7 @@ class NodeHarness:
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),
-                follow_compatibility_level=lambda _: asyncio.sleep(0),
+                set_compatibility_level=lambda _: asyncio.sleep(0),
             ),
             state,
         )

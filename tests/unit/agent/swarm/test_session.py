@@ -10,7 +10,7 @@ import pytest
 
 from agent.core.manager_link import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
-from agent.swarm.detour import Detour
+from agent.swarm.detour import RelayFallback
 from agent.swarm.session import ManagerSession, SessionEnv
 from skep.api.errors import NotFound, Overloaded, SkepError, Unavailable
 from skep.api.types.nodes import NodeDescription
@@ -39,7 +39,7 @@ class SessionHarness:
         self.received: list[SessionMessage] = []
         self.losses: list[SkepError] = []
         self.heartbeat_delays_s: list[float] = []
-        self.detour = relays and Detour(relays, self.clock)
+        self.relay_fallback = relays and RelayFallback(relays, self.clock)
         self.own_address = ""
         env = SessionEnv(
             dispatchers=self.dispatchers,
@@ -52,7 +52,7 @@ class SessionHarness:
             on_session_lost=self.losses.append,
             before_heartbeat=self.heartbeat_delays_s.append,
             is_own_manager=lambda address: address == self.own_address,
-            detour=self.detour,
+            relay_fallback=self.relay_fallback,
         )
         self.session = ManagerSession(env, ManagerPeers().with_managers(BOTH))
 
