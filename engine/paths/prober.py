@@ -1,6 +1,7 @@
-"""Probe the paths to other nodes, withdraw the targets behind failed paths, and report them.
+"""Probe the tunnel paths to other nodes, report failed paths, and stop load-balancing over them.
 
-The prober works without a manager, using the members and services that the node already knows.
+A task behind a failed path is *withdrawn*: it gets no new connections. The prober works without a
+manager, using the endpoints (members) and services that the node already knows.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from engine.paths.core.monitor import PathMonitor
 from engine.paths.core.path import TICK_S, Path
 from engine.paths.core.routes import PathKey
 from engine.paths.networks import ProbedNetworks
-from engine.paths.sockets import TunnelSockets, is_machine_up
+from engine.paths.sockets import TunnelSockets, is_host_up
 from engine.paths.withdraw import TargetWithdrawal
 from skep.api.types.node_health import BrokenPath, PathFault
 from skep.process.clock import Clock
@@ -44,7 +45,7 @@ async def run_prober(env: OverlayEnv, clock: Clock) -> None:
         try:
             sockets = TunnelSockets()
             try:
-                await Prober(env, ProbedNetworks(env, sockets), clock, is_machine_up).run()
+                await Prober(env, ProbedNetworks(env, sockets), clock, is_host_up).run()
             finally:
                 await sockets.close_all()
         except Exception:
@@ -60,12 +61,12 @@ class Prober:
         env: OverlayEnv,
         networks: ProbedNetworks,
         clock: Clock,
-        check_machine: Callable[[str], Awaitable[bool]],
+        check_host: Callable[[str], Awaitable[bool]],
     ) -> None:
         self._env = env
         self._networks = networks
         self._clock = clock
-        self._check_machine = check_machine
+        self._check_host = check_host
         self._monitor = PathMonitor(secrets.randbits(32))
         self._withdrawal = TargetWithdrawal(env)
         self._withdrawn: frozenset[PathKey] = frozenset()
@@ -84,7 +85,7 @@ class Prober:
         try:
             await wait_first(
                 self._run_probe_loop(),
-                self._apply(),
+                self._apply_withdrawals(),
                 self._check_hosts(),
                 self._reset_stuck_periodically(),
             )
@@ -97,7 +98,7 @@ class Prober:
             if self._is_refresh_due():
                 await self._refresh()
             networks.send(monitor.advance(ticks, *networks.receive()))
-            self._publish()
+            self._publish_results()
             if monitor or self._env.state.has_peers:
                 ticks = monitor.ticks_to_sleep
                 await self._clock.sleep(ticks * TICK_S)
@@ -121,14 +122,14 @@ class Prober:
                 # Reapply the withdrawals, because a new network starts with none.
                 self._apply_needed.set()
 
-    def _publish(self) -> None:
+    def _publish_results(self) -> None:
         """Publish the monitor's withdrawn and broken paths, and log any changes."""
         state, withdrawn = self._env.state, self._monitor.withdrawn
         if withdrawn != self._withdrawn:
             for key in withdrawn - self._withdrawn:
                 log.info("path.withdrawn", address=key.address, is_encrypted=key.is_encrypted)
             for key in self._withdrawn - withdrawn:
-                is_restored = self._monitor.has_answered(key)
+                is_restored = self._monitor.has_replied(key)
                 event = "path.restored" if is_restored else "path.no_longer_probed"
                 log.info(event, address=key.address, is_encrypted=key.is_encrypted)
                 self._is_host_up.pop(key, None)
@@ -153,7 +154,7 @@ class Prober:
         elif not is_withdrawn:
             fault = PathFault.LOSES_LARGE_PACKETS
             overhead_bytes = -default_mtu(key.address, is_encrypted=key.is_encrypted, link_mtu=0)
-            mtu_bytes = path.sizes.limit_bytes + overhead_bytes
+            mtu_bytes = path.mtu_discovery.limit_bytes + overhead_bytes
         elif key in self._is_host_up or not path.is_failed:
             fault = PathFault.BLOCKED if self._is_host_up.get(key) else PathFault.SILENT
         else:
@@ -168,7 +169,7 @@ class Prober:
             mtu_bytes=mtu_bytes,
         )
 
-    async def _apply(self) -> None:
+    async def _apply_withdrawals(self) -> None:
         while True:
             await self._apply_needed.wait()
             self._apply_needed.clear()
@@ -184,7 +185,7 @@ class Prober:
             failed = {path.key: path for path in self._monitor.list_failed()}
             keys = [*failed.keys() - self._is_host_up.keys(), *filter(failed.get, self._is_host_up)]
             paths = [failed[key] for key in keys[:_HOSTS_PER_CHECK]]
-            results = await asyncio.gather(*(self._check_machine(p.key.address) for p in paths))
+            results = await asyncio.gather(*(self._check_host(path.key.address) for path in paths))
             # Wait, so that a host that has just come back up is not reported as blocked.
             await self._clock.sleep(_HOST_CHECK_INTERVAL_S / 2)
             for path, is_up in zip(paths, results, strict=True):

@@ -1,4 +1,4 @@
-"""Read the node's broken paths. This is the package's interface to the rest of the daemon."""
+"""Report which tunnel paths to other nodes are broken, for the rest of the daemon."""
 
 from __future__ import annotations
 

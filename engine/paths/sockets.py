@@ -22,7 +22,7 @@ from engine.adapters.network.netns import enter_network
 from engine.adapters.network.socket_options import attach_filter, set_buffer_size
 from engine.adapters.own_thread import run_in_new_thread
 from engine.paths.core.frames import ECHO_REPLY, ICMP, build_echo_request
-from engine.paths.core.socket_filters import Program, build_answer_filter, build_traffic_filter
+from engine.paths.core.socket_filters import Program, build_reply_filter, build_traffic_filter
 from skep.api.addresses import get_ip_version
 from skep.process.tasks import finish_in_thread
 
@@ -130,7 +130,7 @@ def _open_tunnels(network_id: str, namespace: Path, vnis: Sequence[int]) -> list
             _Tunnel(
                 network_id,
                 vni,
-                _open_socket(undo, vni, build_answer_filter(), _PROBE_BUFFER_BYTES),
+                _open_socket(undo, vni, build_reply_filter(), _PROBE_BUFFER_BYTES),
                 _open_socket(undo, vni, build_traffic_filter(), _TRAFFIC_BUFFER_BYTES),
             )
             for vni in vnis
@@ -172,8 +172,8 @@ def _drain(sock: socket.socket, limit: int) -> Iterator[bytes]:
             yield sock.recv(_FRAME_BYTES)
 
 
-async def is_machine_up(address: str) -> bool:
-    """Return whether the machine responds to a ping or a TCP connection attempt."""
+async def is_host_up(address: str) -> bool:
+    """Return whether a host responds to a ping or a TCP connection attempt."""
     for check in (_ping, _connect):
         with suppress(OSError):
             async with asyncio.timeout(_HOST_CHECK_TIMEOUT_S):

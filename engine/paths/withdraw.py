@@ -1,4 +1,4 @@
-"""Withdraw the targets behind failed paths from all load balancing, and restore them."""
+"""Stop load-balancing to tasks on unreachable nodes, and resume when their tunnels recover."""
 
 from __future__ import annotations
 
@@ -24,26 +24,26 @@ class TargetWithdrawal:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._unpublished: dict[str, set[str]] = {}  # services with a failed port update
+        self._failed_updates: dict[str, set[str]] = {}  # services with a failed port update
 
     @property
     def has_failed(self) -> bool:
         """Whether part of the last change failed and must be retried."""
-        return bool(self._unpublished)
+        return bool(self._failed_updates)
 
     async def apply(self, paths: Collection[PathKey]) -> None:
         """Stop sending new connections over these paths, and resume on all others."""
         env = self._env
         changed: dict[str, set[str]] = {}
-        unpublished, self._unpublished = self._unpublished, {}
+        to_retry, self._failed_updates = self._failed_updates, {}
         async with env.state.update_lock:
             for network in list_overlay_networks(env):
                 addresses = _select_addresses(network, paths)
                 service_ids = await set_unreachable_nodes(env, network, addresses)
-                if service_ids := service_ids | unpublished.get(network.id, set()):
+                if service_ids := service_ids | to_retry.get(network.id, set()):
                     changed[network.id] = service_ids
                     if network.is_ingress:
-                        await self._publish(network, service_ids)
+                        await self._update_published_ports(network, service_ids)
         for network_id, service_ids in changed.items():
             if env.state.gateway is not None:
                 await env.state.gateway.refresh_routes(network_id, service_ids)
@@ -59,7 +59,7 @@ class TargetWithdrawal:
                 addresses = net_state.list_withdrawn_addresses(_select_addresses(network, paths))
                 await delete_stuck_flows(self._env, network.id, addresses)
 
-    async def _publish(self, network: NetworkRecord, service_ids: set[str]) -> None:
+    async def _update_published_ports(self, network: NetworkRecord, service_ids: set[str]) -> None:
         net_state = get_network_state(self._env, network)
         # Skip services unknown on this network: their ports may belong to a newer ingress network.
         services = {
@@ -73,7 +73,7 @@ class TargetWithdrawal:
         except SkepError as error:
             log.warning("paths.ports_not_changed", error=error.message)
             self._env.state.host_mesh = self._env.state.sandbox_mesh = None
-            self._unpublished[network.id] = service_ids
+            self._failed_updates[network.id] = service_ids
 
 
 def _select_addresses(network: NetworkRecord, paths: Collection[PathKey]) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Interfaces to a container's generated files (such as /etc/hosts), rootfs and pinned paths.
+"""Interfaces to a container's generated files (such as /etc/hosts), rootfs and mount sources.
 
 `ContainerFiles` also reads the host files from which the generated files are derived.
 """

@@ -91,11 +91,11 @@ class Plugins(Protocol):
     async def list(self, capability: str) -> builtins.list[Plugin]:
         """Return the plugins with a capability, omitting legacy plugins that never responded."""
 
-    def acquire(self, name: str, user: str) -> None:
-        """Record that `user`, such as "volume data", needs a plugin, even an unavailable one.
+    def acquire(self, name: str, consumer: str) -> None:
+        """Record that `consumer`, such as "volume data", needs a plugin, even an unavailable one.
 
         Disabling or removing the plugin then requires `force`. Call this again after a restart.
         """
 
-    def release(self, name: str, user: str) -> None:
+    def release(self, name: str, consumer: str) -> None:
         """Undo any number of `acquire` calls with the same arguments."""

@@ -20,7 +20,7 @@ RecordKind = Literal[
     "access",
     "network",
     "endpoint",
-    "network undo",
+    "network undo",  # resources that a network plugin has yet to release
     "volume",
     "plugin volume",
     "build step",

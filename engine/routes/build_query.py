@@ -114,8 +114,8 @@ def _parse_context_kind(query: Query) -> ContextKind:
 def parse_prune_rule(query: Query, now_ns: int) -> PruneRule:
     """Return the rule for pruning the build cache. Errors: InvalidArgument."""
     filters = dict(query.filters())
-    time_filters = {"until": (*filters.pop("until", ()), *filters.pop("unused-for", ()))}
-    until_ns = parse_until_filter(time_filters if time_filters["until"] else {}, now_ns)
+    until = (*filters.pop("until", ()), *filters.pop("unused-for", ()))
+    until_ns = parse_until_filter({"until": until}, now_ns)
     return PruneRule(
         filters=filters,
         all=query.boolean("all"),
@@ -128,12 +128,10 @@ def parse_prune_rule(query: Query, now_ns: int) -> PruneRule:
 
 def parse_context_source(query: Query) -> ContextSource:
     """Return the source of the build context."""
-    remote = query.text("remote")
-    return (
-        ContextSource(remote)
-        if remote in {source.value for source in ContextSource}
-        else ContextSource.BODY
-    )
+    try:
+        return ContextSource(query.text("remote"))
+    except ValueError:
+        return ContextSource.BODY
 
 
 def parse_exporters(query: Query) -> tuple[Export, ...]:

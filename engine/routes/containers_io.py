@@ -131,9 +131,7 @@ async def container_top(request: Request, ref: str, query: Query, env: Container
 
 def parse_terminal_size(query: Arguments) -> tuple[int, int]:
     """Return the height and width in characters. Errors: InvalidArgument if either is missing."""
-    for name in ("h", "w"):
+    for name, dimension in (("h", "height"), ("w", "width")):
         if not query.text(name):
-            raise InvalidArgument(
-                f'invalid resize {"height" if name == "h" else "width"} "": invalid syntax'
-            )
+            raise InvalidArgument(f'invalid resize {dimension} "": invalid syntax')
     return query.integer("h"), query.integer("w")

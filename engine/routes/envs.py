@@ -1,12 +1,12 @@
-"""Dependencies that give routes their `env`, with stores filtered for the requesting user.
+"""FastAPI dependencies that give routes their `env`, with stores filtered for the requesting user.
 
 The unfiltered environments are stored in `app.state`; routes must never read them directly.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Annotated, Any, Final
+from collections.abc import Mapping
+from typing import Annotated, Final
 
 from starlette.requests import Request
 
@@ -38,14 +38,15 @@ _ENTITLEMENT_EXEMPT: Final = frozenset(
         *("Stop", "Kill", "Pause", "Unpause", "Rename", "Delete"),
     )
 )
-"""Operations that do not enter a container. For all others, the user needs its entitlements."""
+"""Operations that give no access inside a container.
+
+For all others, the user must hold every entitlement that the container's configuration needs.
+"""
 
 
-def _from_app_state(name: str) -> Callable[[Request], Awaitable[Any]]:
-    async def read(request: Request) -> Any:
-        return getattr(request.app.state, name)
-
-    return read
+async def _get_buildkit_server(request: Request) -> BuildKitServer:
+    server: BuildKitServer = request.app.state.build_server
+    return server
 
 
 async def _get_images(request: Request) -> ImagesEnv:
@@ -95,8 +96,8 @@ def get_ping_state(request: Request) -> str:
 
 def get_user(request: Request) -> str:
     """Return the client's user name as used in grants; "" for local root or if no policy is set."""
-    checked = get_access_request(request.scope)
-    return "" if checked is None else checked.user
+    access_request = get_access_request(request.scope)
+    return "" if access_request is None else access_request.user
 
 
 def get_compatibility_level(request: Request) -> CompatibilityLevel:
@@ -105,11 +106,11 @@ def get_compatibility_level(request: Request) -> CompatibilityLevel:
     return env.settings.compatibility_level
 
 
-def restrict_build_env(env: BuildEnv, checked: AccessRequest | None) -> BuildEnv:
+def restrict_build_env(env: BuildEnv, access_request: AccessRequest | None) -> BuildEnv:
     """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
-    if checked is None or checked.rights is UNRESTRICTED:
+    if access_request is None or access_request.rights is UNRESTRICTED:
         return env
-    return restrict_builds(env, checked.rights, checked.operation.action)
+    return restrict_builds(env, access_request.rights, access_request.operation.action)
 
 
 async def _get_builds(request: Request) -> BuildEnv:
@@ -125,4 +126,4 @@ Images = Annotated[ImagesEnv, Depends(_get_images)]
 Volumes = Annotated[VolumesEnv, Depends(_get_volumes)]
 System = Annotated[SystemEnv, Depends(_get_system)]
 Trust = Annotated[TrustEnforcer, Depends(_get_trust)]
-BuildKit = Annotated[BuildKitServer, Depends(_from_app_state("build_server"))]
+BuildKit = Annotated[BuildKitServer, Depends(_get_buildkit_server)]

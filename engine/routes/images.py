@@ -113,7 +113,7 @@ async def stream_pull(
     auth: AuthConfig | None,
     trust: TrustEnforcer | None = None,
 ) -> AsyncIterator[bytes]:
-    """Pull an image; return its progress lines, and the verdict of a trust policy."""
+    """Pull an image; return its progress lines, which end with the trust policy's verdicts."""
 
     async def fetch(feed: ProgressFeed) -> None:
         images = await pull(env, name, tag, platform, auth, feed, with_attestations=True)

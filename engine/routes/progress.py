@@ -87,7 +87,7 @@ class ProgressFeed:
 
     async def batches(self) -> AsyncIterator[bytes]:
         """Yield the buffered lines whenever there are any, until `end` is called."""
-        while not (self._is_finished and not self._lines):
+        while self._lines or not self._is_finished:
             await self._wakeup.wait()
             self._wakeup.clear()
             if self._lines:

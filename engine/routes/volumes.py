@@ -32,14 +32,14 @@ router = Router()
 _PRUNE_ANONYMOUS_ONLY_SINCE = (1, 42)
 
 
-async def _find_cluster(request: Request) -> ClusterVolumes | None:
+async def _find_cluster_volumes(request: Request) -> ClusterVolumes | None:
     """Return the swarm's volumes if this node is a manager."""
     find = getattr(request.app.state, "find_cluster_volumes", None)
     return None if find is None else await find(request)
 
 
-async def _require_cluster(request: Request) -> ClusterVolumes:
-    if (cluster := await _find_cluster(request)) is None:
+async def _require_cluster_volumes(request: Request) -> ClusterVolumes:
+    if (cluster := await _find_cluster_volumes(request)) is None:
         raise NotManager
     return cluster
 
@@ -50,7 +50,7 @@ async def get_volumes(request: Request, env: Volumes, query: Query) -> JsonRespo
     response = await list_volumes(env, query.filters())
     if (guard := get_volume_guard(request)) is not UNRESTRICTED:
         response = replace(response, Volumes=guard.select(response.Volumes, "list"), Warnings=None)
-    elif cluster := await _find_cluster(request):
+    elif cluster := await _find_cluster_volumes(request):
         response = await cluster.extend_list(response, query.filters())
     return JsonResponse(response)
 
@@ -63,7 +63,8 @@ async def create_volume(
 ) -> Response:
     """Create a volume, or return the existing volume with that name."""
     if request.ClusterVolumeSpec is not None:
-        return await (await _require_cluster(http)).forward("create", msgspec.json.encode(request))
+        cluster = await _require_cluster_volumes(http)
+        return await cluster.forward("create", msgspec.json.encode(request))
     check_and_log_labels(
         request.Labels or {}, LabelScope.VOLUME, level=get_compatibility_level(http)
     )
@@ -97,7 +98,9 @@ async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
     try:
         volume, guard = await inspect(env, name), get_volume_guard(request)
     except NotFound:
-        if (cluster := await _find_cluster(request)) and (found := await cluster.find(name)):
+        if (cluster := await _find_cluster_volumes(request)) and (
+            found := await cluster.find(name)
+        ):
             return JsonResponse(found)
         raise
     return JsonResponse(guard.present(volume, "inspect") if guard is not UNRESTRICTED else volume)
@@ -106,13 +109,14 @@ async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
 @router.put("/volumes/{name:path}")
 async def update_volume(request: Request, name: str) -> Response:
     """Set the availability of a cluster volume."""
-    return await (await _require_cluster(request)).forward(name, await read_body(request))
+    cluster = await _require_cluster_volumes(request)
+    return await cluster.forward(name, await read_body(request))
 
 
 @router.delete("/volumes/{name:path}")
 async def remove_volume(request: Request, name: str, env: Volumes, query: Query) -> Response:
     """Remove a volume."""
-    cluster = None if await discover(env, name) else await _find_cluster(request)
+    cluster = None if await discover(env, name) else await _find_cluster_volumes(request)
     if cluster and await cluster.find(name):
         return await cluster.forward(name)
     await remove(env, name, force=query.boolean("force"))

@@ -1,4 +1,4 @@
-"""Build probe Ethernet frames, and parse the replies.
+"""Build the Ethernet frames that probe overlay tunnels, and parse the replies.
 
 The responder's kernel replies to both kinds of probe, so no process has to listen: an ICMP echo
 request gets an echo reply, and a stray TCP segment gets a reset. TCP probes are for containers that

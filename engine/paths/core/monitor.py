@@ -1,8 +1,9 @@
-"""Schedule the probes of all paths within a fixed budget, and match replies to probes.
+"""Schedule probes of the tunnel paths to other nodes within a fixed budget, and match the replies.
 
 Regular probes are sent together, in *rounds*. While the budget suffices, each round probes every
 path in use. Otherwise, paths with recent traffic have priority and the rest are probed round-robin.
-Observed traffic counts as a reply, and moves its path to the back of the queue.
+Observed traffic counts as a reply, and moves its path to the back of the queue. Time is counted in
+ticks of the prober; a *withdrawn* path is excluded from load balancing (see `path.py`).
 """
 
 from __future__ import annotations
@@ -81,9 +82,9 @@ class PathMonitor:
             if path.spec.routes
         )
 
-    def has_answered(self, key: PathKey) -> bool:
+    def has_replied(self, key: PathKey) -> bool:
         """Return whether a path is still probed, and has ever answered."""
-        return key in self._paths and self._paths[key].has_answered
+        return key in self._paths and self._paths[key].has_replied
 
     def list_failed(self) -> list[Path]:
         """Return the paths that are currently unresponsive."""
@@ -99,7 +100,7 @@ class PathMonitor:
 
     def is_outage_reportable(self, path: Path) -> bool:
         """Return whether a path's failure has lasted long enough to be reported."""
-        delay = _REPORT_AFTER_TICKS if path.has_answered else _REPORT_NEW_AFTER_TICKS
+        delay = _REPORT_AFTER_TICKS if path.has_replied else _REPORT_NEW_AFTER_TICKS
         return path.withdrawn_at is not None and self.tick - path.withdrawn_at >= delay
 
     def set_paths(self, specs: Mapping[PathKey, PathSpec]) -> None:
@@ -128,16 +129,16 @@ class PathMonitor:
             path.request_mtu_check()
 
     def advance(
-        self, ticks: int, tokens: Iterable[int], heard: Iterable[PathKey]
+        self, ticks: int, tokens: Iterable[int], active_paths: Iterable[PathKey]
     ) -> list[tuple[int, Probe]]:
         """Advance time by `ticks`, and return the probes to send, each with its token.
 
-        tokens:  the tokens of the probe replies received since the last call.
-        heard:   paths that have carried replies to client traffic since the last call.
+        tokens:        the tokens of the probe replies received since the last call.
+        active_paths:  paths that have carried replies to client traffic since the last call.
         """
         self.tick += ticks
         self._record_replies(tokens)
-        self._record_traffic(heard)
+        self._record_traffic(active_paths)
         due = [(path, path.check_timeouts(self.tick)) for path in self._waiting if path.is_waiting]
         for path, _ in due:
             if path.is_failed:
@@ -162,14 +163,14 @@ class PathMonitor:
     def _record_replies(self, tokens: Iterable[int]) -> None:
         for token in tokens:
             if (sent := self._sent.pop(token, None)) is not None:
-                sent.path.on_answer(sent.probe, sent.tick, self.tick)
+                sent.path.on_reply(sent.probe, sent.tick, self.tick)
         while self._sent and (
             next(iter(self._sent.values())).tick < self.tick - _TOKEN_LIFETIME_TICKS
         ):
             self._sent.popitem(last=False)
 
-    def _record_traffic(self, heard: Iterable[PathKey]) -> None:
-        for key in heard:
+    def _record_traffic(self, active_paths: Iterable[PathKey]) -> None:
+        for key in active_paths:
             if (path := self._paths.get(key)) is not None:
                 path.on_traffic(self.tick)
                 self._busy[path] = self.tick
@@ -223,4 +224,4 @@ class PathMonitor:
 
 def _is_changing(path: Path) -> bool:
     is_held = path.withdrawn_at is not None and not path.is_failed
-    return is_held or path.loss.is_high or (path.has_answered and path.is_checking_mtu)
+    return is_held or path.loss.is_high or (path.has_replied and path.is_checking_mtu)

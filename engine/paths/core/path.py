@@ -1,4 +1,4 @@
-"""The state of one path between two nodes, and its packet loss.
+"""Track the health of the tunnel path to another node: reachability, path MTU and packet loss.
 
                        a probe is overdue              4 rounds are overdue
         answering ───────────────────────► suspected ───────────────────────► failed
@@ -6,8 +6,9 @@
             │  └────────── an answer ──────────┘         4 rounds are overdue │   ▼
             └──────────────────────────────── the hold time has passed ────── held
 
-The targets behind a failed or held path are *withdrawn*. Time is counted in *ticks*, the prober's
-wake-ups. The prober reads all replies before each tick, so a local stall cannot time out a probe.
+The tasks behind a failed or held path are *withdrawn* from load balancing; the hold-down time damps
+flapping. Time is counted in *ticks*, the prober's wake-ups. The prober reads all replies before
+each tick, so a local stall cannot time out a probe.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _MAX_MTU_ATTEMPTS: Final = 3
 _MTU_FLOOR_BYTES: Final = 400
 
 
-class SizeSearch:
+class MtuDiscovery:
     """Path MTU discovery for one path. Sizes refer to the IP packets inside the tunnel.
 
         idle ──► checking ── 3 attempts lost ──► searching ── 3 attempts without gain ──► idle
@@ -82,7 +83,7 @@ class SizeSearch:
         sizes |= {self.limit_bytes, self.full_bytes}
         return sorted(size for size in sizes if largest < size <= self.full_bytes)
 
-    def on_answer(self, size_bytes: int) -> None:
+    def on_reply(self, size_bytes: int) -> None:
         """Record that a probe of this size was answered."""
         if size_bytes >= self.full_bytes:
             self.limit_bytes = self._largest_bytes = self._attempts = 0
@@ -110,12 +111,12 @@ class LossMeter:
         """Record a regular probe."""
         self._pending.append((probe, tick))
 
-    def on_answer(self, probe: Hashable, sent: int) -> None:
-        """Record the reply to a small probe that was sent at tick `sent`."""
+    def on_reply(self, probe: Hashable, sent_at: int) -> None:
+        """Record the reply to a small probe that was sent at tick `sent_at`."""
         for other, tick in [*self._pending]:
-            if tick <= sent and other == probe:
+            if tick <= sent_at and other == probe:
                 self._pending.remove((other, tick))
-                self._losses.append(tick < sent)
+                self._losses.append(tick < sent_at)
         count = sum(self._losses)
         self.is_high = count > _NORMAL_LOSS_COUNT if self.is_high else count >= _HIGH_LOSS_COUNT
 
@@ -138,15 +139,15 @@ class Path:
     def __init__(self, key: PathKey, spec: PathSpec) -> None:
         self.key = key
         self.spec = spec
-        self.has_answered = False
+        self.has_replied = False
         self.is_failed = False
         self.withdrawn_at: int | None = None
-        self.sizes = SizeSearch(0)
+        self.mtu_discovery = MtuDiscovery(0)
         self.loss = LossMeter()
         self._mtu_check_at = 0
         self._preferred: Probe | None = None  # the small probe that was last answered
         self._preferred_spec = spec  # the spec it was last validated against
-        self._answered_at = -1
+        self._replied_at = -1
         self._unanswered: list[int] = []  # the start tick of each unanswered round
         self._next_route = 0
         self._rtt_ticks = 0.0
@@ -166,12 +167,12 @@ class Path:
     @property
     def is_impaired(self) -> bool:
         """Whether the path drops large packets or has high packet loss."""
-        return bool(self.sizes.limit_bytes) or self.loss.is_high
+        return bool(self.mtu_discovery.limit_bytes) or self.loss.is_high
 
     @property
     def is_checking_mtu(self) -> bool:
         """Whether a path MTU check is due or in progress."""
-        return not self.is_failed and not (self._mtu_check_at and self.sizes.is_idle)
+        return not self.is_failed and not (self._mtu_check_at and self.mtu_discovery.is_idle)
 
     def set_spec(self, spec: PathSpec) -> None:
         """Update the routes. Unanswered probes to a responder that has since left are ignored."""
@@ -198,15 +199,15 @@ class Path:
         preferred = self._preferred
         if preferred is None or self.is_failed or tick < self._mtu_check_at:
             return []
-        if self.sizes.full_bytes != preferred.route.mtu:
-            self.sizes = SizeSearch(preferred.route.mtu)
-        sizes = self.sizes.start_attempt()
+        if self.mtu_discovery.full_bytes != preferred.route.mtu:
+            self.mtu_discovery = MtuDiscovery(preferred.route.mtu)
+        sizes = self.mtu_discovery.start_attempt()
         self._mtu_check_at = tick + (self._timeout_ticks if sizes else _MTU_CHECK_INTERVAL_TICKS)
         return [preferred._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
         """Return a retry burst on other routes if a probe is overdue; fail after several rounds."""
-        overdue = sum(tick - sent >= self._timeout_ticks for sent in self._unanswered)
+        overdue = sum(tick - sent_at >= self._timeout_ticks for sent_at in self._unanswered)
         if not self.spec.routes:
             self._unanswered.clear()
         elif overdue >= _ROUNDS_TO_FAIL:
@@ -216,24 +217,24 @@ class Path:
             return self._try_next_routes(_ROUTES_PER_BURST)
         return []
 
-    def on_answer(self, probe: Probe, sent: int, tick: int) -> None:
-        """Record the answer to a probe that was sent at the tick `sent`."""
+    def on_reply(self, probe: Probe, sent_at: int, tick: int) -> None:
+        """Record the reply to a probe that was sent at tick `sent_at`."""
         if probe.size_bytes != SMALL_BYTES:
-            self.sizes.on_answer(probe.size_bytes)
-            if self.sizes.is_idle:
+            self.mtu_discovery.on_reply(probe.size_bytes)
+            if self.mtu_discovery.is_idle:
                 self._mtu_check_at = tick + _MTU_CHECK_INTERVAL_TICKS
             return
-        self.loss.on_answer(probe, sent)
+        self.loss.on_reply(probe, sent_at)
         # Use only the first reply of each round, which identifies the best route.
-        if sent > self._answered_at:
-            self._preferred, self._answered_at = probe, sent
-            sample = min(tick - sent, _MAX_ROUND_TRIP_TICKS)
+        if sent_at > self._replied_at:
+            self._preferred, self._replied_at = probe, sent_at
+            sample = min(tick - sent_at, _MAX_ROUND_TRIP_TICKS)
             self._rtt_ticks = max(sample, self._rtt_ticks * _ROUND_TRIP_DECAY)
             self.on_traffic(tick)
 
     def on_traffic(self, tick: int) -> None:
         """Record a reply from the peer, either to a probe or to client traffic."""
-        self.has_answered = True
+        self.has_replied = True
         self._unanswered.clear()
         if self.is_failed:
             self.is_failed = False
@@ -246,7 +247,7 @@ class Path:
 
     def request_mtu_check(self) -> None:
         """Schedule a path MTU check for the next round."""
-        if self.sizes.is_idle:
+        if self.mtu_discovery.is_idle:
             self._mtu_check_at = 0
 
     @property
@@ -274,7 +275,7 @@ class Path:
         )
         self.is_failed = True
         self._unanswered.clear()
-        self.sizes.abort()
+        self.mtu_discovery.abort()
         self.loss.discard_pending()
         if self.withdrawn_at is None:
             self.withdrawn_at = tick

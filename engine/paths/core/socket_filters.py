@@ -26,7 +26,7 @@ class _Field(NamedTuple):
     mask: int = 0xFFFF
 
 
-def build_answer_filter() -> Program:
+def build_reply_filter() -> Program:
     """Return the program that accepts probe replies."""
     rules = []
     for version, start in _list_transport_offsets():

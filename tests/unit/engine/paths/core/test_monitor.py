@@ -100,7 +100,7 @@ class World:
         return self.monitor.tick - start
 
     def list_limits(self) -> list[int]:
-        return [path.sizes.limit_bytes for path in self.monitor.list_broken()]
+        return [path.mtu_discovery.limit_bytes for path in self.monitor.list_broken()]
 
 
 @pytest.mark.parametrize("phase", range(ROUND_TICKS))
