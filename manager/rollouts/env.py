@@ -1,4 +1,4 @@
-"""The dependencies of the operations on rollouts."""
+"""The environment of rollout operations: the store, and the leader's in-memory metrics."""
 
 from __future__ import annotations
 

@@ -62,14 +62,8 @@ class RolloutLoop:
 
     async def run(self) -> None:
         """Advance rollouts until cancelled."""
-        filters = (
-            WatchFilter(ROLLOUTS),
-            WatchFilter(SERVICES),
-            WatchFilter(TASKS),
-            WatchFilter(NODES),
-            WatchFilter(ACCESS_SETTINGS),
-        )
-        await run_controller(self, self._store, self._clock, *filters)
+        tables = ROLLOUTS, SERVICES, TASKS, NODES, ACCESS_SETTINGS
+        await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
         """Find the rollouts in progress."""
@@ -162,17 +156,8 @@ def count_tasks(view: View, rollout: Rollout) -> TaskCounts:
         # A task that was stopped by the constraint enforcer does not count as a failure.
         failed = [task for task in failed if task.status.Err != CONSTRAINTS_NOT_MET]
     ratio = update_policy(service.spec, is_rollback=False).max_failure_ratio
-    exceeds_failure_ratio = len({get_slot_key(task) for task in failed}) > ratio * desired_canaries(
-        rollout, replicas
-    )
-    return TaskCounts(
-        replicas=replicas,
-        ready=ready,
-        failure=_describe_failure(min(failed, key=lambda task: task.ended_ns))
-        if exceeds_failure_ratio
-        else "",
-    )
-
-
-def _describe_failure(task: Task) -> str:
-    return f"{task.name} failed: {task.status.Err or task.status.Message}"
+    failure = ""
+    if len({get_slot_key(task) for task in failed}) > ratio * desired_canaries(rollout, replicas):
+        first = min(failed, key=lambda task: task.ended_ns)
+        failure = f"{first.name} failed: {first.status.Err or first.status.Message}"
+    return TaskCounts(replicas=replicas, ready=ready, failure=failure)

@@ -24,19 +24,19 @@ _Sample = tuple[str, tuple[str, ...], float | None]
 
 # Maps each gauge's name to its help text and label names.
 _GAUGES: Final[dict[str, tuple[str, tuple[str, ...]]]] = {
-    "state": ("1 for the state of the latest rollout.", ("state",)),
+    "state": ("1 for the current state of the latest rollout, 0 for the others.", ("state",)),
     "halted": ("1 if a failure or missing data has paused the rollout.", ()),
-    "step": ("The rollout's step, from 1.", ()),
-    "wanted_share_ratio": ("The desired share of a side's traffic.", ("side",)),
-    "measured_share_ratio": ("The share that a side received in this step.", ("side",)),
-    "requests": ("Requests to a side during the rollout.", ("side",)),
-    "connections": ("Connections to a side, for a service without an HTTP port.", ("side",)),
-    "errors": ("Failed requests or connections to a side.", ("side",)),
-    "latency_seconds": ("Time to a side's response headers.", ("side", "quantile")),
-    "check_state": ("1 for the state of a check.", ("check", "state")),
+    "step": ("The rollout's current step, counting from 1.", ()),
+    "wanted_share_ratio": ("Target fraction of traffic for stable or canary tasks.", ("side",)),
+    "measured_share_ratio": ("Fraction of traffic actually received in this step.", ("side",)),
+    "requests": ("Requests to the stable or canary tasks during the rollout.", ("side",)),
+    "connections": ("Connections to the tasks, for a service without an HTTP port.", ("side",)),
+    "errors": ("Failed requests or connections to the stable or canary tasks.", ("side",)),
+    "latency_seconds": ("Time until the tasks send response headers.", ("side", "quantile")),
+    "check_state": ("1 for the current state of a check, 0 for the others.", ("check", "state")),
     "check_value": ("The latest values of a check.", ("check", "value")),
     "outcomes": ("Rollouts in the service's history, by outcome.", ("outcome",)),
-    "end_timestamp_seconds": ("When the last rollout with an outcome ended.", ("outcome",)),
+    "end_timestamp_seconds": ("When the last rollout with this outcome ended.", ("outcome",)),
 }
 
 
@@ -47,13 +47,11 @@ def build_rollout_gauges(view: View, collector: RolloutCollector | None) -> list
         service = view.services.get(rollout.id)
         if service is None or service.is_removed:
             continue
-        for name, labels, value in _collect_samples(
-            rollout, get_rollout_metrics(view, rollout, collector)
-        ):
+        metrics = get_rollout_metrics(view, rollout, collector)
+        for name, labels, value in _collect_samples(rollout, metrics):
             if value is not None:
-                samples_by_gauge[name].append(
-                    ((service.spec.Name, *labels), round(float(value), 6))
-                )
+                sample = (service.spec.Name, *labels), round(float(value), 6)
+                samples_by_gauge[name].append(sample)
     return [
         Gauge(f"skep_rollout_{name}", help_text, samples_by_gauge[name], ("service", *labels))
         for name, (help_text, labels) in _GAUGES.items()
@@ -80,11 +78,8 @@ def _collect_samples(rollout: Rollout, metrics: RolloutMetrics) -> Iterator[_Sam
         end_times = [result.EndedAt for result in rollout.history if result.State == outcome]
         yield "outcomes", (outcome,), len(end_times)
         if end_times:
-            yield (
-                "end_timestamp_seconds",
-                (outcome,),
-                datetime.fromisoformat(end_times[-1]).timestamp(),
-            )
+            ended_at = datetime.fromisoformat(end_times[-1])
+            yield "end_timestamp_seconds", (outcome,), ended_at.timestamp()
 
 
 def _collect_side_samples(side: RolloutSide) -> Iterator[_Sample]:

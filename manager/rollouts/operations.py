@@ -1,7 +1,7 @@
 """Inspect and control a service's canary or blue-green rollout: promote, pause, resume, abort.
 
-A rollout has two sides, the stable and the canary tasks. Each step sends a share (a percentage) of
-the traffic to the canary, and holds it for a set time.
+A rollout runs stable (old) and canary (new) tasks. Each step sends a share (a percentage) of the
+traffic to the canary, and holds it for a set time.
 """
 
 from __future__ import annotations
@@ -79,9 +79,9 @@ def get_rollout_series(env: RolloutsEnv, ref: str) -> RolloutSeries:
     if rollout is not None and recorder is not None and recorder.revision == rollout.canary:
         return recorder.to_api()
     unit = "requests" if HTTP_TARGET_PORT.is_set(service.spec.Labels) else "connections"
-    side = SideSeries(PerSecond=[], ErrorPercent=[], P50Ms=[], P99Ms=[])
+    empty = SideSeries(PerSecond=[], ErrorPercent=[], P50Ms=[], P99Ms=[])
     return RolloutSeries(
-        Unit=unit, Times=[], WantedShare=[], MeasuredShare=[], Stable=side, Canary=side
+        Unit=unit, Times=[], WantedShare=[], MeasuredShare=[], Stable=empty, Canary=empty
     )
 
 
@@ -151,7 +151,7 @@ def resolve_rollout(view: View | Transaction, ref: str) -> Rollout:
 def _to_api(env: RolloutsEnv, view: View, rollout: Rollout) -> RolloutStatus:
     service = view.services.require(rollout.id)
     canary_tasks, stable_tasks = split_canary_and_stable(view, service)
-    if rollout.state is RolloutState.ABORTED:  # the spec was reverted, which swaps the sides
+    if rollout.state is RolloutState.ABORTED:  # the spec was reverted, which swaps the roles
         canary_tasks, stable_tasks = stable_tasks, canary_tasks
     metrics = get_rollout_metrics(view, rollout, env.rollout_collector())
     return RolloutStatus(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, islice
 
@@ -42,7 +42,7 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.volumes.core import placement as volume_placement
 from skep.api.types.tasks import TaskState, TaskStatus
 from skep.process.clock import Clock
-from skep.process.time_slice import TimeSlice
+from skep.process.time_slice import TimeSlice, split_into_batches
 from skep.process.times import to_api_time
 
 log = structlog.get_logger(__name__)
@@ -104,14 +104,8 @@ class ScheduleLoop:
 
     async def run(self) -> None:
         """Schedule until cancelled."""
-        filters = (
-            WatchFilter(NODES),
-            WatchFilter(TASKS),
-            WatchFilter(CLAIMS),
-            WatchFilter(VOLUMES),
-            WatchFilter(ACCESS_SETTINGS),
-        )
-        await run_controller(self, self._store, self._clock, *filters)
+        tables = NODES, TASKS, CLAIMS, VOLUMES, ACCESS_SETTINGS
+        await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
         """Reset the scheduler. `reconcile` reads all nodes and tasks before it schedules."""
@@ -248,10 +242,7 @@ class ScheduleLoop:
                 self._may_have_stale_pins = True
 
     async def _commit(self, decisions: list[Decision]) -> None:
-        chunks = [
-            decisions[start : start + _CHUNK_SIZE]
-            for start in range(0, len(decisions), _CHUNK_SIZE)
-        ]
+        chunks = split_into_batches(decisions, _CHUNK_SIZE)
         stale_ids = await self._store.batch(
             build_decisions_change(chunk, self._scheduler.node, self._claims) for chunk in chunks
         )
@@ -300,7 +291,7 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
 
 
 def build_decisions_change(
-    decisions: list[Decision], cached_node: Callable[[str], Node | None], claims: ClaimHooks
+    decisions: Sequence[Decision], cached_node: Callable[[str], Node | None], claims: ClaimHooks
 ) -> Callable[[Transaction], list[str]]:
     """Return a change that commits decisions, and returns the task ids of stale decisions.
 

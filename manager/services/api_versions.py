@@ -11,8 +11,8 @@ from skep.api.types.services import ServiceSpec
 from skep.api.versions import Version, format_version
 
 # The API versions that added `ServiceStatus` and job modes.
-STATUS_SINCE = (1, 41)
-_JOBS_SINCE = (1, 41)
+SERVICE_STATUS_MIN_VERSION = (1, 41)
+_JOBS_MIN_VERSION = (1, 41)
 _CONTAINER = "TaskTemplate.ContainerSpec"
 _FIELD_ADDED_IN = {
     f"{_CONTAINER}.Sysctls": (1, 40),
@@ -40,6 +40,6 @@ def restrict_spec_to_version(spec: ServiceSpec, version: Version) -> tuple[Servi
     Errors:  InvalidArgument for a job before API 1.41, which would otherwise become a service.
     """
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
-    if is_job and version < _JOBS_SINCE:
-        raise InvalidArgument(f"jobs need API v{format_version(_JOBS_SINCE)} or newer")
+    if is_job and version < _JOBS_MIN_VERSION:
+        raise InvalidArgument(f"jobs need API v{format_version(_JOBS_MIN_VERSION)} or newer")
     return without_newer_fields(spec, version, _FIELD_ADDED_IN)

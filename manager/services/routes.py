@@ -11,7 +11,7 @@ from starlette.responses import Response
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body, get_cluster_env
 from manager.routing.object_version import parse_object_version
-from manager.services.api_versions import STATUS_SINCE, restrict_spec_to_version
+from manager.services.api_versions import SERVICE_STATUS_MIN_VERSION, restrict_spec_to_version
 from manager.services.create import create_service
 from manager.services.queries import inspect_service, list_services
 from manager.services.remove import remove_service
@@ -46,7 +46,9 @@ Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 @router.get("/services", openapi_extra=describe_list(Service))
 async def get_services(env: Env, query: Query, request: Request) -> Response:
     """List services."""
-    with_status = get_api_version(request) >= STATUS_SINCE and query.strict_boolean("status")
+    with_status = get_api_version(request) >= SERVICE_STATUS_MIN_VERSION and query.strict_boolean(
+        "status"
+    )
     page = parse_page(query, "service")
     return PageResponse(await list_services(env, query.filters(), page, with_status=with_status))
 

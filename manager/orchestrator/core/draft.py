@@ -224,7 +224,7 @@ class ServiceDraft:
         stable = self.view.stable
         return CanaryClassifier(self.service, stable.spec if stable else None, self.nodes.get)
 
-    def split_stable_and_canary(self, tasks: list[Task]) -> list[list[Task]]:
+    def split_by_version(self, tasks: list[Task]) -> list[list[Task]]:
         """Split a slot's tasks into [stable, canary]; return [tasks] outside of a rollout."""
         if self.view.stable is None:
             return [tasks]
@@ -235,7 +235,7 @@ class ServiceDraft:
         """Return each slot's tasks in two groups, stable and canary; one outside of a rollout."""
         slots = self.slots()
         groups_by_slot = [
-            self.split_stable_and_canary(slots[key]) for key in sorted(slots, key=slot_order)
+            self.split_by_version(slots[key]) for key in sorted(slots, key=slot_order)
         ]
         return list(zip(*groups_by_slot, strict=True))
 

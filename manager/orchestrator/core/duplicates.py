@@ -37,7 +37,7 @@ def stop_duplicates(draft: ServiceDraft) -> None:
         # An update cancels a move: the task will be replaced anyway.
         if is_move_in_progress(draft, runnable) and (clean or draft.view.stable is not None):
             continue
-        for group in (*draft.split_stable_and_canary(clean), *draft.split_stable_and_canary(dirty)):
+        for group in (*draft.split_by_version(clean), *draft.split_by_version(dirty)):
             ranked = sorted(group, key=_keep_order)
             for task in ranked[1:]:
                 is_redundant = _is_unneeded_replacement(task, ranked[0])

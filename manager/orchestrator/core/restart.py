@@ -72,7 +72,7 @@ def _split_slot(draft: ServiceDraft, tasks: list[Task]) -> list[list[Task]]:
     Canary tasks, and tasks that wait for dependencies, cannot stand in for the other tasks.
     """
     if not draft.view.unmet_dependencies or draft.view.stable is not None:
-        return draft.split_stable_and_canary(tasks)
+        return draft.split_by_version(tasks)
     held = [task for task in tasks if draft.is_held(task.spec_version)]
     return [[task for task in tasks if task not in held], held]
 

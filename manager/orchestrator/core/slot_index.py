@@ -174,7 +174,7 @@ def _try_omit_in_rollout(
 ) -> bool:
     """Omit a slot if neither its stable task nor its canary task needs work."""
     tasks = sorted(tasks, key=task_order)
-    stable_tasks, canary_tasks = draft.split_stable_and_canary(tasks)
+    stable_tasks, canary_tasks = draft.split_by_version(tasks)
     if not (_are_settled(draft, stable_tasks) and _are_settled(draft, canary_tasks)):
         return False
     runnable = [task for task in tasks if draft.is_runnable(task)]

@@ -1,7 +1,6 @@
 """Start and end rollouts, changing specs, tasks and traffic atomically in one transaction.
 
-The two *sides* of a rollout are its stable (old) tasks and its canary (new) tasks. Its *share* is
-the canary weight in percent.
+A rollout runs stable (old) and canary (new) tasks. Its *share* is the canary weight in percent.
 """
 
 from __future__ import annotations
@@ -78,7 +77,7 @@ def record_service_change(
 
 
 def _copy_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
-    """Copy a superseded rollout's secret rotation to the stable side, so it survives an abort."""
+    """Copy a superseded rollout's secret rotation to the stable spec, so it survives an abort."""
     revision = get_revision(tx, after, stable)
     spec = with_canary_secrets(tx, before.spec, revision.spec)
     if spec != revision.spec and differs_beyond_versions(after.spec, spec):
@@ -218,15 +217,10 @@ def _stop_discarded_tasks(
     tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:
         # The orchestrator replaces the other tasks in batches, so that every node keeps a task.
-        is_immediate = state is RolloutState.ABORTED and is_canary_minority(
-            canary_tasks, stable_tasks
-        )
         stable = stable_service(tx, service, rollout)
-        tasks = (
-            [task for task in canary_tasks if _is_replaceable(tx, stable, task)]
-            if is_immediate
-            else []
-        )
+        if state is not RolloutState.ABORTED or not is_canary_minority(canary_tasks, stable_tasks):
+            return
+        tasks = [task for task in canary_tasks if _is_replaceable(tx, stable, task)]
     runnable = [task for task in tasks if task.desired_state < TaskState.SHUTDOWN]
     for task in runnable[:_MAX_STOPS_PER_ENTRY]:
         tx.tasks.update(replace(task, desired_state=TaskState.SHUTDOWN))
@@ -297,15 +291,10 @@ def is_canary_minority(canary_tasks: Collection[Task], stable_tasks: Collection[
 
     The stable tasks can then take all traffic while all canary tasks are stopped at once.
     """
-    canary_count, stable_count = (
-        len(_running_nodes(tasks)) for tasks in (canary_tasks, stable_tasks)
-    )
+    canary_count, stable_count = map(_count_running_nodes, (canary_tasks, stable_tasks))
     return stable_count > 0 and canary_count <= stable_count + 1
 
 
-def _running_nodes(tasks: Iterable[Task]) -> set[str]:
-    return {
-        task.node_id
-        for task in tasks
-        if task.status.State is TaskState.RUNNING and task.desired_state is TaskState.RUNNING
-    }
+def _count_running_nodes(tasks: Iterable[Task]) -> int:
+    running = (t for t in tasks if t.status.State is t.desired_state is TaskState.RUNNING)
+    return len({task.node_id for task in running})

@@ -94,9 +94,8 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
         return _advance_baking(rollout, counts, now_ns)
     if not desired_canaries(rollout, counts.replicas) or rollouts.awaits_capacity(rollout):
         return _wait_for_replicas(rollout, counts, now_ns)
-    return (_advance_starting if rollout.state is RolloutState.STARTING else _advance_holding)(
-        rollout, counts, now_ns
-    )
+    advance_step = _advance_starting if rollout.state is RolloutState.STARTING else _advance_holding
+    return advance_step(rollout, counts, now_ns)
 
 
 def _resume_if_enough_requests(
@@ -117,9 +116,7 @@ def _auto_resumes(rollout: Rollout) -> bool:
 def _wait_for_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while no canary task can run; otherwise an untested version would pass its steps."""
     if desired_canaries(rollout, counts.replicas):
-        return _enter_state(
-            rollout, RolloutState.STARTING, now_ns
-        ), now_ns  # the deadline counts from now
+        return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns  # restart the deadline
     if rollouts.awaits_capacity(rollout):
         return rollout, 0
     reason = rollouts.NO_NODES if rollout.is_global else rollouts.NO_REPLICAS
@@ -201,12 +198,10 @@ def _apply_analysis_while_paused(rollout: Rollout, verdict: Verdict, now_ns: int
         reason = rollouts.format_pause_reason(rollout, verdict.inconclusive)
         return rollout if reason == rollout.reason else replace(rollout, reason=reason)
     should_resume = _auto_resumes(rollout) and not rollouts.has_too_few_requests(rollout)
-    # Restart the step, as `resume` does: the period without data was not evaluated.
-    return (
-        _enter_state(rollout, RolloutState.STARTING, now_ns)
-        if should_resume and verdict == Verdict()
-        else rollout
-    )
+    if should_resume and verdict == Verdict():
+        # Restart the step, as `resume` does: the period without data was not evaluated.
+        return _enter_state(rollout, RolloutState.STARTING, now_ns)
+    return rollout
 
 
 def _is_at_gate(rollout: Rollout) -> bool:
@@ -323,11 +318,8 @@ def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rol
             RolloutState.HOLDING,
             RolloutState.PAUSED,
         ):
-            step = (
-                last_step
-                if command is RolloutCommand.PROMOTE_FULL
-                else min(rollout.step + 1, last_step)
-            )
+            next_step = min(rollout.step + 1, last_step)
+            step = last_step if command is RolloutCommand.PROMOTE_FULL else next_step
             return replace(_start_step(rollout, step, now_ns), attempt_started_ns=now_ns)
         case RolloutCommand.COMPLETE if state is RolloutState.BAKING or (
             state is RolloutState.PAUSED and rollout.share == FULL_SHARE

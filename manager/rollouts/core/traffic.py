@@ -1,4 +1,4 @@
-"""Split traffic between the canary and stable *sides* of a rollout: weights and DNS names.
+"""Split traffic between a rollout's canary and stable tasks (its *sides*): weights and DNS names.
 
 `dispatcher/core/network_members.py` passes the weights on to the nodes' load balancers.
 
@@ -29,7 +29,7 @@ from skep.api.types.gateway import Split
 from skep.api.types.overlay import canary_side_id
 
 _SEPARATOR: Final = "+"
-_CANARY, _STABLE = "new", "old"  # part of the ids that nodes receive
+_STABLE: Final = "old"  # part of the ids that nodes receive
 _MAX_TOTAL_WEIGHT: Final = 5100
 """The limit for the sum of a service's weights: each unit is an entry in a node's backend table."""
 _MAX_MEAN_WEIGHT: Final = 5
@@ -80,16 +80,9 @@ def get_side_name_and_tasks(
     if rollout is None:
         return "", []
     canary_tasks, stable_tasks = split_canary_and_stable(view, service, tasks)
-    return (
-        f"{service.spec.Name}-{_side_suffix(rollout, side)}",
-        canary_tasks if side == _CANARY else stable_tasks,
-    )
-
-
-def _side_suffix(rollout: Rollout, side: str) -> str:
     if side == _STABLE:
-        return "stable"
-    return "preview" if rollout.is_blue_green else "canary"
+        return f"{service.spec.Name}-stable", stable_tasks
+    return f"{service.spec.Name}-{'preview' if rollout.is_blue_green else 'canary'}", canary_tasks
 
 
 def compute_side_weights(share: int, canary_count: int, stable_count: int) -> tuple[int, int]:

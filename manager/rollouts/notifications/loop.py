@@ -172,10 +172,6 @@ class NotificationSender:
         parse = partial(labels.parse_webhook_secret, labels=notify_labels)
         credentials = read_credentials(view, notify_labels, secret, parse)
         address = credentials.url or address
-        body = render(
-            choose_format(format_name, address),
-            service,
-            notification,
-            self._find_result(notification),
-        )
+        body_format = choose_format(format_name, address)
+        body = render(body_format, service, notification, self._find_result(notification))
         await self._http.notify(address, body, credentials)

@@ -18,7 +18,7 @@ _MAX_CACHED_TREES = 64
 """The number of node trees kept; each refers to all its nodes."""
 
 
-class ClusterView:
+class NodeSet:
     """All nodes, indexed by id and by the services that have tasks or failures on them."""
 
     def __init__(self) -> None:

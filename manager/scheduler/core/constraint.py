@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from enum import Enum
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+from ipaddress import ip_address, ip_network
 
 from msgspec import Struct
 
@@ -109,23 +109,12 @@ def _labels(node: Node, key: str) -> dict[str, str] | None:
 
 
 def _matches_address(constraint: Constraint, actual: str) -> bool:
-    network = _parse_network(constraint.value)
-    if network is None:
+    try:
+        network = ip_network(constraint.value, strict=False)
+    except ValueError:
         return False
-    address = _parse_address(actual)
-    is_within = address is not None and address in network
+    try:
+        is_within = ip_address(actual) in network
+    except ValueError:
+        is_within = False
     return is_within is (constraint.operator is Operator.EQUAL)
-
-
-def _parse_network(text: str) -> IPv4Network | IPv6Network | None:
-    try:
-        return ip_network(text, strict=False)
-    except ValueError:
-        return None
-
-
-def _parse_address(text: str) -> IPv4Address | IPv6Address | None:
-    try:
-        return ip_address(text)
-    except ValueError:
-        return None

@@ -245,10 +245,8 @@ def _format_nodes(count: int) -> str:
 
 
 def _is_ready(info: NodeInfo) -> bool:
-    node = info.node
-    return bool(
-        node.status.State == NodeState.READY and node.spec.Availability == NodeAvailability.ACTIVE
-    )
+    is_active = info.node.spec.Availability == NodeAvailability.ACTIVE
+    return is_active and info.node.status.State == NodeState.READY
 
 
 def _has_plugin(info: NodeInfo, kind: str, name: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 
 from manager.scheduler.core.filters import (
@@ -69,19 +70,13 @@ class FilterPipeline:
 
     def explain(self, infos: Iterable[NodeInfo]) -> str:
         """Return the message `no suitable node (...)`, with the most common reason first."""
-        counts = [0] * len(self._filters)
+        counts = Counter(dict.fromkeys(self._filters, 0))  # ties keep the order of the filters
         for info in infos:
-            for index, node_filter in enumerate(self._filters):
+            for node_filter in self._filters:
                 if not node_filter.fits(info):
-                    counts[index] += 1
+                    counts[node_filter] += 1
                     break
-        exclusions = [
-            (count, node_filter)
-            for count, node_filter in zip(counts, self._filters, strict=True)
-            if count
-        ]
-        exclusions.sort(key=lambda item: -item[0])
-        reasons = "; ".join(node_filter.explain(count) for count, node_filter in exclusions)
+        reasons = "; ".join(f.explain(count) for f, count in counts.most_common() if count)
         return f"no suitable node ({reasons})" if reasons else "no suitable node"
 
 

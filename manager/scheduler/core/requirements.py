@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from msgspec import Struct, UnsetType
+from msgspec import Struct
 
 from manager.scheduler.core.constraint import Constraint, parse_constraints
 from manager.scheduler.core.resources import Reservation, get_reservation
@@ -113,9 +113,8 @@ def list_spread_labels(placement: Placement | None) -> tuple[str, ...]:
         for preference in preferences
         if preference.Spread is not None
     )
-    return tuple(name for name in names if name.lower().startswith(_LABEL_PREFIXES))[
-        :PREFERENCE_LIMIT
-    ]
+    labels = [name for name in names if name.lower().startswith(_LABEL_PREFIXES)]
+    return tuple(labels[:PREFERENCE_LIMIT])
 
 
 def host_ports(ports: Iterable[PortConfig]) -> frozenset[HostPort]:
@@ -140,10 +139,5 @@ def _iter_required_plugins(task: Task, mounts: Iterable[Mount]) -> Iterable[tupl
 
 
 def _volume_driver(mount: Mount) -> str:
-    options = mount.VolumeOptions
-    if mount.Type != "volume" or options is None or isinstance(options, UnsetType):
-        return ""
-    driver = options.DriverConfig
-    if driver is None or isinstance(driver, UnsetType) or isinstance(driver.Name, UnsetType):
-        return ""
-    return driver.Name
+    driver = mount.Type == "volume" and mount.VolumeOptions and mount.VolumeOptions.DriverConfig
+    return (driver and driver.Name) or ""

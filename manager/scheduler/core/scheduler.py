@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
-from manager.scheduler.core.cluster_view import ClusterView
+from manager.scheduler.core.cluster_view import NodeSet
 from manager.scheduler.core.constraint import Constraint
 from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes, select_avoided_nodes
 from manager.scheduler.core.filters import CutOffFilter, Filter, VolumeStateFilter
@@ -93,7 +93,7 @@ class Scheduler:
         self._explain_volumes = explain_volumes
         self._get_scope_constraints = get_scope_constraints
         self._get_slot_tasks = get_slot_tasks
-        self._view = ClusterView()
+        self._nodes = NodeSet()
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
         self._is_retry_due = False
@@ -118,7 +118,7 @@ class Scheduler:
     def estimate_retry_steps(self) -> int:
         """Estimate how many nodes and tasks a retry of the unschedulable tasks would visit."""
         version_count, task_count = self._pending.count_unschedulable()
-        return version_count * len(self._view) + task_count
+        return version_count * len(self._nodes) + task_count
 
     def invalidate_requirements(self) -> None:
         """Invalidate the cached requirements, after the access policy has changed."""
@@ -137,17 +137,17 @@ class Scheduler:
 
     def node(self, node_id: str) -> Node | None:
         """Return the scheduler's cached copy of a node."""
-        info = self._view.info(node_id)
+        info = self._nodes.info(node_id)
         return None if info is None else info.node
 
     def set_node(self, node: Node) -> None:
         """Add or update a node."""
-        if self._view.set_node(node):
+        if self._nodes.set_node(node):
             self._request_retry()
 
     def remove_node(self, node_id: str) -> None:
         """Remove a node and its tasks."""
-        self._view.remove_node(node_id)
+        self._nodes.remove_node(node_id)
         self._request_retry()  # refresh pending reasons that may mention the node
 
     def set_task(self, task: Task, now_ns: int) -> None:
@@ -163,9 +163,9 @@ class Scheduler:
             return
         self._pending.remove(task.id)
         if task.node_id and TaskState.PENDING.rank < state.rank <= TaskState.RUNNING.rank:
-            self._view.add_task(task, self._get_requirements(task))
+            self._nodes.add_task(task, self._get_requirements(task))
         elif self._release(task) and state in _FAILED_STATES:
-            self._view.record_failure(task.node_id, version, now_ns)
+            self._nodes.record_failure(task.node_id, version, now_ns)
 
     def remove_task(self, task: Task) -> None:
         """Remove a deleted task."""
@@ -198,7 +198,7 @@ class Scheduler:
                 version, partial(self._confirm_preassigned, version)
             ):
                 yield decisions
-        batch_size = max(_MIN_BATCH_SIZE, len(self._view) // 5)
+        batch_size = max(_MIN_BATCH_SIZE, len(self._nodes) // 5)
         current_round = versions
         while current_round:
             next_round = []
@@ -208,10 +208,7 @@ class Scheduler:
                 )
                 if decisions and not isinstance(decisions[-1], Unschedulable):
                     next_round.append(version)
-                unreported = [
-                    decision for decision in decisions if not self._is_already_reported(decision)
-                ]
-                if unreported:
+                if unreported := self._drop_reported(decisions):
                     yield unreported
             current_round = next_round
 
@@ -234,9 +231,7 @@ class Scheduler:
                 place = partial(self._place_with_volumes, tasks, now_ns)
                 decisions = self._decide_or_report_error(version, place)
                 self._record_assignments(version, decisions)
-                yield [
-                    decision for decision in decisions if not self._is_already_reported(decision)
-                ]
+                yield self._drop_reported(decisions)
 
     def _place_with_volumes(self, tasks: list[Task], now_ns: int) -> list[Decision]:
         task = tasks[0]
@@ -245,28 +240,30 @@ class Scheduler:
             return self._place(task, [task.id for task in tasks], now_ns, volumes)
         requirements = self._get_requirements(task)
         pipeline = FilterPipeline(requirements, volumes)
-        return [confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))]
+        return [
+            confirm_preassigned(task.id, requirements, pipeline, self._nodes.info(task.node_id))
+        ]
 
     def _place(
         self, sample: Task, task_ids: list[str], now_ns: int, *extra: Filter
     ) -> list[Decision]:
-        requirements, view = self._get_requirements(sample), self._view
+        requirements, nodes = self._get_requirements(sample), self._nodes
         load = ServiceLoad(
-            view.count_tasks(requirements.service_id),
+            nodes.count_tasks(requirements.service_id),
             self._count_tasks_being_replaced(task_ids),
-            view.count_failures((sample.service_id, sample.spec_version), now_ns),
+            nodes.count_failures((sample.service_id, sample.spec_version), now_ns),
         )
-        tree = view.node_tree(requirements)
+        tree = nodes.node_tree(requirements)
         if avoided_ids := self._select_avoided_nodes(sample, task_ids, extra):
             extra = (*extra, CutOffFilter(avoided_ids))
         if not requirements.writes_volume:
-            return place_tasks(task_ids, requirements, tree, load, view.infos, {}, *extra)
+            return place_tasks(task_ids, requirements, tree, load, nodes.infos, {}, *extra)
         preferred, waiting_decisions = self._find_preferred_nodes(
             task_ids, FilterPipeline(requirements)
         )
         # Tasks with data go first, so that the others do not take their nodes.
         task_ids = sorted(preferred, key=lambda task_id: not preferred[task_id])
-        decisions = place_tasks(task_ids, requirements, tree, load, view.infos, preferred, *extra)
+        decisions = place_tasks(task_ids, requirements, tree, load, nodes.infos, preferred, *extra)
         return [*decisions, *waiting_decisions]
 
     def _select_avoided_nodes(
@@ -281,7 +278,7 @@ class Scheduler:
         pipeline = FilterPipeline(requirements)
         eligible_ids = (
             info.node.id
-            for info in self._view.infos
+            for info in self._nodes.infos
             if pipeline.filter_static([info]) and all(other.fits(info) for other in extra)
         )
         slot_tasks = (other for task in tasks for other in self._get_slot_tasks(task))
@@ -296,7 +293,7 @@ class Scheduler:
         """Return the preferred nodes by task id, and separately the tasks that must wait."""
         preferred, waiting_decisions = {}, []
         for task in filter(None, map(self._pending.task, task_ids)):
-            infos = [*filter(None, map(self._view.info, self._list_data_nodes(task)))]
+            infos = [*filter(None, map(self._nodes.info, self._list_data_nodes(task)))]
             if reason := infos and self._explain_wait(task, infos[0], pipeline):
                 waiting_decisions.append(Unschedulable(task.id, reason))
             else:
@@ -330,12 +327,10 @@ class Scheduler:
         except Exception as error:
             self._errors[version[0]] = error
             self._pending.mark_unschedulable(version)
-            reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"[
-                :_MAX_REASON_LENGTH
-            ]
+            reason = f"the task cannot be scheduled: {type(error).__name__}: {error}"
             preassigned = [task.id for task in self._pending.preassigned(version)]
             return [
-                Unschedulable(task_id, reason)
+                Unschedulable(task_id, reason[:_MAX_REASON_LENGTH])
                 for task_id in (*preassigned, *self._pending.unassigned(version))
             ]
 
@@ -347,14 +342,14 @@ class Scheduler:
         requirements = self._get_requirements(tasks[0])
         pipeline = FilterPipeline(requirements)
         decisions = [
-            confirm_preassigned(task.id, requirements, pipeline, self._view.info(task.node_id))
+            confirm_preassigned(task.id, requirements, pipeline, self._nodes.info(task.node_id))
             for task in tasks
         ]
         decisions = self._retry_with_shared_reservation(decisions)
         self._record_assignments(version, decisions)
         if any(isinstance(decision, Unschedulable) for decision in decisions):
             self._pending.mark_unschedulable(version)
-        return [decision for decision in decisions if not self._is_already_reported(decision)]
+        return self._drop_reported(decisions)
 
     def _place_batch(self, version: ServiceVersion, batch_size: int, now_ns: int) -> list[Decision]:
         """Place the next `batch_size` tasks of a spec version.
@@ -436,7 +431,7 @@ class Scheduler:
         requirements = self._get_requirements(task)
         pipeline = FilterPipeline(requirements)
         for other in self._get_slot_tasks(task) if pipeline.has_dynamic_filters else ():
-            info = self._view.info(other.node_id)
+            info = self._nodes.info(other.node_id)
             is_pair = _is_replacement(task, other) or _is_replacement(other, task)
             if info is None or not is_pair or task.node_id not in ("", other.node_id):
                 continue
@@ -459,21 +454,24 @@ class Scheduler:
             if other.id != task.id
             and other.desired_state <= TaskState.COMPLETE
             and TaskState.PENDING < other.status.State <= TaskState.RUNNING
-            and (info := self._view.info(other.node_id)) is not None
+            and (info := self._nodes.info(other.node_id)) is not None
         )
 
     def _record_assignments(self, version: ServiceVersion, decisions: list[Decision]) -> None:
         for decision in decisions:
             if not isinstance(decision, Unschedulable):
-                self._view.record_assignment(version[0], decision.task_id, decision.node_id)
+                self._nodes.record_assignment(version[0], decision.task_id, decision.node_id)
                 self._pending.remove(decision.task_id)
 
-    def _is_already_reported(self, decision: Decision) -> bool:
-        """Return whether a task that stays pending already has this reason."""
-        if not isinstance(decision, Unschedulable):
-            return False
-        task = self._pending.task(decision.task_id)
-        return task is not None and task.status.Err == decision.reason
+    def _drop_reported(self, decisions: list[Decision]) -> list[Decision]:
+        """Omit the decisions for tasks that stay pending, and already show the same reason."""
+        return [
+            decision
+            for decision in decisions
+            if not isinstance(decision, Unschedulable)
+            or (task := self._pending.task(decision.task_id)) is None
+            or task.status.Err != decision.reason
+        ]
 
     def _get_requirements(self, task: Task) -> Requirements:
         """Return a task's requirements, which all tasks of a version share in memory."""
@@ -493,7 +491,7 @@ class Scheduler:
 
     def _release(self, task: Task) -> bool:
         """Release a task's resources; return False if it held none."""
-        if not self._view.release_task(task.id, task.node_id):
+        if not self._nodes.release_task(task.id, task.node_id):
             return False
         self._request_retry()
         return True

@@ -85,22 +85,22 @@ def build_series(
     )
 
 
-def _build_side_series(side: Sequence[Traffic], rates: list[float | None]) -> SideSeries:
+def _build_side_series(counts: Sequence[Traffic], rates: list[float | None]) -> SideSeries:
     return SideSeries(
         PerSecond=rates,
-        ErrorPercent=[_compute_percent(traffic.errors, traffic.total) for traffic in side],
-        P50Ms=[interpolate_quantile_ms(traffic.latencies, 0.5) for traffic in side],
-        P99Ms=[interpolate_quantile_ms(traffic.latencies, 0.99) for traffic in side],
+        ErrorPercent=[_compute_percent(traffic.errors, traffic.total) for traffic in counts],
+        P50Ms=[interpolate_quantile_ms(traffic.latencies, 0.5) for traffic in counts],
+        P99Ms=[interpolate_quantile_ms(traffic.latencies, 0.99) for traffic in counts],
     )
 
 
 def _compute_rates(
-    intervals: Sequence[Interval], side: Sequence[Traffic], window_s: float | None
+    intervals: Sequence[Interval], counts: Sequence[Traffic], window_s: float | None
 ) -> list[float | None]:
     if window_s is None:
         return [None] * len(intervals)
     starts_s = [interval.start_s for interval in intervals]
-    totals = [0, *accumulate(traffic.total for traffic in side)]
+    totals = [0, *accumulate(traffic.total for traffic in counts)]
     rates: list[float | None] = []
     for end, interval in enumerate(intervals, 1):
         first = max(bisect_right(starts_s, interval.end_s - window_s, hi=end) - 1, 0)
