@@ -27,7 +27,7 @@ from agent.startup.ownership import RemappedRoot, lock_data_root, write_pid_file
 from agent.startup.remapping import apply_userns_remap
 from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.systemd import notify, notify_reloading, should_stop_containers
-from agent.swarm.address_follower import watch_addresses
+from agent.swarm.address_watcher import watch_addresses
 from agent.swarm.resume import resume
 from engine.containers.restore import wait_for_boot_starts
 from engine.settings import LiveSettings, Settings

@@ -24,7 +24,7 @@ def create_volumes(engine: Engine, clock: Clock) -> NodeVolumes:
     has_records = _get_records_dir(engine).exists()
     volumes = NodeVolumes(
         _create_plugins(engine),
-        partial(node_volumes.list_volume_users, engine.containers.store),
+        partial(node_volumes.list_volume_consumers, engine.containers.store),
         clock,
         lambda: has_records or bool(_list_csi_plugins(engine)),
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import importlib
 import platform
 import shutil
 import sys
@@ -13,11 +14,11 @@ from agent.core.requirements import (
     HAPROXY,
     KERNEL_FEATURES,
     PROGRAMS,
+    PYTHON_FEATURES,
     HostRequirement,
     find_missing,
     format_install_command,
 )
-from agent.startup.python_features import find_missing_python_features
 from skep.api.errors import Unsupported
 from skep.client.command import Command
 from skep.process.version import DISTRIBUTION
@@ -54,6 +55,21 @@ def run(parsed: argparse.Namespace) -> int:
         return 1
     sys.stdout.write("Skep can run here.\n")
     return 0
+
+
+def find_missing_python_features() -> list[HostRequirement]:
+    """Return the unmet Python requirements. Imports the modules as a side effect."""
+    names = [name for requirement in PYTHON_FEATURES for name in requirement.any_of]
+    return find_missing(PYTHON_FEATURES, set(filter(_is_available, names)))
+
+
+def _is_available(name: str) -> bool:
+    module_name, _, attribute = name.partition(".")
+    try:
+        module = importlib.import_module(module_name)
+    except ImportError:
+        return False
+    return not attribute or hasattr(module, attribute)
 
 
 def find_conflicting_distribution() -> list[str]:

@@ -35,7 +35,7 @@ from agent.ports.manager import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.stats.sampler import UsageSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
-from agent.swarm.detour import RelayFallback
+from agent.swarm.relay_fallback import RelayFallback
 from agent.swarm.role import RoleReconciler, StartupFuture
 from agent.swarm.session import ManagerSession, RemovedFromSwarm, SessionEnv
 from agent.swarm.supervisor import Supervisor

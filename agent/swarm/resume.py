@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import structlog
 
-from agent.swarm.address_follower import update_saved_addresses
+from agent.swarm.address_watcher import update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.env import SwarmEnv
 from skep.api.errors import SkepError

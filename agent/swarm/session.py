@@ -37,9 +37,9 @@ from agent.ports.dispatcher import (
     SessionMessage,
     SessionRequest,
 )
-from agent.swarm.detour import RelayFallback
 from agent.swarm.heartbeats import Heartbeats
 from agent.swarm.reachability import Unreachable, find_reachable
+from agent.swarm.relay_fallback import RelayFallback
 from agent.swarm.standby import StandbyConnection
 from skep.api.errors import Forbidden, NotFound, Overloaded, SkepError, Unauthenticated, Unavailable
 from skep.api.swarm_errors import NoLeader

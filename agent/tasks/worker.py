@@ -37,7 +37,7 @@ from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
 from agent.tasks.controller import ControllerEnv, TaskController
-from agent.tasks.disk_watch import DiskFailureMonitor
+from agent.tasks.disk_monitor import DiskFailureMonitor
 from agent.tasks.log_publisher import LogPublisher
 from agent.tasks.reporter import Reporter
 from agent.tasks.runner import RuntimeController, TaskRunner

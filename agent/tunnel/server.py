@@ -21,7 +21,7 @@ from skep.api.versions import split_version
 
 
 class TunnelServer:
-    """Serves the streams of all tunnels of a node, but only for tunnelled operations."""
+    """Serves the streams of a node's tunnels, and rejects operations that may not be tunnelled."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app

@@ -66,20 +66,20 @@ class NodePlugins(Protocol):
 class NodeVolumes:
     """A node's cluster volumes.
 
-    list_users:  returns the running tasks that use a publication.
-    is_needed:   whether the node has a plugin or a record of a mount. Until then, or until a task
-                 needs a volume, `run` and `use_session` do no work.
+    list_consumers:  returns the running tasks that use a publication.
+    is_needed:       whether the node has a plugin or a record of a mount. Until then, or until a
+                     task needs a volume, `run` and `use_session` do no work.
     """
 
     def __init__(
         self,
         plugins: NodePlugins,
-        list_users: Callable[[str], Collection[str]],
+        list_consumers: Callable[[str], Collection[str]],
         clock: Clock,
         is_needed: Callable[[], bool] = lambda: True,
     ) -> None:
         self.plugins = plugins
-        self._list_users = list_users
+        self._list_consumers = list_consumers
         self._clock = clock
         self._assigned: dict[str, AssignedVolume] = {}
         self._states: dict[str, VolumeMountState] = {}
@@ -174,8 +174,8 @@ class NodeVolumes:
         while True:
             changed = self._changed.subscribe()
             for volume in [*self._assigned.values()]:
-                users = self._list_users(volume.ID) if volume.EndedTaskIDs else ()
-                may_run = self._admitted_task_ids.union(users).__contains__
+                consumers = self._list_consumers(volume.ID) if volume.EndedTaskIDs else ()
+                may_run = self._admitted_task_ids.union(consumers).__contains__
                 if report := build_report(volume, self._states.get(volume.ID, _ABSENT), may_run):
                     await dispatcher.report_volume(report)
             if any(volume.EndedTaskIDs for volume in self._assigned.values()):
@@ -215,17 +215,14 @@ class NodeVolumes:
         self._states[id_] = VolumeMountState(may_be_mounted=True, ready_task_ids=ready_ids)
 
     async def _unmount(self, id_: str) -> None:
-        if self._list_users(id_):  # such as a container with --volumes-from
+        if self._list_consumers(id_):  # such as a container with --volumes-from
             raise Conflict(STILL_MOUNTED)
         await self.plugins.unmount(id_)
         del self._states[id_]
         self._paths.pop(id_, None)
 
 
-# Find the containers that still use a cluster volume, and block unauthorized writers.
-
-
-def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:
+def list_volume_consumers(store: ContainerStore, publication_id: str) -> set[str]:
     """Return the task id of each running container that uses a publication, or `NO_TASK`."""
     return {
         _get_task_id(record)
@@ -235,16 +232,16 @@ def list_volume_users(store: ContainerStore, publication_id: str) -> set[str]:
 
 
 def check_start(
-    store: ContainerStore, holders: Mapping[str, Collection[str]], record: ContainerRecord
+    store: ContainerStore, authorized_tasks: Mapping[str, Collection[str]], record: ContainerRecord
 ) -> None:
     """Reject a writer that the managers are unaware of.
 
-    `holders` maps each publication id to the tasks that may use it. A volume stays mounted for a
-    node's readers after its writer has moved to another node. A standalone container may write only
-    while a running task also writes.
+    `authorized_tasks` maps each publication id to the tasks that may use it. A volume stays mounted
+    for a node's readers after its writer has moved to another node. A standalone container may
+    write only while a running task also writes.
     Errors:  Conflict.
     """
-    for id_, task_ids in holders.items():
+    for id_, task_ids in authorized_tasks.items():
         if "w" not in _get_access_modes(record, id_):
             continue
         if (task_id := _get_task_id(record)) == NO_TASK:

@@ -1,4 +1,7 @@
-"""Call the Node service of this node's CSI plugins, and record each mount on disk."""
+"""Call the Node service of this node's CSI plugins, and record each mount on disk.
+
+A publication is a cluster volume that the managers have published (attached) to this node.
+"""
 
 from __future__ import annotations
 
@@ -79,10 +82,8 @@ class CsiNodePlugins:
         """Stage and publish a volume; return its path on the host."""
         plugin, client = await self._connect(qualify_driver(volume.Driver))
         has_staging = _STAGE_UNSTAGE_VOLUME in await client.list_capabilities()
-        staged, target = (
-            f"{_STAGED}/{volume.ID}" if has_staging else "",
-            f"{_PUBLISHED}/{volume.ID}",
-        )
+        staged = f"{_STAGED}/{volume.ID}" if has_staging else ""
+        target = f"{_PUBLISHED}/{volume.ID}"
 
         def write_record() -> None:
             self._directory.mkdir(mode=0o700, exist_ok=True)
@@ -106,11 +107,8 @@ class CsiNodePlugins:
         if (record := await self._read_record(publication_id)) is None:
             return
         plugin, client = await self._connect(record.plugin)
-        id_, staged, target = (
-            record.volume_id,
-            f"{_STAGED}/{publication_id}",
-            f"{_PUBLISHED}/{publication_id}",
-        )
+        id_ = record.volume_id
+        staged, target = f"{_STAGED}/{publication_id}", f"{_PUBLISHED}/{publication_id}"
         requests: dict[str, Message] = {
             "NodeUnpublishVolume": csi.NodeUnpublishVolumeRequest(volume_id=id_, target_path=target)
         }

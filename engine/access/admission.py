@@ -1,6 +1,7 @@
-"""Admit a restricted user's new container.
+"""Admission control for a restricted user's new container.
 
-The checks see the final record, after the image's configuration and the daemon's defaults are
+A stack owns the container, and a scope is a set of stacks that the access policy isolates. The
+checks see the final record, after the image's configuration and the daemon's defaults are
 merged in and all references are resolved.
 """
 
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 
 from engine.access.core.fields import list_binding_requirements
 from engine.access.holdings import (
-    list_anonymous_volume_users,
+    list_anonymous_volume_consumers,
     list_attachment_requirements,
     list_joined_ids,
     list_required_entitlements,
@@ -125,7 +126,7 @@ class UserAdmission:
         if volume := self.env.volumes.store.find(mount.volume):
             check_reference(rights.scopes, stack, "volume", volume.name, volume.stack)
             self._require_use("volume", stack, volume.name, volume.stack)
-            for other in list_anonymous_volume_users(self.env, volume, record):
+            for other in list_anonymous_volume_consumers(self.env, volume, record):
                 other_requirements = list_required_entitlements(
                     self.env, other, rights.get_scope(other.stack)
                 )

@@ -1,4 +1,7 @@
-"""List the entitlements that a container uses; a user needs them all to create or exec into it."""
+"""List the entitlements that a container uses; a user needs them all to create or exec into it.
+
+An entitlement is the permission to use a privileged feature, such as host paths or devices.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ def list_joined_ids(record: ContainerRecord) -> set[str]:
     return set(filter(None, map(joined_container, modes)))
 
 
-def list_anonymous_volume_users(
+def list_anonymous_volume_consumers(
     env: ContainersEnv, volume: VolumeRecord, record: ContainerRecord
 ) -> list[ContainerRecord]:
     """Return the other containers that use an anonymous volume, and so keep private data in it."""

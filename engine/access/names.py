@@ -1,4 +1,4 @@
-"""Check the name and the labels of a new object, and choose its owner."""
+"""Check the name and labels of a restricted user's new object, and choose its owning stack."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def check_not_an_id(kind: Resource, name: str) -> None:
 
 
 def is_visible(rights: Rights, verb: Action, kind: ListedKind, name: str, owner: str) -> bool:
-    """Return whether the user may read an object, because a scope owns or lists it."""
+    """Return whether one of the user's scopes owns an object, or lists it as a shared resource."""
     return rights.allows(verb, kind, owner) or any(
         (verb, kind) in permissions.rights
         and name in get_listed_names(rights.scopes.by_name[scope], kind)

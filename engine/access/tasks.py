@@ -1,4 +1,8 @@
-"""Admit a task's container. The managers have checked everything except its mounts and images."""
+"""Admission control for a task's container.
+
+The managers have already checked everything except its mounts and images, which depend on the
+node. A scope is a set of stacks that the access policy isolates from other stacks.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from msgspec.structs import replace
 
 from engine.access.core.fields import list_resolved_mount_requirements
 from engine.access.holdings import (
-    list_anonymous_volume_users,
+    list_anonymous_volume_consumers,
     list_required_entitlements,
     list_stored_volume_requirements,
 )
@@ -116,7 +120,10 @@ class TaskAdmission:
                 "repeat them in the service's mount, so that the managers can check them"
             )
         if any(
-            map(self._find_privileged_field, list_anonymous_volume_users(self.env, volume, record))
+            map(
+                self._find_privileged_field,
+                list_anonymous_volume_consumers(self.env, volume, record),
+            )
         ):
             raise PermissionDenied(
                 f"the anonymous volume {volume.name} belongs to a container with entitlements: "

@@ -35,11 +35,11 @@ class VolumeGuard:
         rights.require_entitlements(stack, [*requirements, *apply_rules(request, VOLUME_RULES)])
         return stack
 
-    def present(self, volume: Volume, verb: Action) -> Volume:
+    def require_visible(self, volume: Volume, verb: Action) -> Volume:
         """Return the volume if the user may read it; otherwise raise MissingRight."""
-        for visible in self.select([volume], verb):
-            return visible
-        raise MissingRight(self.rights.user, verb, "volume", f"on {volume.Name}")
+        if not self.select([volume], verb):
+            raise MissingRight(self.rights.user, verb, "volume", f"on {volume.Name}")
+        return volume
 
     def select(self, volumes: Iterable[Volume], verb: Action) -> list[Volume]:
         """Return the volumes that the user may read."""

@@ -29,7 +29,7 @@ class JsonLogFile:
         self._size = 0
 
     @property
-    def room_bytes(self) -> int:
+    def max_append_bytes(self) -> int:
         """The preferred maximum size of the next append."""
         if self._rotation is None:
             return _MAX_APPEND_BYTES

@@ -159,7 +159,7 @@ class _JsonLogWriter:
     ) -> bool:
         """Copy the next block; return False at the end of the log."""
         before = cursor.position
-        read_bytes = max(self._file.room_bytes // encoder.expansion, _MIN_READ_BYTES)
+        read_bytes = max(self._file.max_append_bytes // encoder.expansion, _MIN_READ_BYTES)
         block = await cursor.read(encoder.feed, read_bytes)
         output = encoder.flush() if block is None and not is_running else block or b""
         position = cursor.position

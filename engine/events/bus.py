@@ -117,15 +117,11 @@ class EventBus:
         if self._history and len(self._history) == self._history.maxlen:
             self.history_start_ns = self._history[0][0].timeNano
         self._history.append((message, owner))
-        for subscription in [
-            candidate
-            for candidate, check in self._subscriptions.items()
-            if (visible_event := message if check is UNRESTRICTED else check(message, owner))
-            is not None
-            and not candidate.offer(visible_event)
-        ]:
-            log.warning("events.listener_dropped", backlog=self._max_backlog)
-            self.unsubscribe(subscription)
+        for subscription, check in list(self._subscriptions.items()):
+            visible_event = message if check is UNRESTRICTED else check(message, owner)
+            if visible_event is not None and not subscription.offer(visible_event):
+                log.warning("events.listener_dropped", backlog=self._max_backlog)
+                self.unsubscribe(subscription)
 
     def history(
         self, since_ns: int | None, until_ns: int | None, check: EventCheck | Unrestricted

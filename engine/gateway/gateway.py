@@ -1,4 +1,4 @@
-"""The node's HTTP gateway, driven by the managers' overlay network updates.
+"""The node's HTTP gateway: a reverse proxy that follows the managers' overlay network updates.
 
 The gateway runs while the managers assign it an address on at least one network. If it fails, the
 node falls back to connection-level load balancing, `report` includes the error, and `repair`

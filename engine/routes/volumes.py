@@ -80,7 +80,7 @@ async def create_volume(
     # Pass the response through the guard: an existing volume may belong to another scope.
     volume = to_api(env, record)
     return JsonResponse(
-        guard.present(volume, "create") if guard is not UNRESTRICTED else volume, status=201
+        guard.require_visible(volume, "create") if guard is not UNRESTRICTED else volume, status=201
     )
 
 
@@ -103,7 +103,9 @@ async def get_volume(request: Request, name: str, env: Volumes) -> JsonResponse:
         ):
             return JsonResponse(found)
         raise
-    return JsonResponse(guard.present(volume, "inspect") if guard is not UNRESTRICTED else volume)
+    return JsonResponse(
+        guard.require_visible(volume, "inspect") if guard is not UNRESTRICTED else volume
+    )
 
 
 @router.put("/volumes/{name:path}")

@@ -1,7 +1,7 @@
 """Handle broken links to the leader: relay node connections, and diagnose a cut-off manager.
 
-`rpc.py` proxies a node's connections through a follower; `agent/swarm/detour.py` is the node's
-side. `cut_off.py` tells clients when the cluster has a leader that this manager cannot reach.
+`rpc.py` proxies a node's connections through a follower; `agent/swarm/relay_fallback.py` is its
+client. `cut_off.py` tells clients when the cluster has a leader that this manager cannot reach.
 
 A relay connects only to the current leader, and never sees plaintext.
 """

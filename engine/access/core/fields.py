@@ -48,43 +48,49 @@ def _list_security_requirements(options: list[str], field: str) -> list[Requirem
     return require_if(set(options) - _HARDENING_OPTIONS, field, Entitlement.SECURITY_OPTIONS)
 
 
-def _rows(names: str, rule: FieldRule) -> dict[str, FieldRule]:
+def _rule_for(names: str, rule: FieldRule) -> dict[str, FieldRule]:
     return dict.fromkeys(names.split(), rule)
 
 
 CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
-    **_rows("Hostname Domainname User Env Cmd Entrypoint Shell WorkingDir OnBuild", HARMLESS),
-    **_rows("AttachStdin AttachStdout AttachStderr Tty OpenStdin StdinOnce ArgsEscaped", HARMLESS),
-    **_rows("ExposedPorts Healthcheck NetworkDisabled StopSignal StopTimeout", HARMLESS),
-    **_rows("Image Volumes Labels MacAddress", CHECKED_AT_ADMISSION),
+    **_rule_for("Hostname Domainname User Env Cmd Entrypoint Shell WorkingDir OnBuild", HARMLESS),
+    **_rule_for(
+        "AttachStdin AttachStdout AttachStderr Tty OpenStdin StdinOnce ArgsEscaped", HARMLESS
+    ),
+    **_rule_for("ExposedPorts Healthcheck NetworkDisabled StopSignal StopTimeout", HARMLESS),
+    **_rule_for("Image Volumes Labels MacAddress", CHECKED_AT_ADMISSION),
 }
 
 RESOURCE_RULES: Final[Mapping[str, FieldRule]] = {
-    **_rows("Memory MemoryReservation MemorySwap MemorySwappiness PidsLimit", HARMLESS),
-    **_rows("CpuShares NanoCpus CpuPeriod CpuQuota CpusetCpus CpusetMems BlkioWeight", HARMLESS),
-    **_rows("KernelMemory KernelMemoryTCP CpuCount CpuPercent", HARMLESS),
-    **_rows("IOMaximumIOps IOMaximumBandwidth", HARMLESS),
-    **_rows("CgroupParent OomKillDisable Ulimits", Entitlement.NO_LIMITS),
-    **_rows("CpuRealtimePeriod CpuRealtimeRuntime", Entitlement.NO_LIMITS),
-    **_rows("Devices DeviceCgroupRules DeviceRequests BlkioWeightDevice", Entitlement.DEVICES),
-    **_rows("BlkioDeviceReadBps BlkioDeviceWriteBps", Entitlement.DEVICES),
-    **_rows("BlkioDeviceReadIOps BlkioDeviceWriteIOps", Entitlement.DEVICES),
+    **_rule_for("Memory MemoryReservation MemorySwap MemorySwappiness PidsLimit", HARMLESS),
+    **_rule_for(
+        "CpuShares NanoCpus CpuPeriod CpuQuota CpusetCpus CpusetMems BlkioWeight", HARMLESS
+    ),
+    **_rule_for("KernelMemory KernelMemoryTCP CpuCount CpuPercent", HARMLESS),
+    **_rule_for("IOMaximumIOps IOMaximumBandwidth", HARMLESS),
+    **_rule_for("CgroupParent OomKillDisable Ulimits", Entitlement.NO_LIMITS),
+    **_rule_for("CpuRealtimePeriod CpuRealtimeRuntime", Entitlement.NO_LIMITS),
+    **_rule_for("Devices DeviceCgroupRules DeviceRequests BlkioWeightDevice", Entitlement.DEVICES),
+    **_rule_for("BlkioDeviceReadBps BlkioDeviceWriteBps", Entitlement.DEVICES),
+    **_rule_for("BlkioDeviceReadIOps BlkioDeviceWriteIOps", Entitlement.DEVICES),
 }
 
 UPDATE_RULES: Final[Mapping[str, FieldRule]] = {**RESOURCE_RULES, "RestartPolicy": HARMLESS}
 
 HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
     **UPDATE_RULES,
-    **_rows("AutoRemove ConsoleSize ContainerIDFile Init Isolation ShmSize", HARMLESS),
-    **_rows("Dns DnsOptions DnsSearch ExtraHosts PublishAllPorts", HARMLESS),
-    **_rows("CapDrop GroupAdd ReadonlyRootfs", HARMLESS),
-    **_rows("Binds Mounts Tmpfs VolumeDriver VolumesFrom Links", CHECKED_AT_ADMISSION),
-    **_rows(
+    **_rule_for("AutoRemove ConsoleSize ContainerIDFile Init Isolation ShmSize", HARMLESS),
+    **_rule_for("Dns DnsOptions DnsSearch ExtraHosts PublishAllPorts", HARMLESS),
+    **_rule_for("CapDrop GroupAdd ReadonlyRootfs", HARMLESS),
+    **_rule_for("Binds Mounts Tmpfs VolumeDriver VolumesFrom Links", CHECKED_AT_ADMISSION),
+    **_rule_for(
         "LogConfig MaskedPaths ReadonlyPaths PortBindings Sysctls Ulimits", CHECKED_AT_ADMISSION
     ),
-    **_rows("NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_if_host_mode),
-    **_rows("Annotations Runtime", Entitlement.SECURITY_OPTIONS),
-    **_rows("Cgroup StorageOpt", None),
+    **_rule_for(
+        "NetworkMode PidMode IpcMode UTSMode UsernsMode CgroupnsMode", _require_if_host_mode
+    ),
+    **_rule_for("Annotations Runtime", Entitlement.SECURITY_OPTIONS),
+    **_rule_for("Cgroup StorageOpt", None),
     "SecurityOpt": _list_security_requirements,
     "Privileged": Entitlement.PRIVILEGED,
     "CapAdd": list_capability_requirements,
@@ -92,22 +98,22 @@ HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
 }
 
 ENDPOINT_RULES: Final[Mapping[str, FieldRule]] = {
-    **_rows("Links GwPriority", HARMLESS),
-    **_rows("IPAMConfig MacAddress Aliases", CHECKED_AT_ADMISSION),
+    **_rule_for("Links GwPriority", HARMLESS),
+    **_rule_for("IPAMConfig MacAddress Aliases", CHECKED_AT_ADMISSION),
     # Clients send these back as inspect showed them, and the engine ignores them.
-    **_rows("NetworkID EndpointID Gateway IPAddress IPPrefixLen DNSNames", HARMLESS),
-    **_rows("IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen", HARMLESS),
+    **_rule_for("NetworkID EndpointID Gateway IPAddress IPPrefixLen DNSNames", HARMLESS),
+    **_rule_for("IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen", HARMLESS),
     "DriverOpts": list_endpoint_requirements,
 }
 
 EXEC_RULES: Final[Mapping[str, FieldRule]] = {
-    **_rows("User Env WorkingDir Cmd Tty ConsoleSize Detach DetachKeys", HARMLESS),
-    **_rows("AttachStdin AttachStdout AttachStderr", HARMLESS),
+    **_rule_for("User Env WorkingDir Cmd Tty ConsoleSize Detach DetachKeys", HARMLESS),
+    **_rule_for("AttachStdin AttachStdout AttachStderr", HARMLESS),
     "Privileged": Entitlement.PRIVILEGED,
 }
 
 VOLUME_RULES: Final[Mapping[str, FieldRule]] = {
-    **_rows("Name Labels Driver DriverOpts", CHECKED_AT_ADMISSION),
+    **_rule_for("Name Labels Driver DriverOpts", CHECKED_AT_ADMISSION),
     "ClusterVolumeSpec": None,
 }
 

@@ -22,7 +22,7 @@ from skep.process.tasks import finish_in_thread
 
 
 class ProxyCertificates:
-    """Loads and removes certificates. All methods raise OSError if HAProxy does not answer.
+    """Loads and removes certificates. All methods raise OSError if HAProxy does not respond.
 
     A certificate is written to disk only after the worker has accepted it, because an invalid
     certificate file would prevent HAProxy from starting.
@@ -49,13 +49,7 @@ class ProxyCertificates:
     async def prune(self, ids: Set[str]) -> None:
         """Remove all certificates whose id is not in `ids`."""
         if len(self._loaded) != len(ids) and (unused := self._loaded - ids):
-            await self._api.run(
-                [
-                    command
-                    for certificate_id in unused
-                    for command in build_unload_commands(certificate_id)
-                ]
-            )
+            await self._unload(unused)
             await finish_in_thread(files.remove_certificates, self._directory, unused)
             self._loaded -= unused
 
@@ -69,18 +63,14 @@ class ProxyCertificates:
         )
         stored = await finish_in_thread(files.list_certificate_ids, self._directory)
         self._loaded = parse_certificate_ids(list_response) & stored
-        incomplete = parse_certificate_ids(loaded_response) - self._loaded
-        await self._api.run(
-            [
-                command
-                for certificate_id in incomplete
-                for command in build_unload_commands(certificate_id)
-            ]
-        )
+        await self._unload(parse_certificate_ids(loaded_response) - self._loaded)
         for slot in slots:
             if slot.route is not None:
                 await self.load(slot.route.http.certificates)
         await finish_in_thread(files.remove_certificates, self._directory, stored - self._loaded)
+
+    async def _unload(self, ids: Iterable[str]) -> None:
+        await self._api.run([command for id_ in ids for command in build_unload_commands(id_)])
 
     async def _load(self, host_certificate: HostCertificate) -> None:
         certificate = normalize(host_certificate)
@@ -89,7 +79,7 @@ class ProxyCertificates:
             responses, ("Transaction", "Success!", "Success!"), strict=True
         ):
             if marker not in response:
-                await self._api.run(build_unload_commands(certificate.id))
+                await self._unload([certificate.id])
                 reason = response.replace(certificate_path(certificate.id), "PEM").strip()
                 raise ValueError(" ".join(reason.split())[:200])
         contents = {certificate_path(certificate.id): certificate.pem}

@@ -26,7 +26,7 @@ from engine.gateway.core.haproxy.backends import parse_server_address
 from engine.gateway.core.haproxy.silence import (
     SHOW_FD,
     TcpConnection,
-    parse_repeatable_connections,
+    parse_retryable_connections,
     should_abort,
 )
 from engine.gateway.haproxy.runtime_api import RuntimeApi
@@ -43,7 +43,7 @@ _STANDBY_POLL_S: Final = 0.25
 _BACKOFF_FACTOR: Final = 4
 
 
-class DeadConnections:
+class DeadConnectionReaper:
     """Polls open connections to removed tasks, and aborts those that are dead."""
 
     def __init__(self, clock: Clock, get_worker: Callable[[], HaProxyWorker | None]) -> None:
@@ -90,13 +90,13 @@ async def abort_dead_connections(
     removed = set(map(parse_server_address, removed_servers))
     connections = await run_in_new_thread(lambda: list_unanswered_connections(namespace))
 
-    def select(is_repeatable: Callable[[TcpConnection], bool]) -> list[bytes]:
+    def select(is_retryable: Callable[[TcpConnection], bool]) -> list[bytes]:
         return [
             handle
             for handle, connection in connections.items()
             if should_abort(
                 connection,
-                is_repeatable=is_repeatable(connection),
+                is_retryable=is_retryable(connection),
                 is_removed=(connection.address, connection.port) in removed,
             )
         ]
@@ -104,8 +104,8 @@ async def abort_dead_connections(
     # `show fd` lists all of HAProxy's connections, so skip it if there is no candidate to abort.
     if not select(lambda _: True):
         return
-    repeatable = parse_repeatable_connections((await api.run([SHOW_FD]))[0])
-    if handles := select(lambda tcp: (tcp.local_port, tcp.address, tcp.port) in repeatable):
+    retryable = parse_retryable_connections((await api.run([SHOW_FD]))[0])
+    if handles := select(lambda tcp: (tcp.local_port, tcp.address, tcp.port) in retryable):
         await run_in_new_thread(lambda: abort_connections(namespace, handles))
         log.info("gateway.connections_aborted", count=len(handles))
 
@@ -180,7 +180,7 @@ def _parse_connection(family: int, socket_id: bytes, info: bytes) -> TcpConnecti
         port=port,
         retransmits=retransmits,
         probes=probes,
-        silent_s=acked_ms / 1e3,
+        since_ack_s=acked_ms / 1e3,
         round_trip_s=round_trip_us / 1e6,
         awaits_response=sent_ms <= received_ms,
     )

@@ -33,7 +33,7 @@ from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.certificate_store import ProxyCertificates
-from engine.gateway.haproxy.dead_connections import DeadConnections
+from engine.gateway.haproxy.dead_connections import DeadConnectionReaper
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
@@ -65,7 +65,7 @@ class HaProxy:
         self._namespace = Path()
         self._watcher: asyncio.Task[None] | None = None
         self._prober = Prober(clock, self._apply_probe_result)
-        self._dead_connections = DeadConnections(clock, lambda: self._worker)
+        self._dead_connections = DeadConnectionReaper(clock, lambda: self._worker)
         self._reset()
 
     def _reset(self) -> None:

@@ -5,7 +5,7 @@ and the canary tasks (the two sides of a rollout) each have one backend for gRPC
 requests, because an HAProxy server speaks only one protocol. Outside a rollout, gRPC uses a fifth
 backend, which avoids the cost of the Lua filter that reads trailers.
 
-Each side also has a "repeatable" backend for idempotent requests, which are safe to retry (see
+Each side also has a backend (`*.repeatable`) for idempotent requests, which are safe to retry (see
 `rules.py`). That backend has servers only if the route enables retries, and gets new requests only
 while the side has more than one task. It times out quickly on an unresponsive node, and retries on
 another task. Other backends have no such timeout, since it would make their requests fail.
@@ -20,10 +20,10 @@ from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.route import ProxyRoute
 from skep.api.types.gateway import Side, TaskProtocol
 
-_REPEATABLE_SUFFIX: Final = ".repeatable"
+_RETRYABLE_SUFFIX: Final = ".repeatable"
 _BACKEND_SUFFIXES: Final = (
     *("stable", "stable.grpc", "canary", "canary.grpc", "grpc"),
-    *(f"stable{_REPEATABLE_SUFFIX}", f"canary{_REPEATABLE_SUFFIX}"),
+    *(f"stable{_RETRYABLE_SUFFIX}", f"canary{_RETRYABLE_SUFFIX}"),
 )
 _COMMON_OPTIONS: Final = (
     # Passive health checking: failed connections take a server out of rotation, and active checks
@@ -37,8 +37,8 @@ _COMMON_OPTIONS: Final = (
 _SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error fail-check"
 # A request is retried only once, so mark a task down at its first failed connection. If it was only
 # busy, the next check brings it back. If all tasks are down, the regular backend takes over.
-_REPEATABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error mark-down"
-REPEATABLE_SETTINGS: Final = (
+_RETRYABLE_SERVER_OPTIONS: Final = f"{_COMMON_OPTIONS} on-error mark-down"
+RETRYABLE_SETTINGS: Final = (
     "retry-on conn-failure empty-response",
     # A request may have crashed its task, so it is retried on at most one other task. HAProxy
     # counts failed connections against the same limit.
@@ -67,9 +67,9 @@ def needs_trailer_filter(backend: str) -> bool:
     return backend.endswith(("stable.grpc", "canary.grpc"))
 
 
-def is_repeatable_backend(backend: str) -> bool:
+def is_retryable_backend(backend: str) -> bool:
     """Return whether a backend retries a request if its connection is lost."""
-    return backend.endswith(_REPEATABLE_SUFFIX)
+    return backend.endswith(_RETRYABLE_SUFFIX)
 
 
 def parse_slot_number(backend: str) -> int:
@@ -107,11 +107,11 @@ def get_side_backends(slot: RouteSlot, side: Side) -> tuple[str, str]:
     return http_backend, f"{http_backend}.grpc" if slot.route.http.split else f"{slot.number}.grpc"
 
 
-def get_repeatable_backend(slot: RouteSlot, side: Side) -> str | None:
+def get_retryable_backend(slot: RouteSlot, side: Side) -> str | None:
     """Return the stable or canary backend for retryable requests; None if retries are off."""
     if slot.route is None or not slot.route.http.repeats_requests:
         return None
-    return f"{slot.number}.{side}{_REPEATABLE_SUFFIX}"
+    return f"{slot.number}.{side}{_RETRYABLE_SUFFIX}"
 
 
 def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
@@ -128,7 +128,7 @@ def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
     is_http1_by_default = any(slot.speaks_http1.values()) or not slot.speaks_http1
     for side in Side:
         http_backend, grpc_backend = get_side_backends(slot, side)
-        repeatable_backend = get_repeatable_backend(slot, side)
+        retryable_backend = get_retryable_backend(slot, side)
         for task_id in list_side_tasks(route, side):
             if route.http.protocol is TaskProtocol.AUTO:
                 is_http1 = slot.speaks_http1.get(task_id, is_http1_by_default)
@@ -136,9 +136,9 @@ def build_servers(slot: RouteSlot) -> dict[str, dict[str, str]]:
                 is_http1 = route.http.protocol is TaskProtocol.HTTP1
             protocol = "h1" if is_http1 else "h2"
             servers[http_backend].update(_build_server(route, task_id, protocol))
-            if repeatable_backend is not None:
-                servers[repeatable_backend].update(
-                    _build_server(route, task_id, protocol, _REPEATABLE_SERVER_OPTIONS)
+            if retryable_backend is not None:
+                servers[retryable_backend].update(
+                    _build_server(route, task_id, protocol, _RETRYABLE_SERVER_OPTIONS)
                 )
             if grpc_backend != http_backend:
                 servers[grpc_backend].update(_build_server(route, task_id, "h2"))

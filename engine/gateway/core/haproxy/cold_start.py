@@ -1,7 +1,8 @@
 """An HAProxy Lua action that delays a request while its service starts from zero replicas.
 
 The action runs again after each poll interval, and whenever the client sends data or disconnects.
-It stores the route's serial in `txn.waited`, which `rules.py` uses to detect a removed route.
+`txn.plan` is the string that encodes the request's route; see `entries.py`. The action stores the
+route's serial number in `txn.waited`, which `rules.py` uses to detect a removed route.
 """
 
 from __future__ import annotations

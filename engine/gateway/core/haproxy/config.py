@@ -16,9 +16,9 @@ from msgspec import Struct
 
 from engine.gateway.core.haproxy import cold_start, trailers
 from engine.gateway.core.haproxy.backends import (
-    REPEATABLE_SETTINGS,
+    RETRYABLE_SETTINGS,
     build_servers,
-    is_repeatable_backend,
+    is_retryable_backend,
     needs_trailer_filter,
 )
 from engine.gateway.core.haproxy.certificates import (
@@ -132,15 +132,12 @@ def render_slot_file(slot: RouteSlot) -> str:
     lines += [f"#{name} {key} {value}" for (name, key), value in build_entries(slot).items()]
     for certificate in slot.route.http.certificates if slot.route else ():
         if (certificate_id := compute_certificate_id(certificate)) in slot.certificates:
-            lines.append(
-                " ".join(
-                    (f"#{CERTIFICATE_LIST}", certificate_path(certificate_id), *certificate.names)
-                )
-            )
+            path = certificate_path(certificate_id)
+            lines.append(" ".join((f"#{CERTIFICATE_LIST}", path, *certificate.names)))
     for backend, servers in build_servers(slot).items():
         lines.append(f"backend {backend}")
         lines += [trailers.FILTER] if needs_trailer_filter(backend) else []
-        lines += REPEATABLE_SETTINGS if is_repeatable_backend(backend) else ()
+        lines += RETRYABLE_SETTINGS if is_retryable_backend(backend) else ()
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
     return "\n".join(lines) + "\n"
 

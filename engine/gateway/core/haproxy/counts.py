@@ -108,18 +108,17 @@ def build_clear_commands(
     requests_table: str,
     responses_table: str,
     services: Container[str],
-    counted: Container[str] = (),
+    autoscaled: Container[str] = (),
 ) -> list[str]:
     """Return the commands that delete all counts, except those that are still needed.
 
-    Rollout counts are kept for `services`, and `NO_PERIOD` counts for the autoscaled services in
-    `counted`.
+    Rollout counts are kept for `services`, and `NO_PERIOD` counts for the `autoscaled` services.
     """
     return [
         f"clear table {table} key {key}"
         for table, response in zip(TABLES, (requests_table, responses_table), strict=True)
         for key, _ in _ROW.findall(response)
-        if key.split("/")[-3] not in (counted if f"/{NO_PERIOD}/" in key else services)
+        if key.split("/")[-3] not in (autoscaled if f"/{NO_PERIOD}/" in key else services)
     ]
 
 

@@ -23,7 +23,7 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
 from engine.gateway.core.haproxy.backends import (
-    get_repeatable_backend,
+    get_retryable_backend,
     get_side_backends,
     list_side_tasks,
 )
@@ -177,8 +177,8 @@ def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     waits = slot.route is not None and slot.route.http.waits_for_task
     wait_fields = ("wait", str(slot.serial)) if waits else ("", "")
     has_multiple_tasks = slot.route is not None and len(list_side_tasks(slot.route, side)) > 1
-    repeatable = (has_multiple_tasks and get_repeatable_backend(slot, side)) or ""
-    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, repeatable, ""))
+    retryable = (has_multiple_tasks and get_retryable_backend(slot, side)) or ""
+    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, retryable, ""))
 
 
 def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:

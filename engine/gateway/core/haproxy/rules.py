@@ -41,7 +41,7 @@ _PLAIN_TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
-_MAX_REPEATABLE_BODY_BYTES: Final = 16384
+_MAX_RETRYABLE_BODY_BYTES: Final = 16384
 MAX_WAITING_REQUESTS: Final = 1000
 """Limits each service's cold-start queue, so that a failed start cannot exhaust the connections."""
 
@@ -143,12 +143,12 @@ use_backend none if {{ var(txn.waited) -m found }} \
 use_backend successor unless {_is_set("txn.plan")}
 use_backend %[var(txn.plan),field(3,~)] \
     if {{ req.fhdr(content-type) -m reg '^application/grpc($|[+;])' }}
-{_render_repeatable_rules()}
+{_render_retryable_rules()}
 use_backend %[var(txn.plan),field(2,~)]
 """
 
 
-def _render_repeatable_rules() -> str:
+def _render_retryable_rules() -> str:
     """Return the rules that select the backend for retryable requests, if the plan has one.
 
     A request is retryable if its method is idempotent (RFC 9110, 9.2.2), and it fits into a
@@ -157,7 +157,7 @@ def _render_repeatable_rules() -> str:
     backend = "var(txn.plan),field(7,~)"
     conditions = f"{{ {backend},nbsrv gt 0 }} !is_streamed"
     return rf"""
-acl is_streamed req.hdr_val(content-length) gt {_MAX_REPEATABLE_BODY_BYTES}
+acl is_streamed req.hdr_val(content-length) gt {_MAX_RETRYABLE_BODY_BYTES}
 acl is_streamed req.fhdr(transfer-encoding) -m found
 acl is_streamed req.fhdr(expect) -m found
 acl is_streamed req.fhdr(upgrade) -m found

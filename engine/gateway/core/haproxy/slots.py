@@ -47,9 +47,8 @@ class RouteSlot(Struct, frozen=True, kw_only=True):
             self.speaks_http1 if self.route and self.route.http.port == route.http.port else {}
         )
         # Keep the results of removed tasks as a default until a current task has been probed.
-        results = {
-            task: old_results[task] for task in old_results.keys() & route.tasks.keys()
-        } or old_results
+        tasks = old_results.keys() & route.tasks.keys()
+        results = {task: old_results[task] for task in tasks} or old_results
         return replace(self, route=route, certificates=certificates, speaks_http1=results)
 
     def with_probes(self, results: dict[str, bool]) -> RouteSlot:

@@ -10,7 +10,7 @@ import pytest
 
 from agent.core.manager_link import ManagerPeers
 from agent.ports.dispatcher import LeaderRedirect, SessionMessage, SessionRequest
-from agent.swarm.detour import RelayFallback
+from agent.swarm.relay_fallback import RelayFallback
 from agent.swarm.session import ManagerSession, SessionEnv
 from skep.api.errors import NotFound, Overloaded, SkepError, Unavailable
 from skep.api.types.nodes import NodeDescription

@@ -42,7 +42,11 @@ async def daemon(task_ids):
 async def test_plain_container_may_write_beside_the_writing_task(daemon, task_ids):
     task_ids.clear()  # a restarted daemon has not heard from the managers yet
     await run_container(daemon, HostConfig(VolumesFrom=["writer"]))
-    assert node_volumes.list_volume_users(daemon.store, "publication") == {"", "reader", "writer"}
+    assert node_volumes.list_volume_consumers(daemon.store, "publication") == {
+        "",
+        "reader",
+        "writer",
+    }
 
 
 async def test_only_readers_start_after_the_writer_has_moved(daemon, task_ids):

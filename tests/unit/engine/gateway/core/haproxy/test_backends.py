@@ -6,7 +6,7 @@ import pytest
 
 from engine.gateway.core.haproxy.backends import (
     build_servers,
-    is_repeatable_backend,
+    is_retryable_backend,
     needs_trailer_filter,
 )
 from engine.gateway.core.haproxy.entries import ROUTES, EntryKey, build_entries
@@ -50,7 +50,7 @@ def test_only_a_side_with_a_spare_task_repeats_requests_and_only_if_asked(
 
     plan = build_entries(slot)[EntryKey(ROUTES, str(slot.serial))]
 
-    assert list(filter(is_repeatable_backend, plan.split("~"))) == expected
+    assert list(filter(is_retryable_backend, plan.split("~"))) == expected
 
 
 def test_only_a_split_uses_backends_that_read_trailers() -> None:

@@ -7,7 +7,7 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.gateway.core.haproxy.backends import REPEATABLE_SETTINGS
+from engine.gateway.core.haproxy.backends import RETRYABLE_SETTINGS
 from engine.gateway.core.haproxy.config import parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import check_route
@@ -70,7 +70,7 @@ def test_route_text_is_rejected_or_cannot_inject_configuration(suffix: str) -> N
             continue
 
         lines = set(render_slot_file(slot).splitlines()[1:])
-        lines -= set(REPEATABLE_SETTINGS)
+        lines -= set(RETRYABLE_SETTINGS)
 
         assert [x for x in lines if not _ENTRY.fullmatch(x) and not _SYNTAX.fullmatch(x)] == []
         assert parse_slot_file(render_slot_file(slot)) == slot

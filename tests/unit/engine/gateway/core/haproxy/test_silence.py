@@ -29,8 +29,8 @@ def test_only_unanswered_packets_count_against_a_connection(state, expected):
 
     assert (
         tuple(
-            should_abort(connection, is_repeatable=is_repeatable, is_removed=True)
-            for is_repeatable in (True, False)
+            should_abort(connection, is_retryable=is_retryable, is_removed=True)
+            for is_retryable in (True, False)
         )
         == expected
     )
@@ -39,10 +39,10 @@ def test_only_unanswered_packets_count_against_a_connection(state, expected):
 @pytest.mark.parametrize(("retransmits", "expected"), [(1, False), (2, True)])
 def test_task_in_service_is_not_left_for_one_lost_packet(retransmits, expected):
     connection = TcpConnection(
-        local_port=40000, address="10.0.0.1", port=80, silent_s=1.5, retransmits=retransmits
+        local_port=40000, address="10.0.0.1", port=80, since_ack_s=1.5, retransmits=retransmits
     )
 
-    assert should_abort(connection, is_repeatable=True, is_removed=False) == expected
+    assert should_abort(connection, is_retryable=True, is_removed=False) == expected
 
 
 def test_server_name_yields_an_ipv6_address():

@@ -11,7 +11,7 @@ import pytest
 from agent.core.addresses import Interface
 from agent.core.node_state import AddressSources, KnownManager, SavedNodeState
 from agent.ports.manager import ManagerReady
-from agent.swarm.address_follower import check_addresses, update_saved_addresses
+from agent.swarm.address_watcher import check_addresses, update_saved_addresses
 from agent.swarm.bootstrap import ResumeSwarm
 from agent.swarm.init import init
 from agent.swarm.resume import resume
