@@ -25,7 +25,7 @@ from bench.swarm_measure import HEADER, Case, Metric, Result, measure
 from bench.swarms import Swarm, swarms
 from skep.api.types.trust import Signer
 from skep.client.connection.api_client import connect_socket
-from skep.signatures.core.proof import SignatureFormat
+from skep.signatures.core.raw_signature import SignatureFormat
 from tests.fakes.signatures import push_signatures
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.lan_registry import LanRegistry, run_lan_registry

@@ -26,7 +26,7 @@ from skep.api.types.containers import LogConfig
 from skep.api.types.trust import TrustPolicy
 from skep.client.policy_file import read_policy_file
 from skep.registry.core.settings import parse_insecure_registries, parse_mirrors
-from skep.signatures.validate import validate_installed_policy
+from skep.signatures.verifier import validate_installed_policy
 
 _INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")

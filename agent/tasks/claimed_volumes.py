@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Executor
+from skep.api.anonymous_volumes import build_image_mounts
 from skep.api.errors import NotFound
 from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
@@ -19,7 +20,6 @@ from skep.api.types.claims import (
     list_claimable_volumes,
     parse_claim_names,
 )
-from skep.api.unnamed_volumes import build_image_mounts
 
 
 class ClaimedVolumeMissing(NotFound):

@@ -25,6 +25,7 @@ from agent.tasks.claimed_volumes import (
     with_image_volumes,
 )
 from agent.volumes.node_volumes import NodeVolumes
+from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import NotFound, SkepError
 from skep.api.labels.change_mode import is_reloadable
 from skep.api.labels.limited_socket import parse_socket
@@ -34,7 +35,6 @@ from skep.api.labels.table.services import MAY_EXIT, VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.tasks import NODE_RESTARTED, PORT_TIMEOUT_LABEL, UNHEALTHY
-from skep.api.unnamed_volumes import is_anonymous_volume_name
 from skep.process.tasks import race
 from skep.process.times import parse_duration_ns
 

@@ -24,14 +24,13 @@ from skep.api.access.ownership import check_name
 from skep.api.access.rights import AdminRequired, MissingEntitlement, Rights
 from skep.api.errors import PermissionDenied
 from skep.api.types.access import Entitlement, Quota
-from skep.api.types.containers import ContainerCreateRequest
+from skep.api.types.containers import ContainerCreateRequest, ContainerUpdateRequest
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.networks import (
     EndpointSettings,
     NetworkConnectRequest,
     NetworkDisconnectRequest,
 )
-from skep.api.types.update import ContainerUpdateRequest
 
 # Allowed `ps` arguments. Others could reveal environment variables or other containers' processes.
 _PLAIN_PS_ARGUMENTS: Final = frozenset({"", "-ef", "-eLf", "ax", "aux", "-aux", "auxf", "auxww"})

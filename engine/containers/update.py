@@ -21,8 +21,7 @@ from engine.core.runtime.oci_limits import build_resources, check_limits
 from engine.core.runtime.runtime_errors import RuntimeFailed
 from engine.networks.resolver import rename as rename_on_networks
 from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError
-from skep.api.types.containers import HostConfig
-from skep.api.types.update import ContainerUpdateRequest
+from skep.api.types.containers import ContainerUpdateRequest, HostConfig
 
 log = structlog.get_logger(__name__)
 

@@ -20,8 +20,8 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse, StreamResponse, body
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
+from skep.api.types.containers import ContainerUpdateRequest, ContainerUpdateResponse
 from skep.api.types.stats import ContainerStatsResponse
-from skep.api.types.update import ContainerUpdateRequest, ContainerUpdateResponse
 from skep.api.versions import get_api_version
 
 router = Router()

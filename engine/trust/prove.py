@@ -19,7 +19,7 @@ from skep.api.types.registry import AuthConfig
 from skep.registry.core.errors import NoCredentials, PullDenied, RegistryUnauthorized
 from skep.registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
 from skep.signatures.core.errors import NotSigned
-from skep.signatures.core.proof import Proof, Verified
+from skep.signatures.core.raw_signature import Proof, Verified
 from skep.signatures.core.rules import RuleMatch
 from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier

@@ -10,12 +10,12 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from manager.outbound.credentials import NO_CREDENTIALS, HttpCredentials
-from skep.api.exact_url import exact_url
 from skep.api.outbound.core.senders import OutboundResponse
 from skep.api.outbound.session import (
     OutboundSession,
     ProxyUse,
     describe_failure,
+    exact_url,
     list_network_errors,
 )
 from skep.api.outbound.tls import create_client_context

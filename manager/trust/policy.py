@@ -25,7 +25,7 @@ from skep.api.errors import NotFound
 from skep.api.references import parse_normalized
 from skep.api.types.trust import ImageVerdict, TrustMode, TrustPolicy, TrustPolicyResponse
 from skep.signatures.core.rules import find_rule, normalize_repository
-from skep.signatures.validate import validate_installed_policy
+from skep.signatures.verifier import validate_installed_policy
 
 _MAX_WARNINGS: Final = 50
 

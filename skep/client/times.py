@@ -7,7 +7,7 @@ import re
 import time
 from datetime import UTC, datetime
 
-from skep.api.labels.values import parse_duration
+from skep.api.labels.value_types import parse_duration
 from skep.process.times import SECOND_NS, parse_duration_ns
 
 _UNIX_TIME = re.compile(r"[0-9]{1,10}(\.[0-9]{1,9})?")

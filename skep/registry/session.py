@@ -17,10 +17,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from skep.api.exact_url import exact_url
 from skep.api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory
 from skep.api.outbound.route import get_proxies
-from skep.api.outbound.session import OutboundSession, ProxyUse, list_network_errors
+from skep.api.outbound.session import OutboundSession, ProxyUse, exact_url, list_network_errors
 from skep.api.outbound.timeouts import READ_TIMEOUT_S
 from skep.api.url_credentials import redact_credentials
 from skep.process.libraries import import_library

@@ -13,10 +13,9 @@ from urllib.parse import urljoin
 from yarl import URL
 
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
-from skep.api.exact_url import exact_url
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_from_proxy
 from skep.api.outbound.route import get_proxies
-from skep.api.outbound.session import OutboundSession, ProxyUse
+from skep.api.outbound.session import OutboundSession, ProxyUse, exact_url
 from skep.api.outbound.tls import create_client_context
 from skep.api.url_credentials import redact_credentials
 from skep.process.libraries import import_library

@@ -35,7 +35,7 @@ from skep.signatures.core.artifacts import (
     MAX_SIGNATURES,
 )
 from skep.signatures.core.errors import SignatureRejected, VerificationUnavailable
-from skep.signatures.core.proof import Proof, SignatureFormat, describe_layer
+from skep.signatures.core.raw_signature import Proof, SignatureFormat, describe_layer
 from skep.signatures.repository import Document, Repository
 
 _MAX_PARALLEL_REQUESTS = 8

@@ -6,13 +6,14 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
-from skep.api.types.trust import Signer
+from skep.api.types.trust import Signer, TrustPolicy
 from skep.process.clock import Clock
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
 from skep.signatures.core.evaluation import KeylessCandidate, evaluate_signatures
-from skep.signatures.core.proof import Proof, Verified
+from skep.signatures.core.policy import validate_policy
+from skep.signatures.core.raw_signature import Proof, Verified
 from skep.signatures.discovery import SignatureSearch
-from skep.signatures.keyless.process import SigstoreRunner
+from skep.signatures.keyless.process import SigstoreRunner, check_installed
 from skep.signatures.repository import Repository
 
 _SEARCH_TIMEOUT_S = 20.0
@@ -91,3 +92,14 @@ class Verifier:
                     return candidate.result
                 reasons.append(f"{candidate.result.proof.describe()}: {reason}")
         raise failure or NotSigned([*reasons, *other_reasons])
+
+
+def validate_installed_policy(policy: TrustPolicy) -> TrustPolicy:
+    """Return a normalized policy.
+
+    Errors:  InvalidArgument; Unsupported if a signer needs a library that is not installed.
+    """
+    validated = validate_policy(policy)
+    if validated.has_keyless_signer:
+        check_installed()
+    return validated

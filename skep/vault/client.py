@@ -10,12 +10,12 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from skep.api.exact_url import exact_url
 from skep.api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory, UnusableCertificate
 from skep.api.outbound.session import (
     OutboundSession,
     ProxyUse,
     describe_failure,
+    exact_url,
     list_network_errors,
 )
 from skep.api.outbound.timeouts import CALL_TIMEOUT_S

@@ -34,8 +34,8 @@ from skep.api.plugins.authorization.chain import PluginGate
 from skep.api.plugins.discovery import PluginDirectories
 from skep.api.types.access import AccessPolicy, CredentialKind, Grant
 from skep.api.types.providers import LoginProvider
+from skep.dashboard.core.sessions import PAD_BYTES, split_token
 from skep.dashboard.hosted.app import HostedDashboard
-from skep.dashboard.hosted.core.split_token import PAD_BYTES, split_token
 from skep.dashboard.hosted.single_sign_on import MAX_PENDING_REQUESTS
 from tests.api.test_server_tls import TOKEN, Source
 from tests.fakes.web_certificates import make_certificate

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, utils
 from skep.api.types.trust import CosignSigner, NotationSigner, Signer
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
-from skep.signatures.core.proof import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import Proof, SignatureFormat
 from skep.signatures.repository import Document
 from tests.support.signing import SUBJECT, public_pem
 

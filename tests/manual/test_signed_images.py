@@ -8,7 +8,7 @@ import json
 import msgspec
 import pytest
 
-from skep.signatures.core.proof import SignatureFormat
+from skep.signatures.core.raw_signature import SignatureFormat
 from tests.fakes.signatures import push_signatures
 from tests.integration.cluster.lan import is_alive
 from tests.integration.cluster.lan_registry import reload_daemon, run_lan_registry

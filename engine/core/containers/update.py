@@ -9,8 +9,7 @@ from msgspec.structs import replace
 
 from skep.api.errors import Conflict, InvalidArgument
 from skep.api.newer_fields import without_newer_fields
-from skep.api.types.containers import HostConfig, Resources
-from skep.api.types.update import ContainerUpdateRequest
+from skep.api.types.containers import ContainerUpdateRequest, HostConfig, Resources
 from skep.api.versions import Version
 
 # 0 and "" leave the limit unchanged.

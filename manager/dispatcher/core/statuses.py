@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from manager.orchestrator.core.reload_progress import record_progress
 from manager.state.objects.task import Task
 from manager.state.queries.task_state import apply_status
+from skep.api.anonymous_volumes import MAX_IMAGE_VOLUMES, is_anonymous_volume_name
 from skep.api.errors import Forbidden, InvalidArgument
 from skep.api.types.claims import KEEPS_ANONYMOUS_LABEL
 from skep.api.types.tasks import TaskState, TaskStatus
-from skep.api.unnamed_volumes import MAX_IMAGE_VOLUMES, is_anonymous_volume_name
 from skep.process.times import from_api_time, to_api_time
 
 _AGENT_STATES = frozenset(

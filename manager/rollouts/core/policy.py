@@ -38,7 +38,7 @@ from skep.api.labels.table.rollouts import (
     ROLLOUTS,
     Strategy,
 )
-from skep.api.labels.values import label_error, unquote
+from skep.api.labels.value_types import label_error, unquote
 from skep.api.types.services import ServiceSpec
 
 MAX_LABEL_LENGTH: Final = 4096

@@ -19,8 +19,7 @@ from manager.volumes.core.spec import check_volume_secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS
 from skep.api.labels.table.notifications import NOTIFY_SECRET
-from skep.api.labels.value_types import SECRET_NAME
-from skep.api.labels.values import unquote
+from skep.api.labels.value_types import SECRET_NAME, unquote
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]

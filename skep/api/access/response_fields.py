@@ -151,6 +151,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
             Annotations=CREDENTIALS,
         ),
         "ContainerCreateResponse": classify("Id", Warnings=MESSAGE),
+        "ContainerUpdateResponse": classify(Warnings=MESSAGE),
         "HealthcheckResult": classify("Start End", Output=LOGS),
         "Health": classify("Status"),
         "ContainerState": classify("Status StartedAt FinishedAt", Error=MESSAGE),
@@ -394,9 +395,6 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
         "KeylessSigner": classify("Issuer Identity IdentityPattern"),
         "NotationSigner": classify("Certificates Identities RevocationLists"),
         "Signer": classify("Name", Annotations=CREDENTIALS),
-    },
-    "skep.api.types.update": {
-        "ContainerUpdateResponse": classify(Warnings=MESSAGE),
     },
     "skep.api.types.volumes": {
         "Volume": classify("CreatedAt Driver Mountpoint Name Scope", Labels=CREDENTIALS, Options=VOLUME_OPTIONS, Status=OMITTED),

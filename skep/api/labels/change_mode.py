@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from skep.api.labels.table.secrets import CHANGE_MODE, CHANGE_SIGNAL, ChangeMode
-from skep.api.labels.values import unquote
+from skep.api.labels.value_types import unquote
 
 SECRETS_DIR: Final = "/run/secrets"
 DIRECTORY_MOUNTS: Final = (SECRETS_DIR, f"/var{SECRETS_DIR}")

@@ -11,8 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.labels.value_types import ValueType
-from skep.api.labels.values import label_error, unquote
+from skep.api.labels.value_types import ValueType, label_error, unquote
 from skep.api.types.services import ServiceSpec
 
 T = TypeVar("T")

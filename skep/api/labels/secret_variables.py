@@ -16,7 +16,7 @@ from skep.api.env_files import VARIABLE_LIMIT_BYTES
 from skep.api.errors import InvalidArgument
 from skep.api.labels.change_mode import SECRETS_DIR
 from skep.api.labels.table.secrets import SECRET_ENV_FILES, SECRET_VARIABLE
-from skep.api.labels.values import unquote
+from skep.api.labels.value_types import unquote
 from skep.api.types.tasks import TaskSpec
 
 

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, Self
+from urllib.parse import quote, urlsplit
 
 from yarl import URL
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     import aiohttp
 
 _READ_BUFFER_BYTES: Final = 1 << 20
+_PRINTABLE: Final = "".join(map(chr, range(0x21, 0x7F)))
 
 RequestBody = bytes | AsyncIterator[bytes] | Mapping[str, str] | None
 
@@ -158,6 +160,19 @@ async def _prevent_retry(
         return await send(request)
     except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
         raise _NoRetryError(error) from error
+
+
+def exact_url(text: str) -> URL:
+    """Return a URL whose path and query keep their escapes, as Go's HTTP client sends them.
+
+    aiohttp normalizes a string (`%2F` becomes `/`), which invalidates signed URLs. This function
+    escapes only characters that a request line cannot contain.
+    Errors:  ValueError.
+    """
+    parts = urlsplit(text)
+    origin = URL(f"{parts.scheme}://{parts.netloc}")
+    target = f"{parts.path}?{parts.query}" if parts.query else parts.path
+    return URL(f"{origin}{quote(target, _PRINTABLE, errors='surrogateescape')}", encoded=True)
 
 
 def list_network_errors() -> tuple[type[Exception], ...]:

@@ -265,6 +265,18 @@ class ContainerCreateResponse(Struct, frozen=True):
     Warnings: list[str] = field(default_factory=list)
 
 
+class ContainerUpdateRequest(Resources, frozen=True, kw_only=True):
+    """The body of POST /containers/{id}/update. Zero or omitted values remain unchanged."""
+
+    RestartPolicy: RestartPolicy = RestartPolicy()
+
+
+class ContainerUpdateResponse(Struct, frozen=True):
+    """The response to POST /containers/{id}/update."""
+
+    Warnings: list[str]
+
+
 class HealthcheckResult(Struct, frozen=True):
     """One probe: RFC 3339 times, exit code, at most 4096 bytes of output."""
 

@@ -6,11 +6,15 @@ also needs a key, which the page keeps in origin-scoped web storage.
 
 from __future__ import annotations
 
+import hashlib
+import re
+from collections.abc import Iterable
 from typing import Final, Literal, TypeVar
 
 import msgspec
 from msgspec import Struct
 
+from skep.api.access.credentials import TOKEN_PREFIX
 from skep.api.errors import InvalidArgument, Unauthenticated
 from skep.dashboard.core.guards import RequestHeaders
 from skep.dashboard.core.responses import Header
@@ -22,6 +26,10 @@ T = TypeVar("T")
 KEY_HEADER: Final = "skep-session-key"
 MAX_LOGIN_BYTES: Final = 32 << 10
 _KEY_SUBPROTOCOL_PREFIX: Final = "key."
+
+PAD_BYTES: Final = 32
+_FINGERPRINT_CHARS: Final = 16
+_HEX_256_BITS: Final = re.compile(r"[0-9a-f]{64}")
 
 
 class NoDashboardSession(Unauthenticated):
@@ -98,3 +106,30 @@ def decode_login(body: bytes, request_type: type[T]) -> T:
         return msgspec.json.decode(body, type=request_type)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
         raise InvalidArgument(f"invalid login request: {error}") from error
+
+
+def split_token(token: str, pad: bytes) -> tuple[str, str]:
+    """Split a session's token into a cookie and a key, so that no server has to store it.
+
+    The cookie is the one-time pad `pad`, which has `PAD_BYTES` random bytes. The key is a
+    fingerprint of the pad, followed by the masked token.
+    """
+    cookie = pad.hex()
+    return cookie, _compute_fingerprint(cookie) + _xor(token.removeprefix(TOKEN_PREFIX), cookie)
+
+
+def join_token(cookies: Iterable[str], key: str) -> str:
+    """Return the token, from the cookie that belongs to the key. Errors: NoDashboardSession."""
+    fingerprint, masked = key[:_FINGERPRINT_CHARS], key[_FINGERPRINT_CHARS:]
+    for cookie in filter(_HEX_256_BITS.fullmatch, cookies):
+        if _HEX_256_BITS.fullmatch(masked) and _compute_fingerprint(cookie) == fingerprint:
+            return TOKEN_PREFIX + _xor(masked, cookie)
+    raise NoDashboardSession
+
+
+def _compute_fingerprint(cookie: str) -> str:
+    return hashlib.sha256(cookie.encode()).hexdigest()[:_FINGERPRINT_CHARS]
+
+
+def _xor(first: str, second: str) -> str:
+    return f"{int(first, 16) ^ int(second, 16):064x}"

@@ -24,17 +24,18 @@ from skep.dashboard.core.responses import (
 )
 from skep.dashboard.core.routes import ROOT
 from skep.dashboard.core.sessions import (
+    PAD_BYTES,
     SessionCookie,
     SessionCreateRequest,
     SessionCreateResponse,
     SessionStatus,
     decode_login,
+    join_token,
     read_session_key,
+    split_token,
 )
-from skep.dashboard.hosted.core.flow import FlowCreateRequest
-from skep.dashboard.hosted.core.split_token import PAD_BYTES, join_token, split_token
 from skep.dashboard.hosted.local_api import LocalApi
-from skep.dashboard.hosted.single_sign_on import SingleSignOn
+from skep.dashboard.hosted.single_sign_on import FlowCreateRequest, SingleSignOn
 
 _HOST: Final = re.compile(r"(?:[\w.-]{1,254}|\[[0-9a-fA-F:.]{2,45}\])(?::(\d{1,5}))?", re.ASCII)
 _HTTPS_PORT: Final = 443

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import hmac
 import secrets
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Final, TypeVar
+from urllib.parse import parse_qsl
 
 import msgspec
+from msgspec import Struct
 
 from skep.api.access.failures import FailureLimiter
-from skep.api.errors import NotFound, SkepError
+from skep.api.errors import NotFound, SkepError, Unauthenticated
 from skep.api.http.authentication import limit_failures
 from skep.api.oidc.client import ProviderClient, build_authorization_url, redeem_code
 from skep.api.oidc.discovery import ProviderUnavailable, derive_session_nonce
 from skep.api.types.logins import IdTokenSessionRequest
 from skep.api.types.providers import LoginProvider, ProviderMetadata
 from skep.dashboard.core.sessions import SessionCreateRequest, decode_login
-from skep.dashboard.hosted.core.flow import FlowCreateResponse, LoginFlow, parse_callback
 from skep.dashboard.hosted.local_api import LocalApi
 from skep.process.printable import sanitize_line
 
@@ -30,6 +32,40 @@ MAX_PENDING_REQUESTS: Final = 16
 _REQUEST_TIMEOUT_S: Final = 10.0
 _LIST_TIMEOUT_S: Final = 2.0
 _METADATA_LIFETIME_S: Final = 300.0
+
+
+class FlowCreateRequest(Struct, frozen=True, rename="pascal"):
+    """The body of `POST /dashboard/session/provider`."""
+
+    provider: str
+
+
+class FlowCreateResponse(Struct, frozen=True, rename={"url": "URL", "flow": "Flow"}):
+    """The provider's authorization URL, and a `LoginFlow` in JSON."""
+
+    url: str
+    flow: str
+
+
+class LoginFlow(Struct, frozen=True):
+    """The state of a login, which the page stores while the user is at the provider.
+
+    It needs no signature: the page is OAuth's public client, and it holds only the page's own
+    secrets: the OAuth state, the PKCE verifier, and the secret from which the nonce is derived.
+    """
+
+    provider: str
+    state: str
+    verifier: str
+    secret: str
+
+
+def parse_callback(flow: LoginFlow, query: str) -> dict[str, str]:
+    """Return the parameters of a redirect that belongs to the flow. Errors: Unauthenticated."""
+    response = dict(parse_qsl(query))
+    if not hmac.compare_digest(response.get("state", "").encode(), flow.state.encode()):
+        raise Unauthenticated("this address belongs to another login: log in again")
+    return response
 
 
 class SingleSignOn:

@@ -15,7 +15,7 @@ from skep.registry.core.digest import algorithm_of, digest_of, hex_of
 from skep.registry.core.manifest import Descriptor, ImageIndex, Manifest, parse_manifest
 from skep.signatures.core.cosign import SIGNATURE_PREDICATE, check_predicate_type
 from skep.signatures.core.errors import SignatureRejected
-from skep.signatures.core.proof import SignatureFormat
+from skep.signatures.core.raw_signature import SignatureFormat
 
 DocumentT = TypeVar("DocumentT", Manifest, ImageIndex)
 

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from skep.registry.core.digest import algorithm_of
 from skep.signatures.core.decoding import decode_base64, decode_json
 from skep.signatures.core.errors import SignatureRejected
-from skep.signatures.core.proof import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import Proof, SignatureFormat
 
 SIGNATURE_ANNOTATION = "dev.cosignproject.cosign/signature"
 SIGNATURE_PREDICATE = "https://sigstore.dev/cosign/sign/v1"

@@ -14,7 +14,7 @@ from skep.signatures.core.errors import SignatureRejected, make_printable
 from skep.signatures.core.keyless import BundleCheck, match_identity, prepare_bundle_check
 from skep.signatures.core.keys import fingerprint_key, is_signed_by, load_public_key
 from skep.signatures.core.notation.signature import verify_notation_signature
-from skep.signatures.core.proof import Proof, SignatureFormat, Verified
+from skep.signatures.core.raw_signature import Proof, SignatureFormat, Verified
 
 _NOTATION_FORMATS = (SignatureFormat.NOTATION_JWS, SignatureFormat.NOTATION_COSE)
 _LATEST_NS = 2**63 - 1  # certificates may last until the year 9999

@@ -22,7 +22,7 @@ from skep.signatures.core.cosign import CosignSignature
 from skep.signatures.core.decoding import decode_certificate, decode_json, find_extension
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.pem import read_der_blocks
-from skep.signatures.core.proof import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import Proof, SignatureFormat
 
 _CERTIFICATE_ANNOTATION = "dev.sigstore.cosign/certificate"
 _LOG_ENTRY_ANNOTATION = "dev.sigstore.cosign/bundle"

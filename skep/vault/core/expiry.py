@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 
-from skep.api.labels.values import parse_duration
+from skep.api.labels.value_types import parse_duration
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.values import get_version
 

@@ -29,7 +29,7 @@ from skep.api.labels.table.vault import (
     VAULT_ROLE,
     VAULT_TEMPLATE,
 )
-from skep.api.labels.values import label_error
+from skep.api.labels.value_types import label_error
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
 from skep.process.times import SECOND_NS

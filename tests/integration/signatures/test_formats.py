@@ -21,7 +21,7 @@ from skep.registry.client import HttpRegistry
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
 from skep.signatures.core.errors import NotSigned
-from skep.signatures.core.proof import SignatureFormat
+from skep.signatures.core.raw_signature import SignatureFormat
 from skep.signatures.core.signers import validate_signer
 from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier

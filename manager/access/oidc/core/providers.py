@@ -15,7 +15,7 @@ from manager.reporting.finding import FindingSubject
 from skep.api.access.identity import CERTIFICATE_PREFIX, UNIX_PREFIX
 from skep.api.access.principal import SERVICE_PREFIX
 from skep.api.errors import InvalidArgument
-from skep.api.labels.values import parse_duration
+from skep.api.labels.value_types import parse_duration
 from skep.api.oidc.discovery import is_loopback_redirect, is_secure_url
 from skep.api.types.overview import Finding, FindingLevel
 from skep.api.types.providers import JobRule, LoginProvider, Provider

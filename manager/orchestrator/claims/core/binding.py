@@ -58,6 +58,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
+from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import SkepError
 from skep.api.types.claims import (
     CLAIMED_VOLUMES_LABEL,
@@ -68,7 +69,6 @@ from skep.api.types.claims import (
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskState
-from skep.api.unnamed_volumes import is_anonymous_volume_name
 
 # Volumes of earlier specs stay in the claim, so that a rollback finds them.
 _MAX_EARLIER_VOLUMES = 50

@@ -24,10 +24,10 @@ from manager.state.objects.task import Task
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.stacks import find_latest
+from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import NAMESPACE_LABEL, StackDefaults
-from skep.api.unnamed_volumes import build_anonymous_volume_name
 
 State: TypeAlias = View | Transaction
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from manager.state.objects.task import Task
 from manager.state.queries.mounts import SourceExpander, list_mounts
+from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.labels.volume_use import get_volume_use
 from skep.api.mount_targets import clean_target
 from skep.api.types.claims import CLAIMED_VOLUMES_LABEL, KEEPS_ANONYMOUS_LABEL, VolumeUse
@@ -18,7 +19,6 @@ from skep.api.types.containers import Mount
 from skep.api.types.node_volumes import VolumeStorage, classify_storage
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
-from skep.api.unnamed_volumes import build_anonymous_volume_name
 
 # System paths are never claimed: a service that mounts one wants the local node's version.
 _SYSTEM_TREES: Final = (

@@ -23,7 +23,7 @@ from skep.api.labels.table.secrets import (
     MIN_RENEWAL_NS,
     ValueFormat,
 )
-from skep.api.labels.values import label_error
+from skep.api.labels.value_types import label_error
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.secrets import SecretSpec
 

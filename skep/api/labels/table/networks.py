@@ -12,8 +12,16 @@ from msgspec.structs import replace
 from skep.api.addresses import parse_cidr
 from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
 from skep.api.labels.table.http import HTTP_HOST, HTTP_PREVIEW_HOST
-from skep.api.labels.value_types import AUTO, MAX_PORT, choice, duration, integer, match, sequence
-from skep.api.labels.values import parse_duration
+from skep.api.labels.value_types import (
+    AUTO,
+    MAX_PORT,
+    choice,
+    duration,
+    integer,
+    match,
+    parse_duration,
+    sequence,
+)
 from skep.api.types.cluster_networks import PublishMode
 from skep.api.types.services import ServiceSpec
 

@@ -20,10 +20,10 @@ from skep.api.labels.value_types import (
     integer,
     match,
     or_off,
+    parse_duration,
     respell_switch,
     sequence,
 )
-from skep.api.labels.values import parse_duration
 from skep.api.types.gateway import LATENCY_BOUNDS_MS, RequestField
 
 ERRORS, LATENCY, STATUSES = "errors", "latency", "statuses"

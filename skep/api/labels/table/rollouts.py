@@ -18,9 +18,9 @@ from skep.api.labels.value_types import (
     duration,
     integer,
     match,
+    parse_duration,
     sequence,
 )
-from skep.api.labels.values import parse_duration
 
 ROLLOUTS: Final = Topic("rollouts", "rollouts.md", "skep.rollout.")
 

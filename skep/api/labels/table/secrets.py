@@ -12,8 +12,16 @@ from msgspec.structs import replace
 
 from skep.api.errors import InvalidArgument
 from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
-from skep.api.labels.value_types import AUTO, ValueType, choice, integer, or_off, sequence, text
-from skep.api.labels.values import parse_duration
+from skep.api.labels.value_types import (
+    AUTO,
+    ValueType,
+    choice,
+    integer,
+    or_off,
+    parse_duration,
+    sequence,
+    text,
+)
 from skep.api.signals import parse_signal
 from skep.api.types.services import ServiceSpec
 from skep.process.times import SECOND_NS

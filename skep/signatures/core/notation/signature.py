@@ -32,7 +32,7 @@ from skep.signatures.core.notation.envelopes import (
     parse_jws,
 )
 from skep.signatures.core.notation.identities import is_trusted_subject
-from skep.signatures.core.proof import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import Proof, SignatureFormat
 
 _PAYLOAD_TYPE = "application/vnd.cncf.notary.payload.v1+json"
 _SCHEME = "notary.x509"

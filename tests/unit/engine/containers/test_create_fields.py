@@ -19,9 +19,13 @@ from engine.containers.update import update
 from engine.networks.create import create as create_network
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import SkepError
-from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
+from skep.api.types.containers import (
+    ContainerConfig,
+    ContainerCreateRequest,
+    ContainerUpdateRequest,
+    HostConfig,
+)
 from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings, NetworkCreateRequest
-from skep.api.types.update import ContainerUpdateRequest
 from tests.fakes.node import Daemon, Machine
 from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import run_container

@@ -14,7 +14,7 @@ from skep.process.clock import SystemClock
 from skep.registry.core.digest import digest_of
 from skep.signatures.core.artifacts import MAX_PAGES, MAX_SIGNATURE_BYTES, MAX_SIGNATURES
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
-from skep.signatures.core.proof import Proof
+from skep.signatures.core.raw_signature import Proof
 from skep.signatures.repository import Document
 from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import (

@@ -23,7 +23,11 @@ from skep.api.errors import InvalidArgument
 from skep.api.go_json import build_normalizer, describe_json_error
 from skep.api.json_keys import check_value_count, strip_ports
 from skep.api.types.configs import ConfigSpec
-from skep.api.types.containers import ContainerConfig, ContainerCreateRequest
+from skep.api.types.containers import (
+    ContainerConfig,
+    ContainerCreateRequest,
+    ContainerUpdateRequest,
+)
 from skep.api.types.contents import ContentVersion
 from skep.api.types.exec import ExecCreateRequest, ExecStartRequest
 from skep.api.types.networks import (
@@ -36,7 +40,6 @@ from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDeployRequest
 from skep.api.types.swarm import SwarmInitRequest, SwarmJoinRequest, SwarmSpec
-from skep.api.types.update import ContainerUpdateRequest
 from skep.api.types.volumes import VolumeCreateRequest
 from skep.api.versions import Version, format_version
 

@@ -9,10 +9,14 @@ from skep.api.access.fields.networks import NETWORK_RULES
 from skep.api.access.fields.process import list_capability_requirements
 from skep.api.access.fields.rules import apply_rules
 from skep.api.access.rights import Requirement
-from skep.api.types.containers import ContainerConfig, ContainerCreateRequest, HostConfig
+from skep.api.types.containers import (
+    ContainerConfig,
+    ContainerCreateRequest,
+    ContainerUpdateRequest,
+    HostConfig,
+)
 from skep.api.types.exec import ExecCreateRequest
 from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
-from skep.api.types.update import ContainerUpdateRequest
 from skep.api.types.volumes import VolumeCreateRequest
 
 

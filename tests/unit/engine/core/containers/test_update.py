@@ -6,8 +6,12 @@ import pytest
 
 from engine.core.containers.update import apply_update, without_ignored_fields
 from skep.api.errors import Conflict, InvalidArgument
-from skep.api.types.containers import HostConfig, RestartPolicy, ThrottleDevice
-from skep.api.types.update import ContainerUpdateRequest
+from skep.api.types.containers import (
+    ContainerUpdateRequest,
+    HostConfig,
+    RestartPolicy,
+    ThrottleDevice,
+)
 from skep.api.versions import Version
 
 

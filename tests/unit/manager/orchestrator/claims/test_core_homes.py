@@ -15,13 +15,13 @@ from manager.services.create import create_service
 from manager.services.remove import remove_service
 from manager.services.update import update_service
 from manager.state.queries.node_status import mark_paused
+from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.types.containers import BindOptions, Mount, VolumeDriverConfig, VolumeOptions
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import UpdateConfig
 from skep.api.types.stacks import DeployState, StackDefaults
 from skep.api.types.tasks import Placement
-from skep.api.unnamed_volumes import build_anonymous_volume_name
 from tests.stateful.cluster import NODES
 from tests.stateful.invariants import live_tasks
 from tests.stateful.specs import with_container

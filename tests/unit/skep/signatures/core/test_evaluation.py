@@ -13,7 +13,7 @@ from skep.signatures.core.decoding import decode_base64
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.evaluation import evaluate_signatures
 from skep.signatures.core.keys import is_signed_by
-from skep.signatures.core.proof import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import Proof, SignatureFormat
 from tests.fakes.signatures import (
     IMAGE,
     OTHER_IMAGE,

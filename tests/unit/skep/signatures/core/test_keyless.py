@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from skep.signatures.core.evaluation import evaluate_signatures
-from skep.signatures.core.proof import SignatureFormat
+from skep.signatures.core.raw_signature import SignatureFormat
 from tests.fakes.signatures import IMAGE, new_key, sign_bundle, sign_for_tag
 from tests.support.private_sigstore import IDENTITY, ISSUER, PrivateSigstore, keyless_signer
 

@@ -18,7 +18,7 @@ from skep.api.types.trust import SigstoreInstance
 from skep.process.clock import SystemClock
 from skep.process.tasks import cancel
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
-from skep.signatures.core.proof import SignatureFormat, Verified
+from skep.signatures.core.raw_signature import SignatureFormat, Verified
 from skep.signatures.keyless.process import check_installed
 from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import (

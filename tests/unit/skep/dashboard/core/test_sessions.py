@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from skep.dashboard.core.sessions import NoDashboardSession
-from skep.dashboard.hosted.core.split_token import PAD_BYTES, join_token, split_token
+from skep.dashboard.core.sessions import PAD_BYTES, NoDashboardSession, join_token, split_token
 
 TOKEN = "skep_00" + "5a" * 31
 COOKIE, KEY = split_token(TOKEN, bytes(range(PAD_BYTES)))
