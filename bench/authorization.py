@@ -18,7 +18,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from agent.access.replica import AccessReplica
 from bench.store import Report
-from manager.access.core.documents import encode_all
+from manager.access.feed import encode_all
 from manager.access.source import ManagerAccess
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import (

@@ -24,7 +24,7 @@ from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
 from manager.logs.leader_logs import LeaderLogs
-from manager.monitoring.events.env import EventsEnv
+from manager.monitoring.events.node_source import EventsEnv
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
@@ -332,7 +332,7 @@ def _create_app_env(
         open_image_verifier=image_verifier.open,
         health=leader.create_getter(lambda term: term.sessions.health),
         rollout_collector=leader.create_getter(lambda term: term.collector),
-        stats=leader.create_getter(lambda term: term.stats),
+        stats=leader.create_getter(lambda term: term.sessions.stats),
         access_feed=leader.create_getter(lambda term: term.access_feed),
         secret_clients=leader.create_getter(lambda term: term.secret_clients),
         renew_one_off=leader.create_getter(lambda term: term.one_offs.renew),

@@ -1,32 +1,52 @@
-"""Stream the access policy, users and credentials from the leader to the nodes."""
+"""Stream the access policy, users and credentials to the nodes, and await their confirmation.
+
+The leader sends the state as *documents*: encoded objects, each under its own key.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Collection
+from collections.abc import AsyncGenerator, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import Final
 
-from manager.access.core.documents import encode_all, encode_excluded_scopes, encode_object
+import msgspec
+from msgspec.structs import replace
+
 from manager.access.source import ACCESS_CHANGES
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.loops.controller import wait_for_object
+from manager.reporting.finding import join_names
+from manager.routing.env import ClusterEnv
+from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.errors import LaggedBehind
+from manager.state.core.query import View
 from manager.state.core.tables import ACCESS_SETTINGS, NODES
 from manager.state.core.watch import WatchFilter
+from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser
 from manager.state.objects.node import Node
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore, StoreWatch
+from manager.trust.core.checks import list_outdated_nodes
 from skep.api.access.documents import (
+    AUTHORITY_KEY,
+    CREDENTIAL_PREFIX,
     EXCLUDED_SCOPES_KEY,
     POLICY_KEY,
     POLICY_WITHOUT_GRANTS,
+    USER_PREFIX,
     AccessUpdate,
 )
 from skep.api.errors import SkepError
+from skep.api.types.access import AccessPolicy
+from skep.api.types.nodes import NodeState, has_engine
 from skep.process.notifier import Notifier
+
+_CONFIRM_TIMEOUT_S: Final = 2.0
+AccessObject = AccessSettings | StoredUser | StoredCredential
 
 
 @dataclass(slots=True, eq=False)
@@ -180,3 +200,61 @@ class AccessFeed:
             if is_complete or excluded != subscriber.excluded_scopes:
                 documents[EXCLUDED_SCOPES_KEY] = subscriber.excluded_scopes = excluded
         return AccessUpdate(self._sequence, is_complete, documents)
+
+
+@dataclass(frozen=True, kw_only=True)
+class AccessEnv(ClusterEnv):
+    """A `ClusterEnv` that, on the leader, can wait for nodes to confirm access changes."""
+
+    access_feed: Callable[[], AccessFeed | None] = lambda: None
+
+
+async def wait_for_nodes(env: AccessEnv) -> list[str]:
+    """Wait for the nodes' confirmations, on the leader; return a warning if some are missing."""
+    nodes = [node for node in env.store.view().nodes.scan() if _has_enforcing_daemon(node)]
+    lagging_ids = {node.id for node in nodes}
+    if (feed := env.access_feed()) is not None:
+        # Wait for every node that is not down: after a failover, nodes re-register quickly.
+        live = [node.id for node in nodes if node.status.State is not NodeState.DOWN]
+        lagging_ids = lagging_ids.difference(live).union(
+            await feed.wait_confirmed(live, _CONFIRM_TIMEOUT_S)
+        )
+    if not lagging_ids:
+        return []
+    names = join_names([node.display_name for node in nodes if node.id in lagging_ids])
+    return [f"the change has not reached {names} yet: the earlier rights hold there until it does"]
+
+
+def _has_enforcing_daemon(node: Node) -> bool:
+    has_registered = bool(node.description.Engine.EngineVersion)
+    return has_registered and has_engine(node.description) and not list_outdated_nodes([node])
+
+
+def encode_all(view: View) -> dict[str, bytes]:
+    """Return the documents that all nodes share."""
+    objects: Iterable[AccessObject] = (
+        *view.access_settings.scan(),
+        *view.users.scan(),
+        *view.credentials.scan(),
+    )
+    return {key: document for item in objects for key, document in encode_object(item).items()}
+
+
+def encode_object(item: AccessObject) -> dict[str, bytes]:
+    """Return an object's documents. A removed policy has none; the session reports its removal."""
+    match item:
+        case StoredUser():
+            return {USER_PREFIX + item.id: msgspec.json.encode(item.user)}
+        case StoredCredential():
+            return {CREDENTIAL_PREFIX + item.id: msgspec.json.encode(item.credential)}
+        case AccessSettings(policy=AccessPolicy() as policy):
+            return {
+                POLICY_KEY: msgspec.json.encode(replace(policy, Providers=[])),
+                AUTHORITY_KEY: item.authority_certificate.encode(),
+            }
+    return {}
+
+
+def encode_excluded_scopes(policy: AccessPolicy, node: Node) -> bytes:
+    """Return a document that lists the scopes excluded from a node."""
+    return msgspec.json.encode([s.Name for s in policy.Scopes if not may_run_on(s, node)])

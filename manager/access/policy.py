@@ -15,8 +15,8 @@ from manager.access.core.changes import list_changes
 from manager.access.core.delegation import may_manage, with_grant, without_grant
 from manager.access.core.findings import describe_unprotected_nodes
 from manager.access.core.validate import check_size, validate_policy
+from manager.access.feed import AccessEnv, wait_for_nodes
 from manager.access.oidc.core.users import list_orphaned_users, remove_orphaned_users
-from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction

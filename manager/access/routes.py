@@ -7,6 +7,7 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Request
 
 from manager.access import audit
+from manager.access.feed import AccessEnv
 from manager.access.policy import (
     add_grant,
     apply_policy,
@@ -16,7 +17,6 @@ from manager.access.policy import (
     remove_grant,
     remove_policy,
 )
-from manager.access.propagation import AccessEnv
 from manager.access.store import FORCE_QUERY
 from manager.routing.dependencies import Cluster, LocalApi, Query, body, get_cluster_env
 from skep.api.audit.recorder import SEARCH_PARAMETERS, AuditRecorder

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import lru_cache
 
 import structlog
 from msgspec.structs import replace
@@ -41,7 +42,7 @@ class RootRotationLoop:
     def __init__(self, store: ReplicatedStore, issuer: Issuer) -> None:
         self._store = store
         self._issuer = issuer
-        self._issued_cache: dict[tuple[str, bytes], bool] = {}
+        self._has_issued = lru_cache(maxsize=_CACHE_SIZE)(issuer.has_issued)
         self._root: RootCA | None = None
         self._pending_nodes: set[str] = set()
 
@@ -124,14 +125,8 @@ class RootRotationLoop:
 
     def _is_signed_by(self, root_certificate: str, node: Node) -> bool:
         """Return whether a root signed a node's certificate; results are cached."""
-        cache_key = root_certificate, node.certificate.certificate
-        if not node.certificate.certificate:
-            return False
-        if cache_key not in self._issued_cache:
-            if len(self._issued_cache) >= _CACHE_SIZE:
-                self._issued_cache.clear()
-            self._issued_cache[cache_key] = self._issuer.has_issued(*cache_key)
-        return self._issued_cache[cache_key]
+        chain = node.certificate.certificate
+        return bool(chain) and self._has_issued(root_certificate, chain)
 
 
 def _is_relevant(event: StoreEvent) -> bool:

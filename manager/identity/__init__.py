@@ -3,7 +3,6 @@
     core/claims.py     a task's tokens and claims   keys.py   issue tokens; list and rotate keys
     core/keyring.py    a key's states               loop.py   rotate on schedule
     core/documents.py  JWKS and OIDC discovery      vault.py  checks a key with Vault
-    signing.py         cryptography, in threads
 
 Invariants:
 - A key is published before it signs, and until its last token has expired.

@@ -1,11 +1,19 @@
-"""Create, list and rotate the signing keys, and issue workload identity tokens with them."""
+"""Create, list and rotate the signing keys, and issue workload identity tokens with them.
+
+Key generation and signing run in threads, as does the import of joserfc.
+"""
 
 from __future__ import annotations
 
+# ruff: noqa: PLC0415
+import asyncio
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
 from manager.identity.core.claims import TokenRequest, build_claims
-from manager.identity.core.documents import describe_keys
+from manager.identity.core.documents import ALGORITHM, describe_keys
 from manager.identity.core.keyring import find_key, publish_key, rotate_keys
-from manager.identity.signing import generate_key, sign_claims
 from manager.state.core.transaction import Transaction
 from manager.state.interface import Store
 from manager.state.objects.signing_key import SigningKey
@@ -14,6 +22,11 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.upgrades.core.features import IDENTITY, FeatureUnavailable
 from skep.api.ids import new_object_id
 from skep.api.types.identity import SigningKeyState, SigningKeyStatus
+
+if TYPE_CHECKING:
+    from joserfc.jwk import RSAKey
+
+_KEY_BITS: Final = 2048
 
 
 async def ensure_active_key(store: Store) -> SigningKey:
@@ -57,4 +70,35 @@ async def issue_token(
     """Return a JWT signed with `key`, or the active key. Errors: FeatureUnavailable, NotLeader."""
     key = key or await ensure_active_key(store)
     cluster = get_cluster(store.view().clusters)
-    return await sign_claims(key, build_claims(cluster, request, store.now_ns(), new_object_id()))
+    claims = build_claims(cluster, request, store.now_ns(), new_object_id())
+    return await asyncio.to_thread(_sign_claims, key, claims)
+
+
+async def generate_key() -> SigningKey:
+    """Return a new key pair, which is not stored yet."""
+    return await asyncio.to_thread(_generate_key)
+
+
+def _generate_key() -> SigningKey:
+    from joserfc.jwk import RSAKey
+
+    pair = RSAKey.generate_key(_KEY_BITS)
+    return SigningKey(
+        id=new_object_id(),
+        private_pem=pair.as_pem(private=True).decode(),
+        public_pem=pair.as_pem(private=False).decode(),
+        public_jwk={name: str(value) for name, value in pair.as_dict(private=False).items()},
+    )
+
+
+def _sign_claims(key: SigningKey, claims: Mapping[str, str | int]) -> str:
+    from joserfc import jwt
+
+    return jwt.encode({"alg": ALGORITHM, "kid": key.id}, dict(claims), _load_key(key.private_pem))
+
+
+@lru_cache(maxsize=1)  # loading validates the key, which takes 50 times as long as a signature
+def _load_key(private_pem: str) -> RSAKey:
+    from joserfc.jwk import RSAKey
+
+    return RSAKey.import_key(private_pem)

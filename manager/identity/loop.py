@@ -15,7 +15,7 @@ from manager.identity.core.keyring import (
     iter_key_steps,
     publish_key,
 )
-from manager.identity.signing import generate_key
+from manager.identity.keys import generate_key
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

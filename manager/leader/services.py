@@ -32,7 +32,6 @@ from manager.outbound.metrics_provider import MetricsProvider
 from manager.overload.monitor import LoadMonitor, announce_overload
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
-from manager.reporting.stats_store import StatsStore
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.collector import RolloutCollector
@@ -94,7 +93,6 @@ class LeaderServices:
     collector: RolloutCollector
     autoscaling: AutoscaleLoop
     one_offs: OneOffLoop
-    stats: StatsStore
     secret_clients: Mapping[str, SourceClient]
     loops: Mapping[str, Loop]
 
@@ -153,7 +151,6 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         collector=collector,
         autoscaling=autoscaling,
         one_offs=one_offs,
-        stats=sessions.stats,
         secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,

@@ -18,9 +18,8 @@ from manager.server.listeners import (
     serve_http,
 )
 from manager.standalone import bootstrap as standalone_bootstrap
-from manager.standalone import unlock as standalone_unlock
 from manager.standalone.api import DockerApiApp, HealthOnlyApp, create_bootstrap_app
-from manager.startup.autolock import Unlocker
+from manager.startup.autolock import Unlocker, unlock_from_file
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.directory import StateDirectory
 from manager.unlock.auto_unlock import AutoUnlock
@@ -167,6 +166,6 @@ async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clo
     if options.unlock_key_file is not None:
         await wait_first(
             unlocker.unlocked.wait(),
-            standalone_unlock.unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
+            unlock_from_file(options.unlock_key_file, unlocker.unlock, clock),
         )
     await unlocker.unlocked.wait()

@@ -26,8 +26,7 @@ from manager.state.core.tables import TASKS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.task import Task
 from manager.state.replicated_store import ReplicatedStore
-from manager.tunnel.broker import NodeBroker
-from manager.tunnel.core.orders import SubscriptionMessage
+from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import NotFound
 from skep.api.frames import Stream, pack_frame
 from skep.api.ids import new_object_id

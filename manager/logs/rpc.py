@@ -8,8 +8,7 @@ from manager.caller import caller
 from manager.logs.broker import LogBroker, PublishedLogs
 from manager.logs.core.selection import LogSelector
 from manager.raft.proposals import NotLeader
-from manager.tunnel.broker import NodeBroker
-from manager.tunnel.core.orders import DialMessage, Order
+from manager.tunnel.broker import DialMessage, NodeBroker, Order
 from protos.log_options import from_wire, positions_from_wire, positions_to_wire, to_wire
 from protos.skep.v1.logs_pb2 import (
     DialTarget,

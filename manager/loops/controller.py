@@ -137,13 +137,5 @@ async def _wait_for_events(changes: StoreWatch, clock: Clock, delay_s: float) ->
     if delay_s == NEVER:
         return await anext(changes)
     # `wait_first` cancels the pending read before it returns, so that no event is lost.
-    return await wait_first(_next_events(changes), _sleep_without_events(clock, delay_s))
-
-
-async def _next_events(changes: StoreWatch) -> list[StoreEvent]:
-    return await anext(changes)
-
-
-async def _sleep_without_events(clock: Clock, delay_s: float) -> list[StoreEvent]:
-    await clock.sleep(delay_s)
-    return []
+    events: list[StoreEvent] | None = await wait_first(anext(changes), clock.sleep(delay_s))
+    return events or []

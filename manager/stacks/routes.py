@@ -12,7 +12,7 @@ from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import plan_rollback, roll_back_stack
 from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
-from manager.tasks.dependencies import Indexes
+from manager.tasks.index_cache import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse

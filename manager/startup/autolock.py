@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
+from pathlib import Path
 
 import structlog
 
@@ -17,8 +18,8 @@ from manager.state.core.watch import WatchFilter
 from manager.state.replicated_store import ReplicatedStore
 from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.access.control import AccessControl
-from skep.api.errors import Overloaded
-from skep.api.swarm_errors import NoLeader
+from skep.api.errors import Overloaded, SkepError
+from skep.api.swarm_errors import NoLeader, SwarmNotLocked
 from skep.pki.keyring import kek_digest
 from skep.pki.tokens import parse_unlock_key
 from skep.process.clock import Clock
@@ -34,6 +35,7 @@ _DELIVERY_DELAY_S = 0.2
 _ADOPTION_TIMEOUT_S = 10.0
 _SERVING_TIMEOUT_S = 30.0
 _RETRY_INTERVAL_S = 0.5
+_KEY_FILE_POLL_INTERVAL_S = 1.0
 
 
 class Unlocker:
@@ -186,3 +188,27 @@ class AutolockWatcher:
 
 def _digest(unlock_key: bytes) -> str:
     return kek_digest(unlock_key) if unlock_key else ""
+
+
+async def unlock_from_file(
+    path: Path, unlock: Callable[[str], Awaitable[None]], clock: Clock
+) -> None:
+    """Poll `--unlock-key-file` until the manager is unlocked. A wrong key is tried only once."""
+    last_tried_key = ""
+    while True:
+        try:
+            key = (await asyncio.to_thread(path.read_text, "ascii", "replace")).strip()
+        except OSError as error:
+            log.info("manager.no_unlock_key", file=str(path), reason=error.strerror)
+            key = ""
+        if key and key != last_tried_key:
+            last_tried_key = key
+            try:
+                await unlock(key)
+            except SwarmNotLocked:
+                return
+            except SkepError as error:
+                log.warning("manager.not_unlocked", file=str(path), reason=error.message)
+            else:
+                return
+        await clock.sleep(_KEY_FILE_POLL_INTERVAL_S)

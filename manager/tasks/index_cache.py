@@ -7,7 +7,9 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 from itertools import count
 from math import inf
-from typing import Final
+from typing import Annotated, Final
+
+from fastapi import Depends, Request
 
 from manager.state.core.query import View
 from manager.state.interface import Store
@@ -76,3 +78,15 @@ class TaskIndexCache:
 
     def _free(self) -> None:
         self._index, self.is_built = None, False
+
+
+async def _get_cache(request: Request) -> TaskIndexCache:
+    """Return the application's cache, creating it on first use."""
+    state = request.app.state
+    if not hasattr(state, "task_index_cache"):
+        state.task_index_cache = TaskIndexCache()
+    cache: TaskIndexCache = state.task_index_cache
+    return cache
+
+
+Indexes = Annotated[TaskIndexCache, Depends(_get_cache)]

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Protocol
 
 from msgspec import Struct
 
@@ -28,12 +28,11 @@ from manager.trust.core.checks import (
     record_check,
     with_image,
 )
-from manager.trust.interface import ImageVerifier, SignedImage
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.references import Reference
 from skep.api.types.services import ServiceSpec
-from skep.api.types.trust import TrustMode, TrustPolicy
+from skep.api.types.trust import Signer, TrustMode, TrustPolicy
 from skep.process.tasks import wait_first
 from skep.registry.access import check_registry
 from skep.signatures.core.rules import RuleMatch
@@ -42,6 +41,30 @@ TIMEOUT_S: Final = 20.0
 """The timeout for all checks of a request. A follower waits 30 s for the leader's response."""
 _MAX_CONCURRENT_CHECKS: Final = 8
 _MAX_PROBLEM_LENGTH: Final = 1000
+
+
+class SignedImage(Struct, frozen=True):
+    """An image's digest, its signer's name, and the signature's expiry time."""
+
+    digest: str
+    signer: str
+    identity: str = ""
+    expires_ns: int | None = None
+
+
+class ImageVerifier(Protocol):
+    """Reads images and their signatures from registries."""
+
+    @property
+    def mirrors(self) -> Sequence[str]:
+        """The URLs of Docker Hub's mirrors."""
+
+    async def verify(self, image: Reference, auth: str, signers: Sequence[Signer]) -> SignedImage:
+        """Resolve a tag, and verify that one of the signers has signed its digest.
+
+        `auth` is encoded as in X-Registry-Auth.
+        Errors:  SkepError if no signature is accepted, or if the registry fails.
+        """
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from manager.trust.interface import SignedImage
+from manager.trust.admission import SignedImage
 from skep.api.references import Reference
 from skep.api.types.trust import Signer
 from skep.process.clock import Clock

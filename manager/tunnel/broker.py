@@ -2,15 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from manager.dispatcher.agent_sessions import AgentSessions
-from manager.tunnel.core.orders import DialMessage, Order
 from skep.api.errors import Conflict, Unavailable
+from skep.api.types.logs import LogOptions, LogPosition
 from skep.process.feed import Feed
 
 _MAX_QUEUED_ORDERS = 10_000
+
+
+@dataclass(frozen=True, slots=True)
+class SubscriptionMessage:
+    """A message that tells a node to start, extend, resume or close a log subscription.
+
+    positions: the log position from which to resume, by task id.
+    """
+
+    reading_id: str
+    options: LogOptions
+    task_ids: tuple[str, ...] = ()
+    is_close: bool = False
+    positions: Mapping[str, LogPosition] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class DialMessage:
+    """A message that tells a node to open a tunnel to the manager at `address`."""
+
+    manager_id: str
+    address: str
+
+
+Order = SubscriptionMessage | DialMessage
 
 
 class NodeNotListening(Unavailable):

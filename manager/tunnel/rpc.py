@@ -10,8 +10,7 @@ from google.protobuf.message import DecodeError
 
 from manager.caller import caller
 from manager.raft.proposals import NotLeader
-from manager.tunnel.broker import NodeBroker
-from manager.tunnel.core.orders import DialMessage
+from manager.tunnel.broker import DialMessage, NodeBroker
 from manager.tunnel.tunnels import Tunnels
 from protos.skep.v1.tunnel_pb2 import OrderDialRequest, OrderDialResponse, Packet
 from protos.tunnel import Multiplexer, TunnelProtocolError

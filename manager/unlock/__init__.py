@@ -3,7 +3,6 @@
     auto_unlock.py   stores the encrypted key, and recovers it after a restart
     transit.py       encrypts with Vault's transit engine
     command.py       encrypts with the operator's programs
-    core/            the file's format
 
 Invariants:
 - The operator's key keeps working: keys.json is the same with and without this feature.

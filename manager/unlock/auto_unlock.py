@@ -9,10 +9,11 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Protocol
 
+import msgspec
 import structlog
+from msgspec import Struct
 
 from manager.raft.storage.keys import Keys
-from manager.unlock.core.unlock_file import decode_ciphertexts, encode_ciphertexts
 from skep.api.errors import Internal, SkepError, Unavailable
 from skep.api.swarm_errors import InvalidUnlockKey
 from skep.pki.keyring import UNLOCK_FILE, kek_digest
@@ -31,6 +32,29 @@ _BACKOFF = Backoff(initial_s=1.0, max_s=30.0)
 # token before the next reboot.
 _REFRESH_INTERVAL_S = 3600.0
 _WRONG_PLAINTEXT = "decrypting the encrypted unlock key gives another value"
+_FILE_VERSION = 1
+
+
+class UnlockFile(Struct, frozen=True, kw_only=True):
+    """unlock.json: ciphertexts by the digest of their unlock key; two only during a rotation."""
+
+    version: int = _FILE_VERSION
+    ciphertexts: dict[str, bytes]
+
+
+def _encode_file(ciphertexts: dict[str, bytes]) -> bytes:
+    return msgspec.json.format(msgspec.json.encode(UnlockFile(ciphertexts=ciphertexts)), indent=1)
+
+
+def _decode_file(content: bytes) -> dict[str, bytes]:
+    """Return the ciphertexts in unlock.json. Errors: Internal."""
+    try:
+        file = msgspec.json.decode(content, type=UnlockFile)
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise Internal(f"{UNLOCK_FILE} is damaged") from error
+    if file.version != _FILE_VERSION:
+        raise Internal(f"{UNLOCK_FILE} was written by a newer release")
+    return file.ciphertexts
 
 
 class UnlockKeyCipher(Protocol):
@@ -125,7 +149,7 @@ class AutoUnlock:
             if key:
                 ciphertext = await _within_timeout(self._encrypt(key))
                 kept = await asyncio.to_thread(self._read_or_empty) if keep_current else {}
-                content = encode_ciphertexts(kept | {kek_digest(key): ciphertext})
+                content = _encode_file(kept | {kek_digest(key): ciphertext})
                 await finish_in_thread(replace_file, self._path, content)
             else:
                 await finish_in_thread(self._path.unlink, missing_ok=True)
@@ -148,7 +172,7 @@ class AutoUnlock:
 
     def _read(self) -> dict[str, bytes]:
         try:
-            return decode_ciphertexts(self._path.read_bytes())
+            return _decode_file(self._path.read_bytes())
         except FileNotFoundError:
             return {}
         except OSError as error:

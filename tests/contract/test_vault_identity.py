@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from manager.identity.keys import ensure_active_key
-from manager.identity.signing import generate_key
+from manager.identity.keys import ensure_active_key, generate_key
 from manager.identity.vault import check_key
 from tests.fakes.small_cluster import small_cluster
 from tests.support.vault_server import run_vault

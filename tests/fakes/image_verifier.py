@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import Self
 
-from manager.trust.interface import SignedImage
+from manager.trust.admission import SignedImage
 from skep.api.errors import Forbidden, Internal, NotFound
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.trust import Signer

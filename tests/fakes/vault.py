@@ -6,7 +6,7 @@ import asyncio
 import math
 from typing import Any
 
-from manager.secrets.vault.core.reading import VaultReadResult
+from manager.secrets.vault.reader import VaultReadResult
 from skep.vault.errors import VaultError, VaultNotFound
 
 

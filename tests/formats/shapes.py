@@ -27,7 +27,7 @@ from engine.volumes.record import VolumeRecord
 from manager.raft.members import MemberTable
 from manager.raft.storage.record_codec import SnapshotRecord, StateRecord
 from manager.state.core.tables import TABLES
-from manager.unlock.core.unlock_file import UnlockFile
+from manager.unlock.auto_unlock import UnlockFile
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import NodeDescription

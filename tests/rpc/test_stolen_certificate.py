@@ -33,8 +33,7 @@ from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.secrets.kinds import SECRET
 from manager.secrets.operations import create_object
 from manager.state.objects.task import Task
-from manager.tunnel.broker import NodeBroker
-from manager.tunnel.core.orders import SubscriptionMessage
+from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import Forbidden, Internal, InvalidArgument
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.container_spec import ContainerSpec

@@ -2,6 +2,7 @@
 
 User certificates are signed by a separate CA, which the cluster port (2377) does not trust.
 A certificate holds only a name. Its rights come from the stored credential with its digest.
+A client that cannot use a certificate, such as a browser, gets a *session*: a short-lived token.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec.structs import replace
 
+from manager.access.feed import AccessEnv, wait_for_nodes
 from manager.access.logins.core.credentials import (
     Login,
     add_credential,
@@ -25,14 +27,20 @@ from manager.access.logins.core.credentials import (
     redeem_token,
     validate_lifetime,
 )
-from manager.access.propagation import AccessEnv, wait_for_nodes
+from manager.access.logins.operations import generate_token
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.queries.scopes import get_access_policy
-from skep.api.access.credentials import AUTHORITY_NAME, compute_credential_id
+from skep.api.access.credentials import AUTHORITY_NAME, TOKEN_PREFIX, compute_credential_id
 from skep.api.errors import Conflict
 from skep.api.types.access import CredentialKind
-from skep.api.types.logins import CertificateRequest, LoginResponse, TokenLoginRequest
+from skep.api.types.logins import (
+    CertificateRequest,
+    LoginResponse,
+    SessionRequest,
+    TokenLoginRequest,
+    TokenResponse,
+)
 from skep.pki.certificates import build_key_usage, create_builder, to_der, to_pem, verify_csr
 from skep.pki.keys import key_from_pem, key_to_pem, new_key
 
@@ -125,3 +133,30 @@ def _get_authority_key(tx: Transaction) -> str:
         settings = replace(settings, authority_certificate=certificate, authority_key=key)
         tx.access_settings.update(settings)
     return settings.authority_key
+
+
+async def start_session_with_token(env: AccessEnv, request: SessionRequest) -> TokenResponse:
+    """Return a session for the user of a token. Errors: Unauthenticated, Conflict."""
+    token_id = compute_credential_id(request.Token.encode())
+    return await issue_session(env, 0, partial(redeem_token, token_id=token_id))
+
+
+async def issue_session(
+    env: AccessEnv, ttl_s: int, authenticate: Callable[[Transaction], Login]
+) -> TokenResponse:
+    """Return a session for the user that `authenticate` returns, once all nodes accept it.
+
+    Errors:  Conflict if the cluster has no policy or too many credentials.
+    """
+    kind = CredentialKind.SESSION
+    token, token_id = generate_token(TOKEN_PREFIX)
+
+    def change(tx: Transaction) -> TokenResponse:
+        check_has_policy(tx)
+        login = authenticate(tx)
+        expires_s = compute_expiry(kind, ttl_s, login, get_now_s(tx))
+        add_credential(tx, token_id, kind, login, expires_s)
+        return TokenResponse(ID=token_id, Token=token, User=login.user.Name, Expires=expires_s)
+
+    response = await env.store.update(change)
+    return replace(response, Warnings=await wait_for_nodes(env))

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from manager.access.feed import AccessEnv, wait_for_nodes
 from manager.access.logins.core import users
 from manager.access.logins.core.credentials import (
     list_credentials,
@@ -22,7 +23,6 @@ from manager.access.logins.core.tokens import (
     find_revocable_credential,
     list_valid_credentials,
 )
-from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore

@@ -7,7 +7,8 @@ from typing import Annotated
 
 from fastapi import APIRouter, Depends, Request
 
-from manager.access.logins.certificates import log_in_with_token
+from manager.access.feed import AccessEnv
+from manager.access.logins.certificates import log_in_with_token, start_session_with_token
 from manager.access.logins.core.tokens import Caller
 from manager.access.logins.operations import (
     create_token,
@@ -20,8 +21,6 @@ from manager.access.logins.operations import (
     revoke_user,
     update_user,
 )
-from manager.access.logins.sessions import start_session_with_token
-from manager.access.propagation import AccessEnv
 from manager.access.store import FORCE_QUERY
 from manager.routing.dependencies import Query, body, get_cluster_env
 from skep.api.access.unrestricted import UNRESTRICTED

@@ -10,9 +10,9 @@ from typing import Any, Protocol, TypeVar
 import structlog
 from msgspec.structs import replace
 
-from manager.access.logins.certificates import issue_certificate
+from manager.access.feed import AccessEnv, wait_for_nodes
+from manager.access.logins.certificates import issue_certificate, issue_session
 from manager.access.logins.core.credentials import Login, get_now_s
-from manager.access.logins.sessions import issue_session
 from manager.access.oidc.core.claims import (
     derive_user,
     has_direct_grant,
@@ -23,7 +23,6 @@ from manager.access.oidc.core.claims import (
 from manager.access.oidc.core.providers import describe_provider, get_lifetime_s
 from manager.access.oidc.core.tokens import IdToken, verify_nonce
 from manager.access.oidc.core.users import UserRefused, admit_user, record_refused_login
-from manager.access.propagation import AccessEnv, wait_for_nodes
 from manager.state.core.transaction import Transaction
 from manager.state.queries.scopes import get_access_policy
 from skep.api.errors import Conflict, InvalidArgument, NotFound

@@ -6,16 +6,17 @@ An outage is reported as a *gap*: a synthetic event which says that events may b
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, closing
+from dataclasses import dataclass
 from http import HTTPStatus
 
 import msgspec
 
 from manager.monitoring.events.core.filters import StreamQuery
 from manager.monitoring.events.core.updates import GapAction, Update, build_gap, convert_batch
-from manager.monitoring.events.env import EventsEnv
 from manager.state.objects.node import Node
+from manager.state.replicated_store import ReplicatedStore
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.access.principal import encode_principal
@@ -23,11 +24,26 @@ from skep.api.errors import Conflict, SkepError, Unavailable
 from skep.api.types.cluster_events import KEEPALIVE_S, ClusterEvent, ContainerEventBatch
 from skep.api.types.nodes import NodeState
 from skep.process.backoff import Backoff
+from skep.process.clock import Clock
 from skep.process.times import to_api_time
 
 _BACKOFF = Backoff(initial_s=0.2, max_s=5.0)
 _IDLE_TIMEOUT_S = 3 * KEEPALIVE_S
 _MAX_BATCH_BYTES = 32 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class EventsEnv:
+    """The sources of events: the local store, and the tunnels to the nodes.
+
+    read_barrier:  waits until the store is current; raises if the leader is unreachable.
+    open_stream:   sends a request to a node's daemon through its tunnel.
+    """
+
+    store: ReplicatedStore
+    read_barrier: Callable[[], Awaitable[None]]
+    open_stream: Callable[[str, RequestHead], Awaitable[TunnelStream]]
+    clock: Clock
 
 
 async def read_node(

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Depends, Request
 
 from manager.monitoring.events.core.filters import EventFilter, StreamQuery
 from manager.monitoring.events.docker_events import stream_events
-from manager.monitoring.events.env import EventsEnv
+from manager.monitoring.events.node_source import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start
 from manager.reporting.object_events import ObjectEvent
 from manager.routing.dependencies import Manager, Query

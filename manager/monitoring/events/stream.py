@@ -22,9 +22,8 @@ from manager.monitoring.events.core.cursor import (
 )
 from manager.monitoring.events.core.filters import StreamQuery
 from manager.monitoring.events.core.updates import Update, apply_updates, build_gap, get_node_name
-from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.log_source import find_position, follow_log, list_node_removals
-from manager.monitoring.events.node_source import read_node
+from manager.monitoring.events.node_source import EventsEnv, read_node
 from manager.state.objects.node import Node
 from manager.state.refs import get_cluster
 from skep.api.errors import InvalidArgument

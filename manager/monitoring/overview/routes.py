@@ -10,7 +10,7 @@ from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.inspect import inspect_cluster
 from manager.routing.dependencies import Manager, get_cluster_env
 from manager.routing.local_call import IS_STALE_KEY
-from manager.tasks.dependencies import Indexes
+from manager.tasks.index_cache import Indexes
 from skep.api.audit.recorder import AuditRecorder
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe

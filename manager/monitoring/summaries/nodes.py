@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from manager.monitoring.summaries.steps import render_page, select_by_name
+from manager.monitoring.summaries.batching import render_page, select_by_name
 from manager.raft.core.managers import RaftMember
 from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv

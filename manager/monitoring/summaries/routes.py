@@ -21,7 +21,7 @@ from manager.reporting.search import DEFAULT_LIMIT, MAX_LIMIT, SummaryQuery
 from manager.routing.dependencies import Manager, Query, get_cluster_env
 from manager.routing.env import ClusterEnv
 from manager.state.objects.secret import Secret
-from manager.tasks.dependencies import Indexes
+from manager.tasks.index_cache import Indexes
 from skep.api.access.operation import AccessLevel
 from skep.api.access.request import AccessRequest
 from skep.api.access.rights import MissingRight

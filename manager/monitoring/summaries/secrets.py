@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from functools import partial
 
-from manager.monitoring.summaries.steps import render_page, select_by_name
+from manager.monitoring.summaries.batching import render_page, select_by_name
 from manager.reporting.search import SummaryQuery
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import get_expiry

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
-from manager.monitoring.summaries.steps import iter_timed_batches, render_page, select_by_name
+from manager.monitoring.summaries.batching import iter_timed_batches, render_page, select_by_name
 from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.queries import get_mode_name

@@ -9,8 +9,8 @@ from itertools import chain, islice
 
 from msgspec import Struct
 
+from manager.monitoring.summaries.batching import iter_timed_batches, render_page, select_by_name
 from manager.monitoring.summaries.services import find_services
-from manager.monitoring.summaries.steps import iter_timed_batches, render_page, select_by_name
 from manager.orchestrator.core.dirty import CanaryClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.reporting.search import SummaryQuery, get_image

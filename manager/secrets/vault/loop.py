@@ -30,7 +30,7 @@ from manager.secrets.vault.core.problems import (
     select_changed,
     store_problems,
 )
-from manager.secrets.vault.core.reading import FieldSource, VaultReadResult
+from manager.secrets.vault.reader import FieldSource, VaultReadResult
 from manager.secrets.vault.sync import SyncOutdated, apply_plan, load_members
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View

@@ -3,22 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final, Protocol
+
+from msgspec import Struct
 
 from manager.identity.core.claims import build_sync_request
 from manager.identity.core.settings import get_vault_cache_key, load_vault_settings
 from manager.identity.keys import issue_token
 from manager.identity.vault import create_client
-from manager.secrets.vault.core.reading import VaultReadResult, to_read_result
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.labels.table.vault import VAULT_MODE
 from skep.process.clock import Clock
 from skep.vault.client import VaultClient
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_stored
 from skep.vault.core.responses import VaultResponse, explain_login_error, explain_read_error
 from skep.vault.core.settings import VaultSettings
-from skep.vault.core.values import UnusableValue, check_version, split_query
+from skep.vault.core.values import UnusableValue, check_version, read_fields, split_query
 from skep.vault.errors import VaultDenied, VaultError, VaultRefused, VaultUnreachable
 
 # Shorter than a follower's timeout for a request that it forwards to the leader.
@@ -28,6 +31,43 @@ _MAX_TOKEN_AGE_S: Final = 3600.0
 # A denial may mean that the token was revoked, or that its role's policies have changed.
 _MIN_RELOGIN_INTERVAL_S: Final = 30.0
 _MAX_LOGINS: Final = 10_000
+_REREAD_LIFETIME_FRACTION: Final = 0.6
+_MIN_REREAD_S: Final = 1.0
+
+
+class VaultReadResult(Struct, frozen=True):
+    """The key-value pairs at a path in Vault.
+
+    is_static:  the data is stored. Otherwise a secrets engine may generate it for each read.
+    reread_s:   seconds until the fields must be read again, because they rotate or expire.
+    """
+
+    fields: dict[str, Any]
+    is_static: bool = True
+    reread_s: float = math.inf
+
+    def __repr__(self) -> str:
+        return f"VaultReadResult(reread_s={self.reread_s})"  # omits the data
+
+
+class FieldSource(Protocol):
+    """Reads a path in Vault with the identity of a stack."""
+
+    async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReadResult:
+        """Return the fields at a path. An empty role means the swarm default.
+
+        is_polling: a background read, for which a denial need not trigger an immediate re-login.
+        Errors:  a subclass of VaultError; InvalidSpec if the swarm's Vault settings are invalid.
+        """
+        ...
+
+
+def to_read_result(response: VaultResponse, epoch_s: float) -> VaultReadResult:
+    """Convert a Vault response that has no lease."""
+    reread_s = find_rotation_delay_s(response, epoch_s)
+    if reread_s is None and (lifetime_s := find_lifetime_s(response, (), epoch_s) or 0) > 0:
+        reread_s = max(lifetime_s * _REREAD_LIFETIME_FRACTION, _MIN_REREAD_S)
+    return VaultReadResult(read_fields(response), is_stored(response), reread_s or math.inf)
 
 
 @dataclass(slots=True, repr=False)

@@ -23,7 +23,7 @@ from manager.secrets.vault.core.groups import (
 )
 from manager.secrets.vault.core.plan import SyncMember, SyncPlan, build_data, plan_sync
 from manager.secrets.vault.core.problems import describe_problems, store_problems
-from manager.secrets.vault.core.reading import FieldSource, VaultReadResult
+from manager.secrets.vault.reader import FieldSource, VaultReadResult
 from manager.state.core.query import View
 from manager.state.core.tables import SECRETS
 from manager.state.core.transaction import Transaction

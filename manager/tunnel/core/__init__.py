@@ -1,1 +1,1 @@
-"""Pure tunnel logic: resolving a reference to a task, and the orders that nodes receive."""
+"""Resolution of container and exec references to tasks, without I/O."""

@@ -15,8 +15,7 @@ from manager.logs.core.merge import BUFFER_BYTES
 from manager.logs.core.selection import LogSelector
 from manager.raft.proposals import NotLeader
 from manager.state.objects.task import Task
-from manager.tunnel.broker import NodeBroker
-from manager.tunnel.core.orders import SubscriptionMessage
+from manager.tunnel.broker import NodeBroker, SubscriptionMessage
 from skep.api.errors import SkepError, Unavailable
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.api.types.tasks import TaskState, TaskStatus

@@ -7,8 +7,7 @@ import asyncio
 import pytest
 
 from manager.dispatcher.agent_sessions import AgentSessions
-from manager.tunnel.broker import _MAX_QUEUED_ORDERS, NodeBroker
-from manager.tunnel.core.orders import DialMessage
+from manager.tunnel.broker import _MAX_QUEUED_ORDERS, DialMessage, NodeBroker
 from skep.api.errors import Unavailable
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import small_cluster

@@ -8,12 +8,11 @@ from collections.abc import AsyncIterator
 import pytest
 
 from manager.access.logins import operations
-from manager.access.logins.certificates import log_in_with_token
+from manager.access.logins.certificates import log_in_with_token, start_session_with_token
 from manager.access.logins.core import credentials, users
 from manager.access.logins.core.tokens import Caller
 from manager.access.logins.core.users import to_user_event
 from manager.access.logins.operations import remove_expired_credentials
-from manager.access.logins.sessions import start_session_with_token
 from manager.state.core.tables import USERS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings

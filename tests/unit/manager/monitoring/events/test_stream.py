@@ -16,8 +16,8 @@ from engine.events.stream import stream_batches
 from manager.monitoring.events import stream
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter, StreamQuery
-from manager.monitoring.events.env import EventsEnv
 from manager.monitoring.events.log_source import follow_log
+from manager.monitoring.events.node_source import EventsEnv
 from manager.state.core.watch import MAX_HISTORY_EVENTS, MAX_PENDING_EVENTS
 from manager.state.objects.task import Task
 from manager.state.replicated_store import ReplicatedStore

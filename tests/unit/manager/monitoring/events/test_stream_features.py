@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.events.core.filters import EventFilter, StreamQuery
-from manager.monitoring.events.env import EventsEnv
+from manager.monitoring.events.node_source import EventsEnv
 from manager.monitoring.events.stream import ClusterEventStream, find_start
 from manager.orchestrator.drain.operations import drain_node
 from manager.rollouts.core.machine import RolloutCommand

@@ -1,1 +1,0 @@
-"""Order, count and select the objects for summaries. No I/O."""

@@ -1,1 +1,0 @@
-"""Pure code for automatic unlocking."""
