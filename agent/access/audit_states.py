@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from engine.access.core.fields import list_binding_requirements
-from engine.access.holdings import list_joined_ids, list_required_entitlements
+from engine.access.entitlements import list_joined_ids, list_required_entitlements
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.networks.record import NetworkRecord

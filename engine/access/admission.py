@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from engine.access.core.fields import list_binding_requirements
-from engine.access.holdings import (
+from engine.access.entitlements import (
     list_anonymous_volume_consumers,
     list_attachment_requirements,
     list_joined_ids,

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from engine.access.admission import UserAdmission
 from engine.access.core.fields import EXEC_RULES, UPDATE_RULES
-from engine.access.holdings import list_required_entitlements
+from engine.access.entitlements import list_required_entitlements
 from engine.access.names import check_not_an_id, choose_new_owner
 from engine.containers.confinement import check_endpoint, drop_compose_alias, fetch_network
 from engine.containers.env import ContainersEnv

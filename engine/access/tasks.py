@@ -13,7 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from engine.access.core.fields import list_resolved_mount_requirements
-from engine.access.holdings import (
+from engine.access.entitlements import (
     list_anonymous_volume_consumers,
     list_required_entitlements,
     list_stored_volume_requirements,

@@ -23,7 +23,7 @@ from engine.adapters.network.netlink_socket import NetlinkMessage, NetlinkSocket
 from engine.adapters.network.netns import enter_network
 from engine.adapters.own_thread import run_in_new_thread
 from engine.gateway.core.haproxy.backends import parse_server_address
-from engine.gateway.core.haproxy.silence import (
+from engine.gateway.core.haproxy.dead_peers import (
     SHOW_FD,
     TcpConnection,
     parse_retryable_connections,

@@ -48,7 +48,7 @@ RETRYABLE_SETTINGS: Final = (
     "timeout connect 1300ms",
     # TCP keep-alive probes, which the task's kernel answers however slow the task is. No probe is
     # sent while data is unacknowledged, and dynamically added servers do not support `tcp-ut`, so
-    # `silence.py` covers that case.
+    # `dead_peers.py` covers that case.
     "srvtcpka-idle 1s",
     "srvtcpka-intvl 1s",
     "srvtcpka-cnt 2",

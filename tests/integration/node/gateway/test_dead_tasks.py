@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 from structlog.testing import capture_logs
 
-from engine.gateway.core.haproxy import silence
+from engine.gateway.core.haproxy import dead_peers
 from engine.gateway.haproxy.dead_connections import watch_without_daemon
 from skep.process.tasks import cancel
 from tests.integration.node.gateway.harness import GatewayHarness, new_client, steady_load
@@ -116,7 +116,7 @@ async def test_removal_of_a_silent_task_moves_its_requests_but_spares_a_slow_one
 async def test_request_that_is_not_repeatable_does_not_drain_for_ever(
     harness: GatewayHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(silence, "_MAX_RETRANSMITS", 2)
+    monkeypatch.setattr(dead_peers, "_MAX_RETRANSMITS", 2)
     await harness.serve("a")
     finish = asyncio.Event()
 

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.access import admission, holdings
+from engine.access import admission, entitlements
 from engine.access.core import fields
 from engine.containers import confinement
 from engine.containers.create import create
@@ -333,7 +333,7 @@ def _allow(*_args, **_keywords):
         (fields, "list_log_requirements"),
         (fields, "list_ulimit_requirements"),
         (mounts, "list_bind_requirements"),
-        (holdings, "list_stored_volume_requirements"),
+        (entitlements, "list_stored_volume_requirements"),
         (admission, "check_reference"),
         (admission.UserAdmission, "_check_container"),
         (confinement, "check_reference"),

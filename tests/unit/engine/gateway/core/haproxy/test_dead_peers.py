@@ -3,25 +3,25 @@
 import pytest
 
 from engine.gateway.core.haproxy.backends import parse_server_address
-from engine.gateway.core.haproxy.silence import TcpConnection, should_abort
+from engine.gateway.core.haproxy.dead_peers import TcpConnection, should_abort
 
 
 @pytest.mark.parametrize(
     ("state", "expected"),
     [
-        pytest.param({"silent_s": 50}, (False, False), id="a slow task"),
-        pytest.param({"silent_s": 0.3, "retransmits": 1}, (False, False), id="one lost packet"),
-        pytest.param({"silent_s": 1.2, "probes": 1}, (True, False), id="an unanswered probe"),
+        pytest.param({"since_ack_s": 50}, (False, False), id="a slow task"),
+        pytest.param({"since_ack_s": 0.3, "retransmits": 1}, (False, False), id="one lost packet"),
+        pytest.param({"since_ack_s": 1.2, "probes": 1}, (True, False), id="an unanswered probe"),
         pytest.param(
-            {"silent_s": 1.2, "probes": 1, "round_trip_s": 0.3}, (False, False), id="a far task"
+            {"since_ack_s": 1.2, "probes": 1, "round_trip_s": 0.3}, (False, False), id="a far task"
         ),
         pytest.param(
-            {"silent_s": 2, "probes": 2, "awaits_response": False},
+            {"since_ack_s": 2, "probes": 2, "awaits_response": False},
             (False, False),
             id="a response that has begun",
         ),
-        pytest.param({"silent_s": 10, "retransmits": 5}, (True, False), id="a short outage"),
-        pytest.param({"silent_s": 26, "retransmits": 7}, (True, True), id="a lost node"),
+        pytest.param({"since_ack_s": 10, "retransmits": 5}, (True, False), id="a short outage"),
+        pytest.param({"since_ack_s": 26, "retransmits": 7}, (True, True), id="a lost node"),
     ],
 )
 def test_only_unanswered_packets_count_against_a_connection(state, expected):
