@@ -62,7 +62,7 @@ class BuildEnv:
     active_builds: ActiveBuilds
     history_dir: Path
     access: BuildAccess | Unrestricted
-    namespace: str = ""  # the partition that owns the cache, history and active builds
+    namespace: str = ""  # names the separate cache and history (partition) of a restricted user
     partitions: CachePartitions | None = None  # None for restricted users
 
     @property

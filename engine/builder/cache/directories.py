@@ -87,8 +87,8 @@ class CacheDirectories:
         """Yield the directory for a cache ID, creating it if necessary.
 
         A new directory gets the owner and mode in `permissions`, and is then passed to `populate`.
-        `sharing` is the mount's sharing mode. `shared` allows concurrent users, `private` creates
-        another directory if all are in use, and `locked` waits until the directory is free.
+        `sharing` is the mount's sharing mode. `shared` allows concurrent leases, `private`
+        creates another directory if all are in use, and `locked` waits until the directory is free.
         """
         name = await self._acquire(cache_id, sharing, permissions, populate)
         try:
@@ -101,7 +101,7 @@ class CacheDirectories:
         return self.lease(LOCAL_COPY_PREFIX + key, "private", FilePermissions())
 
     async def invalidate(self, cache_id: str) -> None:
-        """Hide the directories of a cache ID from new users, and delete each after its last use."""
+        """Hide the directories of a cache ID from new leases, and delete each after its last use."""
         names = [record.name for record in self._find_by_id(cache_id)]
         self._invalidated.update(names)
         await self.drop([name for name in names if not self.is_in_use(name)])

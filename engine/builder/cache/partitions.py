@@ -1,4 +1,6 @@
-"""Per-scope build caches (partitions), which share no steps, cache mounts, downloads or history.
+"""Separate build caches (partitions) for the scopes, or groups of stacks, of the access policy.
+
+Partitions share no steps, cache mounts, downloads or history.
 
 <data root>/build/scopes/<namespace>/   the directories of one partition
 """

@@ -87,11 +87,7 @@ class LayerCache:
 
     def list_dirty(self) -> list[StepRecord]:
         """Return the records that the next `write` persists."""
-        return [
-            self._records_by_id[layer_id]
-            for layer_id in self._dirty_ids
-            if layer_id in self._records_by_id
-        ]
+        return self._list_existing(self._dirty_ids)
 
     async def write(self) -> None:
         """Persist the added records. Errors: Internal; the next call retries."""
@@ -130,13 +126,7 @@ class LayerCache:
                 stale_ids.append(layer_id)
         if stale_ids:
             async with self._write_lock:
-                await self._write(
-                    [
-                        self._records_by_id[stale_id]
-                        for stale_id in stale_ids
-                        if stale_id in self._records_by_id
-                    ]
-                )
+                await self._write(self._list_existing(stale_ids))
 
     async def drop(self, layer_ids: Sequence[str]) -> list[str]:
         """Delete records; return the on-disk names of the layers that they held.
@@ -157,9 +147,7 @@ class LayerCache:
             self._persisted_used_ns.pop(record.id, None)
             self._images.unhold(_list_references(record))
             released_layers += [record.disk_name, *record.parents]
-            for key in record.keys:
-                if self._id_by_key.get(key) == record.id:
-                    del self._id_by_key[key]
+            self._unindex_keys(record)
         if dropped:
             async with self._write_lock:
                 for record in dropped:
@@ -211,11 +199,17 @@ class LayerCache:
         self._images.hold(_list_references(record))
         if previous is not None:
             self._images.unhold(_list_references(previous))
-            for key in previous.keys:
-                if self._id_by_key.get(key) == record.id:
-                    del self._id_by_key[key]
+            self._unindex_keys(previous)
         self._records_by_id[record.id] = record
         self._id_by_key.update(dict.fromkeys(record.keys, record.id))
+
+    def _unindex_keys(self, record: StepRecord) -> None:
+        for key in record.keys:
+            if self._id_by_key.get(key) == record.id:
+                del self._id_by_key[key]
+
+    def _list_existing(self, layer_ids: Iterable[str]) -> list[StepRecord]:
+        return [record for record in map(self.get, layer_ids) if record is not None]
 
     async def _write(self, records: Sequence[StepRecord]) -> None:
         if not records:

@@ -170,11 +170,8 @@ def _to_classic_error(error: StepFailed) -> StepFailed:
     )
 
 
-# Connect `POST /build` to BuildKit sessions, which provide its secrets and credentials.
-
-
 class BuildSessions(Protocol):
-    """Gives `POST /build` access to BuildKit sessions."""
+    """Gives `POST /build` access to BuildKit sessions, which provide secrets and credentials."""
 
     async def get_client(self, env: BuildEnv, user: str, session_id: str) -> BuildClient:
         """Return the client of a user's session, waiting briefly for it. Errors: NotFound."""

@@ -47,11 +47,7 @@ class ProgressEncoder(Protocol):
 
 
 def create_encoder(
-    writer: ProgressWriter,
-    output: ClassicOutput,
-    *,
-    wants_trace: bool,
-    is_quiet: bool,
+    writer: ProgressWriter, output: ClassicOutput, *, wants_trace: bool, is_quiet: bool
 ) -> ProgressEncoder:
     """Return the encoder for the format that the client requested."""
     if is_quiet:

@@ -68,13 +68,8 @@ def _edit_distance(left: str, right: str) -> int:
     for row_number, left_char in enumerate(left, 1):
         previous, row = row, [row_number]
         for column, right_char in enumerate(right):
-            row.append(
-                min(
-                    previous[column + 1] + 1,
-                    row[column] + 1,
-                    previous[column] + (left_char != right_char),
-                )
-            )
+            substitution = previous[column] + (left_char != right_char)
+            row.append(min(previous[column + 1] + 1, row[column] + 1, substitution))
         if min(row) >= _UNRELATED_DISTANCE:
             return _UNRELATED_DISTANCE
     return min(row[-1], _UNRELATED_DISTANCE)

@@ -182,9 +182,8 @@ class _Lexer:
                 empty_lines.append(self._position)
             elif not stripped.startswith("#"):
                 trimmed = line.rstrip(" \t")
-                is_continued = trimmed.endswith(self._escape) and not trimmed.endswith(
-                    self._escape * 2
-                )
+                is_escaped = trimmed.endswith(self._escape * 2)
+                is_continued = trimmed.endswith(self._escape) and not is_escaped
                 yield trimmed[:-1] if is_continued else line
 
     def _read_heredoc(self, marker: HeredocMarker) -> Heredoc:

@@ -6,12 +6,11 @@ Source:  the Dockerfile reference, syntax 1.26; error messages are BuildKit's.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from dataclasses import replace
 
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Arg, Dockerfile, Instruction, LineRange, Stage
-from engine.builder.dockerfile.lexer import SourceLines, Statement, decode_source, read_statements
+from engine.builder.dockerfile.lexer import SourceLines, decode_source, read_statements
 from engine.builder.dockerfile.parse_statement import check_trigger, parse_statement
 from engine.builder.dockerfile.words import BACKSLASH
 from skep.api.errors import InvalidArgument
@@ -82,7 +81,11 @@ def _parse_stages(source: SourceLines) -> tuple[tuple[Arg, ...], tuple[Stage, ..
     """Return the global ARGs and the stages."""
     arguments: list[Arg] = []
     stages: list[tuple[Stage, list[Instruction]]] = []
-    for statement, node in _parse_statements(source):
+    for statement in read_statements(source):
+        try:
+            node = parse_statement(statement, source.escape)
+        except InvalidArgument as error:
+            raise DockerfileError(error.message, lines=[statement.lines]) from None
         if isinstance(node, Stage):
             stages.append((node, []))
         elif stages:
@@ -98,15 +101,3 @@ def _parse_stages(source: SourceLines) -> tuple[tuple[Arg, ...], tuple[Stage, ..
     return tuple(arguments), tuple(
         replace(stage, instructions=tuple(instructions)) for stage, instructions in stages
     )
-
-
-def _parse_statements(source: SourceLines) -> Iterator[tuple[Statement, Stage | Instruction]]:
-    for statement in read_statements(source):
-        yield statement, _parse_with_location(statement, source.escape)
-
-
-def _parse_with_location(statement: Statement, escape: str) -> Stage | Instruction:
-    try:
-        return parse_statement(statement, escape)
-    except InvalidArgument as error:
-        raise DockerfileError(error.message, lines=[statement.lines]) from None

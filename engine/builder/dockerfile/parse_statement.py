@@ -182,9 +182,7 @@ def _parse_paths(parts: _StatementParts) -> tuple[tuple[str, ...], str]:
         )
     if words is None and parse_heredoc_marker(target):
         raise InvalidArgument(f"{parts.name} cannot accept a heredoc as a destination")
-    return tuple(
-        _normalize_source(source) if words is None else source for source in sources
-    ), target
+    return tuple(map(_normalize_source, sources) if words is None else sources), target
 
 
 def _normalize_source(word: str) -> str:

@@ -58,14 +58,8 @@ async def list_supported_platforms(env: BuildEnv) -> list[OciPlatform]:
     """Return the platforms that this host can execute, the native one first."""
     handlers = parse_handlers(await env.containers.kernel.binfmt_handlers())
     native = env.images.platform
-    return [
-        native,
-        *(
-            platform
-            for platform in emulated_platforms(handlers)
-            if not matches_platform(platform, native)
-        ),
-    ]
+    emulated = emulated_platforms(handlers)
+    return [native, *(platform for platform in emulated if not matches_platform(platform, native))]
 
 
 async def check_binary_platform(

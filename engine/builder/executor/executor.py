@@ -98,16 +98,13 @@ class SandboxPool:
                 yield None
                 return
             sandbox_id, sandbox = container.id, new_sandbox
-        if container.host_config.Privileged:
-            try:
-                yield sandbox
-            finally:
-                await self._close(sandbox_id)
-            return
         try:
             yield sandbox
         finally:
-            free.append((sandbox_id, sandbox))
+            if container.host_config.Privileged:
+                await self._close(sandbox_id)
+            else:
+                free.append((sandbox_id, sandbox))
 
     async def close(self) -> None:
         """Close all sandboxes. No sandbox may still be leased."""

@@ -6,9 +6,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from engine.builder.cache.record import LayerChain
@@ -53,7 +54,6 @@ class _MountPreparer:
         self._executor = executor
         self._no_cache = no_cache
         self._env = executor.env
-        self._pinned_paths = executor.env.pins
         self._command_id = command_id
         self._results = results
         self._cleanup = cleanup
@@ -105,7 +105,7 @@ class _MountPreparer:
                 )
         if path.strip("/") in {"", "."}:
             return base
-        return await self._pinned_paths.pin(
+        return await self._env.pins.pin(
             self._command_id, self._next_mount_index(), base, path, is_root=True
         )
 
@@ -114,9 +114,7 @@ class _MountPreparer:
             return await self._env.snapshotter.create_snapshot(
                 self._new_snapshot_id(), self._env.cache.disk_names(chain)
             )
-        mount_point = await self._pinned_paths.create_mount_point(
-            self._command_id, self._next_mount_index()
-        )
+        mount_point = await self._create_mount_point()
         layers = self._env.snapshotter.open_layers(self._env.cache.disk_names(chain), mount_point)
         await self._cleanup.enter_async_context(layers)
         return mount_point
@@ -155,9 +153,7 @@ class _MountPreparer:
             value = content.decode(errors="surrogateescape")
             self.run_mounts.variables.append(f"{mount.variable}={value}")
         if mount.target:
-            directory = await self._pinned_paths.create_mount_point(
-                self._command_id, self._next_mount_index()
-            )
+            directory = await self._create_mount_point()
             permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
             (path,) = await self._env.mounts.write_secrets(directory, [(content, permissions)])
             spec = SpecMount(destination=mount.target, source=str(path), read_only=True)
@@ -170,12 +166,8 @@ class _MountPreparer:
                 raise InvalidArgument(f"unset ssh forward key {agent_id}")
             return
 
-        async def forward(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._executor.client.forward_ssh_agent(agent_id, requests)
-
-        directory = await self._pinned_paths.create_mount_point(
-            self._command_id, self._next_mount_index()
-        )
+        forward = partial(self._executor.client.forward_ssh_agent, agent_id)
+        directory = await self._create_mount_point()
         permissions = FilePermissions(mount.uid, mount.gid, mount.mode)
         listener = self._env.mounts.listen(directory, permissions, forward)
         path = await self._cleanup.enter_async_context(listener)
@@ -185,6 +177,9 @@ class _MountPreparer:
             variable.startswith(f"{_SSH_AUTH_SOCK}=") for variable in self.run_mounts.variables
         ):
             self.run_mounts.variables.append(f"{_SSH_AUTH_SOCK}={mount.target}")
+
+    async def _create_mount_point(self) -> Path:
+        return await self._env.pins.create_mount_point(self._command_id, self._next_mount_index())
 
     def _next_mount_index(self) -> int:
         self._mount_count += 1

@@ -189,12 +189,10 @@ def _warn_unnamed_image(
 ) -> None:
     if should_push:
         status_lines.warn("the image is not pushed, because it has no name")
-    for kind, is_requested in (
-        ("attestations", with_attestations),
-        ("annotations", with_annotations),
-    ):
-        if is_requested:
-            status_lines.warn(f"{kind} are dropped, because the image has no name")
+    if with_attestations:
+        status_lines.warn("attestations are dropped, because the image has no name")
+    if with_annotations:
+        status_lines.warn("annotations are dropped, because the image has no name")
 
 
 def _create_manifest_hook(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 
 import msgspec
 
@@ -117,19 +116,6 @@ async def _open_store(env: BuildEnv, entry: CacheEntry, client: BuildClient) -> 
     )
 
 
-@dataclass(slots=True)
-class _LayerSet:
-    """The distinct layers of several chains, with their blobs."""
-
-    blob_by_id: dict[str, LayerBlob] = field(default_factory=dict)
-
-    async def add(self, env: BuildEnv, chain: Sequence[str], leases: ExitStack) -> None:
-        """Add a chain's layers, creating the blobs that are missing."""
-        if any(layer_id not in self.blob_by_id for layer_id in chain):
-            blobs = [blob for _, blob in await prepare_image_layers(env, chain, leases)]
-            self.blob_by_id |= dict(zip(chain, blobs, strict=True))
-
-
 async def _upload_cache(
     env: BuildEnv,
     result: BuildResult,
@@ -141,15 +127,17 @@ async def _upload_cache(
     mode, compression = attributes.get("mode", ""), parse_compression(attributes)
     if mode not in _MODES:
         raise InvalidArgument(f"invalid cache export mode {mode[:64]!r}: must be min or max")
-    layers = _LayerSet()
+    blob_by_id: dict[str, LayerBlob] = {}
     try:
         with ExitStack() as leases:
             status_lines.start("preparing build cache for export")
             for chain in _collect_chains(env, result, with_sources=mode == "max"):
-                await layers.add(env, chain, leases)
+                if any(layer_id not in blob_by_id for layer_id in chain):
+                    blobs = [blob for _, blob in await prepare_image_layers(env, chain, leases)]
+                    blob_by_id |= dict(zip(chain, blobs, strict=True))
             cacheable_layers = [
                 (layer_id, blob)
-                for layer_id, blob in layers.blob_by_id.items()
+                for layer_id, blob in blob_by_id.items()
                 if _has_cache_key(env, layer_id)
             ]
             descriptors = []
@@ -160,7 +148,7 @@ async def _upload_cache(
                 env, cacheable_layers, [descriptor.digest for descriptor in descriptors]
             )
     finally:
-        await release(env.images, [blob.digest for blob in layers.blob_by_id.values()], [])
+        await release(env.images, [blob.digest for blob in blob_by_id.values()], [])
     return await _upload_manifest(
         store, msgspec.json.encode(cache_config), descriptors, status_lines
     )

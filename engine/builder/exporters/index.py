@@ -90,14 +90,8 @@ async def create_build_index(
             )
         )
     images = env.images
-    default_image = next(
-        (
-            candidate
-            for candidate in platform_images
-            if matches_platform(candidate.platform, images.platform)
-        ),
-        platform_images[0],
-    )
+    native = (item for item in platform_images if matches_platform(item.platform, images.platform))
+    default_image = next(native, platform_images[0])
     spec = IndexSpec(
         image=default_image.image.id,
         platform_images=platform_images,

@@ -72,10 +72,7 @@ class ContentHasher:
                 os.close(fd)
             if stat.S_ISDIR(stats.st_mode):
                 # Only a directory's contents are copied, so its name and mode are not hashed.
-                entries[f"{number}"] = (
-                    stat.S_IFDIR,
-                    self._hash_directory(path, stats, match.filter),
-                )
+                entries[str(number)] = stat.S_IFDIR, self._hash_directory(path, stats, match.filter)
             else:
                 entries[f"{number}/{match.name}"] = stats.st_mode, self._hash_file(path, stats)
         return f"sha256:{_combine_hashes(entries).hex()}"

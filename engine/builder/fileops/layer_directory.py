@@ -56,14 +56,8 @@ class LayerDirectory:
         """Return the root directory. An empty layer copies the lower root's attributes."""
         if lower != _NO_FD and not os.listdir(upper):
             copy_up_attributes(lower, upper)
-        stats = os.fstat(upper)
-        return cls(
-            None,
-            "",
-            os.dup(upper),
-            os.dup(lower) if lower != _NO_FD else _NO_FD,
-            get_times(stats),
-        )
+        times = get_times(os.fstat(upper))
+        return cls(None, "", os.dup(upper), os.dup(lower) if lower != _NO_FD else _NO_FD, times)
 
     @property
     def path(self) -> str:
@@ -86,13 +80,9 @@ class LayerDirectory:
     def read_link(self, name: str) -> str:
         """Return the target of a symlink."""
         try:
-            return (
-                os.readlink(name, dir_fd=self.upper)
-                if self.upper != _NO_FD
-                else self._read_lower_link(name)
-            )
+            return os.readlink(name, dir_fd=self.upper if self.upper != _NO_FD else self.lower)
         except FileNotFoundError:
-            return self._read_lower_link(name)
+            return os.readlink(name, dir_fd=self.lower)
 
     def enter(self, name: str) -> LayerDirectory:
         """Open an existing subdirectory. The caller must close it."""
@@ -140,9 +130,6 @@ class LayerDirectory:
             os.close(self.upper)
         if self.lower != _NO_FD:
             os.close(self.lower)
-
-    def _read_lower_link(self, name: str) -> str:
-        return os.readlink(name, dir_fd=self.lower)
 
 
 class ResolvedPath:

@@ -19,15 +19,11 @@ def read_xattrs(fd: int) -> dict[str, bytes]:
         if error.errno in _UNSUPPORTED_ERRNOS:
             return {}
         raise
-    return (
-        {
-            name: os.getxattr(fd, name)
-            for name in sorted(names)
-            if name == CAPABILITY_XATTR or not name.startswith(_EXCLUDED_PREFIXES)
-        }
-        if names
-        else {}
-    )
+    return {
+        name: os.getxattr(fd, name)
+        for name in sorted(names)
+        if name == CAPABILITY_XATTR or not name.startswith(_EXCLUDED_PREFIXES)
+    }
 
 
 def set_xattr(fd: int, name: str, value: bytes) -> None:

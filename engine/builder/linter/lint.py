@@ -80,10 +80,8 @@ def _check_statements(dockerfile: Dockerfile, linter: Linter) -> None:
     ]
     for instruction in [*dockerfile.arguments, *instructions]:
         if isinstance(instruction, Arg):
-            definitions_by_line[instruction.lines.first] = (
-                "ARG",
-                [name for name, _ in instruction.variables],
-            )
+            names = [name for name, _ in instruction.variables]
+            definitions_by_line[instruction.lines.first] = "ARG", names
     for statement in _read_statements(dockerfile):
         if statement.empty_lines:
             last_line = LineRange(statement.lines.last, statement.lines.last)

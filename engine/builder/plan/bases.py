@@ -118,7 +118,7 @@ def _inherit_stage(state: StageState, parent: StageState) -> StageState:
         state,
         image=structs.replace(parent.image, config=config),
         variables=dict(parent.variables),
-        arguments=dict(parent.arguments),
+        arg_names=dict(parent.arg_names),
         has_workdir=parent.has_workdir,
         base_digest=parent.base_digest,
         rootfs_step=parent.rootfs_step,

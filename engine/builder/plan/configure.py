@@ -48,11 +48,11 @@ def apply_arg(state: StageState, instruction: Arg) -> StageState:
         elif default is not None:
             value = state.expand_word(default)
         else:
-            value = state.scope.arguments.get(name)
+            value = state.scope.global_args.get(name)
         if value is not None:
             state.scope.budget.charge_strings([name, value])
             state.variables[name] = value
-        state.arguments[name] = None
+        state.arg_names[name] = None
         entries.append(name if value is None else f"{name}={value}")
     return state.append_history(" ".join(["ARG", *entries]))
 

@@ -131,9 +131,7 @@ def check_exporter(kind: str, attributes: Mapping[str, str]) -> list[str]:
         raise Unsupported(
             f"exporter {kind[:64]!r} is not supported: use image, docker, oci, local or tar"
         )
-    if parse_bool_attribute(attributes, "push-by-digest") and parse_bool_attribute(
-        attributes, "push"
-    ):
+    if all(parse_bool_attribute(attributes, name) for name in ("push-by-digest", "push")):
         raise Unsupported("push-by-digest is not supported: push the image under a tag")
     parse_epoch_s(attributes.get("source-date-epoch", ""), "source-date-epoch")
     parse_annotations(attributes)

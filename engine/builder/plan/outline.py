@@ -71,12 +71,12 @@ def build_outline(
         return planned
     stage = planned.target.resolved.stage
     comments = _index_comments(dockerfile)
-    build_args = sorted(_collect_build_args(scope, planned).items(), key=_get_first_line)
+    build_args = _collect_build_args(scope, planned)
     arguments = [
         _build_row(
             lines, name=name, description=_find_description(comments, lines, name), value=value
         )
-        for name, (lines, value) in build_args
+        for name, (lines, value) in sorted(build_args.items(), key=lambda item: item[1][0].first)
     ]
     secrets, ssh_agents = _collect_mounts(planned, "secret"), _collect_mounts(planned, "ssh")
     content = {"args": arguments, "secrets": secrets, "ssh": ssh_agents}
@@ -91,11 +91,6 @@ def build_outline(
     return SubrequestResult(_encode_json(dockerfile, {**header, **content}), "".join(parts))
 
 
-def _get_first_line(build_arg: tuple[str, tuple[LineRange, str]]) -> int:
-    _, (lines, _) = build_arg
-    return lines.first
-
-
 def _collect_build_args(
     scope: PlatformScope, planned: PlannedStages
 ) -> dict[str, tuple[LineRange, str]]:
@@ -108,21 +103,20 @@ def _collect_build_args(
     used_names: list[str] = []
     build_args: dict[str, tuple[LineRange, str]] = {}
     for state in planned.stages:
-        used_names += _find_variables(state.resolved.stage.image) + _find_variables(
-            state.resolved.stage.platform
-        )
+        stage = state.resolved.stage
+        used_names += _find_variables(stage.image) + _find_variables(stage.platform)
         for instruction in state.resolved.instructions:
             if not isinstance(instruction, Arg):
                 continue
             for name, default in instruction.variables:
-                if default is None and name in scope.arguments:
+                if default is None and name in scope.global_args:
                     used_names.append(name)
                 else:
                     build_args.setdefault(name, (instruction.lines, state.variables.get(name, "")))
     for name in used_names:  # the loop appends the variables that default values refer to
         if name in declared and name not in build_args:
             lines, default = declared[name]
-            build_args[name] = (lines, scope.arguments.get(name, ""))
+            build_args[name] = (lines, scope.global_args.get(name, ""))
             used_names += _find_variables(default)
     return build_args
 

@@ -20,12 +20,10 @@ from engine.builder.plan.steps import (
     BuildPlan,
     BuildStep,
     BuildTarget,
-    CopyFiles,
     ImageRequest,
     LocalFiles,
     MissingImages,
-    RunCommand,
-    Source,
+    list_inputs,
 )
 from engine.builder.plan.walk_stages import plan_stages
 from engine.core.images.image_config import ImageConfigFile
@@ -131,17 +129,8 @@ def _collect_local_paths(steps: Iterable[BuildStep]) -> dict[str, tuple[str, ...
     """
     by_context: dict[str, set[str]] = {}
     for step in steps:
-        for source, paths in _list_sources(step):
-            if isinstance(source, LocalFiles):
-                names = {to_absolute("/", path)[1:] for path in paths}
-                by_context.setdefault(source.name, set()).update(names)
+        for part in list_inputs(step.action):
+            if isinstance(part.source, LocalFiles):
+                names = {to_absolute("/", path)[1:] for path in part.paths}
+                by_context.setdefault(part.source.name, set()).update(names)
     return {name: () if "" in paths else tuple(sorted(paths)) for name, paths in by_context.items()}
-
-
-def _list_sources(step: BuildStep) -> list[tuple[Source | None, tuple[str, ...]]]:
-    match step.action:
-        case CopyFiles(parts=parts):
-            return [(part.source, part.paths) for part in parts]
-        case RunCommand(mounts=mounts):
-            return [(mount.source, (mount.source_path,)) for mount in mounts]
-    return []

@@ -63,7 +63,7 @@ def apply_run(state: StageState, instruction: Run) -> StageState:
 
 def _format_history_args(state: StageState) -> list[str]:
     """Format the stage's ARGs as the image history records them: `|1 NAME=value`."""
-    pairs = [f"{name}={state.variables.get(name, '')}" for name in state.arguments]
+    pairs = [f"{name}={state.variables.get(name, '')}" for name in state.arg_names]
     return [f"|{len(pairs)}", *pairs] if pairs else []
 
 

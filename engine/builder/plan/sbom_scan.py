@@ -130,6 +130,6 @@ def _find_extra_sources(planned: PlannedStages) -> dict[str, Source]:
 def _get_build_arg(state: StageState, name: str) -> str:
     """Return an ARG's value in the stage, falling back to the global ARG. ENV is not consulted."""
     values: Mapping[str, str] = (
-        state.variables if name in state.arguments else state.scope.arguments
+        state.variables if name in state.arg_names else state.scope.global_args
     )
     return values.get(name, "")

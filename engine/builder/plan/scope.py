@@ -1,4 +1,4 @@
-"""State shared by all stages of a plan, including the global ARGs."""
+"""The planner's inputs for one target platform, which all stages share, such as the global ARGs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _EPOCH_ARG = "SOURCE_DATE_EPOCH"
 class PlatformScope:
     """The inputs for planning one target platform.
 
-    `arguments` are the global ARGs, which a stage must redeclare to use. `linter` collects
+    A stage must redeclare one of the `global_args` to use it. `linter` collects
     warnings. `ignored` holds the paths that `.dockerignore` excludes. `budget` limits the memory
     that planning may use, and is shared by all platforms of a build.
     """
@@ -33,7 +33,7 @@ class PlatformScope:
     options: BuildOptions
     images: Mapping[ImageRequest, BaseImage]
     platform: OciPlatform
-    arguments: Mapping[str, str]
+    global_args: Mapping[str, str]
     linter: Linter = field(default_factory=Linter)
     ignored: Container[str] = ()
     budget: ExpansionBudget = field(default_factory=ExpansionBudget)
@@ -41,7 +41,7 @@ class PlatformScope:
     @property
     def epoch_s(self) -> int | None:
         """The value of SOURCE_DATE_EPOCH. Errors: InvalidArgument."""
-        text = self.options.build_args.get(_EPOCH_ARG) or self.arguments.get(_EPOCH_ARG)
+        text = self.options.build_args.get(_EPOCH_ARG) or self.global_args.get(_EPOCH_ARG)
         return parse_epoch_s(text or "", _EPOCH_ARG)
 
 
@@ -59,7 +59,7 @@ def create_scopes(
             options=options,
             images=images,
             platform=platform,
-            arguments=_compute_global_args(dockerfile, options, platform, build_platform, budget),
+            global_args=_compute_global_args(dockerfile, options, platform, build_platform, budget),
             budget=budget,
         )
         for platform in map(normalize_platform, options.platforms or (build_platform,))

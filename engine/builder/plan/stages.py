@@ -85,7 +85,7 @@ def get_target_stage(stages: Sequence[ResolvedStage], name: str) -> ResolvedStag
 def _resolve_stage(
     scope: PlatformScope, earlier_stages: Mapping[str, ResolvedStage], number: int, stage: Stage
 ) -> ResolvedStage:
-    image = expand(stage.image, scope.arguments, scope.dockerfile.escape, budget=scope.budget)
+    image = expand(stage.image, scope.global_args, scope.dockerfile.escape, budget=scope.budget)
     if not image:
         raise InvalidArgument(f"base name ({stage.image[:200]}) should not be blank")
     scope.budget.charge(_STAGE_BYTES)
@@ -126,7 +126,7 @@ def _needs_stage_labels(dockerfile: Dockerfile) -> bool:
 def _resolve_platform(scope: PlatformScope, stage: Stage) -> OciPlatform:
     if not stage.platform:
         return scope.platform
-    text = expand(stage.platform, scope.arguments, scope.dockerfile.escape, budget=scope.budget)
+    text = expand(stage.platform, scope.global_args, scope.dockerfile.escape, budget=scope.budget)
     if not text:
         raise InvalidArgument(f"empty platform value from expression {stage.platform[:200]}")
     try:

@@ -1,4 +1,4 @@
-"""The state of a stage while its instructions are applied."""
+"""The planner's state for one Dockerfile stage, and the IDs and display names of its steps."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class StageState:
     planned: the final states of earlier stages, by index.
     resolved: this stage's FROM, with its base and platform resolved.
     variables: the environment of a RUN, which includes both ENV and ARG values.
-    arguments: the names of the stage's ARGs.
+    arg_names: the names of the stage's ARGs.
     environment: the ENV values only.
     rootfs_step: the step that produces the current root file system.
     layers: the steps that add a layer to the base image.
@@ -55,7 +55,7 @@ class StageState:
     lines: the location of the current instruction.
     is_trigger: whether the current instruction is an ONBUILD trigger of the base image.
 
-    `variables`, `arguments`, `environment` and `history` are mutated in place, because a stage may
+    `variables`, `arg_names`, `environment` and `history` are mutated in place, because a stage may
     have thousands of instructions. `finalize` copies the environment and history into the image.
     """
 
@@ -66,7 +66,7 @@ class StageState:
     total_steps: int
     image: ImageConfigFile
     variables: dict[str, str]
-    arguments: dict[str, None] = field(default_factory=dict)
+    arg_names: dict[str, None] = field(default_factory=dict)
     environment: dict[str, str] = field(default_factory=dict)
     history: list[History] = field(default_factory=list)
     directory: str = "/"
@@ -94,7 +94,7 @@ class StageState:
         escape, budget = self.scope.dockerfile.escape, self.scope.budget
         expanded = expand(word, self.variables, escape, undefined=undefined, budget=budget)
         budget.charge_strings([expanded])
-        if unknown := undefined.difference(self.arguments):
+        if unknown := undefined.difference(self.arg_names):
             check_variables(self.scope.linter, self.lines, unknown, self.variables)
         return expanded
 
@@ -123,7 +123,7 @@ class StageState:
             config.ExposedPorts,
             config.Volumes,
             self.variables,
-            self.arguments,
+            self.arg_names,
         ]
         self.scope.budget.charge(
             ITEM_OVERHEAD_BYTES * sum(len(items or ()) for items in collections)

@@ -88,7 +88,7 @@ def _remove_variables(state: StageState, names: Sequence[str]) -> StageState:
     """Drop variables, whether they come from ENV or from ARG."""
     for name in names:
         state.variables.pop(name, None)
-        state.arguments.pop(name, None)
+        state.arg_names.pop(name, None)
         state.environment.pop(name, None)
     config, removed = state.config, set(names)
     environment = [entry for entry in config.Env or [] if entry.partition("=")[0] not in removed]

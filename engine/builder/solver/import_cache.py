@@ -74,7 +74,7 @@ class ImportedCache:
         if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
         if self._env.access is not UNRESTRICTED:
-            # Reject a layer outside this user's cache partition, or the build could read it.
+            # Reject a layer outside this user's own build cache, or the build could read it.
             layer_id = imported.step.id
             if not is_canonical(layer_id) or self._is_outside_partition(layer_id):
                 return None

@@ -6,6 +6,7 @@ import asyncio
 import base64
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -186,10 +187,7 @@ class SourceFetcher:
         pins, mount_id = self._env.pins, new_id()
         stack.push_async_callback(pins.release, mount_id)
         directory = await pins.create_mount_point(mount_id, 0)
-
-        async def forward(requests: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            return await self._client.forward_ssh_agent(_DEFAULT_AGENT, requests)
-
+        forward = partial(self._client.forward_ssh_agent, _DEFAULT_AGENT)
         listener = self._env.mounts.listen(directory, FilePermissions(mode=0o600), forward)
         return await stack.enter_async_context(listener)
 

@@ -100,12 +100,12 @@ class HttpDownloader:
         staging = await asyncio.to_thread(self._cache.create_staging)
         try:
             path = staging / "files" / _derive_file_name(source.url)
-            stream = _HashingStream(response.content.iter_any())
+            hasher = hashlib.sha256()
             async with BlobFile.open(
                 path, self._max_bytes, lambda size: progress(size, content_length or 0)
             ) as file:
-                await file.append(stream.chunks())
-            digest = f"sha256:{stream.hasher.hexdigest()}"
+                await file.append(_hash_chunks(response.content.iter_any(), hasher))
+            digest = f"sha256:{hasher.hexdigest()}"
             _verify_checksum(digest, source)
             modified = response.headers.get("Last-Modified", "")
             await finish_in_thread(_set_mode_and_mtime, path, modified)
@@ -121,18 +121,11 @@ class HttpDownloader:
         return metadata
 
 
-class _HashingStream:
-    """Hashes chunks as they pass through."""
-
-    def __init__(self, chunks: AsyncIterator[bytes]) -> None:
-        self._chunks = chunks
-        self.hasher = hashlib.sha256()
-
-    async def chunks(self) -> AsyncIterator[bytes]:
-        """Yield the chunks."""
-        async for chunk in self._chunks:
-            self.hasher.update(chunk)
-            yield chunk
+async def _hash_chunks(chunks: AsyncIterator[bytes], hasher: hashlib._Hash) -> AsyncIterator[bytes]:
+    """Yield the chunks, and update `hasher` with each."""
+    async for chunk in chunks:
+        hasher.update(chunk)
+        yield chunk
 
 
 def _build_conditional_headers(cached: SourceMetadata | None) -> Mapping[str, str]:
@@ -151,11 +144,8 @@ def _verify_checksum(digest: str, source: RemoteFile) -> None:
 def _derive_file_name(url: str) -> str:
     """Return the name of a downloaded file: the last segment of its URL path."""
     name = unquote(urlsplit(url).path).rpartition("/")[2].replace("\0", "")
-    return (
-        name
-        if name not in {"", ".", ".."} and len(os.fsencode(name)) <= _MAX_NAME_BYTES
-        else _DEFAULT_FILE_NAME
-    )
+    is_valid = name not in {"", ".", ".."} and len(os.fsencode(name)) <= _MAX_NAME_BYTES
+    return name if is_valid else _DEFAULT_FILE_NAME
 
 
 def _set_mode_and_mtime(path: Path, modified: str) -> None:

@@ -30,7 +30,7 @@ from skep.registry.port import Registry
 
 _CONTEXT_NAMES = frozenset({CONTEXT, "dockerfile"})
 _TRASH = ".trash"
-_SIGNATURE_BYTES = 6  # the longest compression signature, that of xz
+_SIGNATURE_BYTES = 6  # the length of the longest compression signature (xz)
 _NOT_A_TAR = "the build context must be a tar, plain or compressed with gzip, bzip2, xz or zstd"
 
 
