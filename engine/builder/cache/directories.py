@@ -101,7 +101,7 @@ class CacheDirectories:
         return self.lease(LOCAL_COPY_PREFIX + key, "private", FilePermissions())
 
     async def invalidate(self, cache_id: str) -> None:
-        """Hide the directories of a cache ID from new leases, and delete each after its last use."""
+        """Stop leasing the directories of a cache ID, and delete each after its last use."""
         names = [record.name for record in self._find_by_id(cache_id)]
         self._invalidated.update(names)
         await self.drop([name for name in names if not self.is_in_use(name)])

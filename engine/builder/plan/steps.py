@@ -243,3 +243,18 @@ class BuildPlan:
     targets: tuple[BuildTarget, ...]
     stages: tuple[BuildTarget, ...] = ()
     local_paths: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+
+def list_inputs(action: Action) -> tuple[CopyPart, ...]:
+    """Return the files that an action reads besides its own rootfs, in cache key order."""
+    match action:
+        case CopyFiles(parts=parts):
+            return parts
+        case RunCommand(mounts=mounts):
+            return tuple(
+                CopyPart(source=mount.source, paths=(mount.source_path,))
+                for mount in mounts
+                if mount.source is not None
+            )
+        case UseImage() | MakeDirectory():
+            return ()

@@ -12,7 +12,6 @@ from engine.builder.cache.core.keys import (
     compute_cache_key,
     compute_inline_digest,
     compute_layers_digest,
-    list_inputs,
 )
 from engine.builder.cache.record import LayerChain, StepRecord
 from engine.builder.fileops.file_tree import FileTree
@@ -24,6 +23,7 @@ from engine.builder.plan.steps import (
     InlineFiles,
     LocalFiles,
     StepFiles,
+    list_inputs,
 )
 from engine.builder.snapshots.views import view_layers
 from engine.builder.solver.job import BuildJob

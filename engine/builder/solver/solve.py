@@ -8,11 +8,10 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from engine.builder.cache.core.keys import list_inputs
 from engine.builder.cache.record import LayerChain
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.executor.runc import OutputHandler
-from engine.builder.plan.steps import BuildStep, StepFiles, UseImage
+from engine.builder.plan.steps import BuildStep, StepFiles, UseImage, list_inputs
 from engine.builder.progress.events import Vertex, VertexLog
 from engine.builder.progress.journal import report_step
 from engine.builder.solver.cache_lookup import create_query, find_cached

@@ -5,9 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import BuildOptions
-from engine.builder.plan.steps import BuildPlan, GitFiles, Mount, RemoteFile, RunCommand
+from engine.builder.plan.steps import (
+    BuildPlan,
+    GitFiles,
+    Mount,
+    RemoteFile,
+    RunCommand,
+    list_inputs,
+)
 from skep.api.access.fields.mounts import list_target_requirements
 from skep.api.access.fields.process import list_ulimit_requirements
 from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, require_if

@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
-from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.steps import (
     Action,
     BaseImage,
@@ -27,6 +26,7 @@ from engine.builder.plan.steps import (
     Source,
     StepFiles,
     UseImage,
+    list_inputs,
 )
 from skep.api.url_credentials import redact_credentials
 

@@ -5,9 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from engine.builder.cache.core.keys import list_inputs
 from engine.builder.dockerfile.instructions import Dockerfile
-from engine.builder.plan.steps import BaseImage, BuildStep, BuildTarget, ImageRequest, StepFiles
+from engine.builder.plan.steps import (
+    BaseImage,
+    BuildStep,
+    BuildTarget,
+    ImageRequest,
+    StepFiles,
+    list_inputs,
+)
 from skep.registry.core.manifest import OciPlatform
 
 

@@ -11,7 +11,6 @@ from typing import Any
 from urllib.parse import quote
 
 from engine.builder.attestations.core.capture import ProvenanceCapture, list_required_steps
-from engine.builder.cache.core.keys import list_inputs
 from engine.builder.plan.options import CONTEXT
 from engine.builder.plan.steps import (
     BaseImage,
@@ -24,6 +23,7 @@ from engine.builder.plan.steps import (
     RunCommand,
     Source,
     UseImage,
+    list_inputs,
 )
 from engine.core.images.platform import format_platform, normalize_platform, parse_platform
 from skep.api.references import parse_normalized

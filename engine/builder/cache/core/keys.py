@@ -16,7 +16,6 @@ import msgspec
 from engine.builder.plan.steps import (
     Action,
     CopyFiles,
-    CopyPart,
     InlineFiles,
     MakeDirectory,
     RunCommand,
@@ -31,21 +30,6 @@ class RunEnvironment:
     add_hosts: tuple[tuple[str, str], ...] = ()
     network: str = ""
     hostname: str = ""
-
-
-def list_inputs(action: Action) -> tuple[CopyPart, ...]:
-    """Return the files that an action reads besides its own rootfs, in cache key order."""
-    match action:
-        case CopyFiles(parts=parts):
-            return parts
-        case RunCommand(mounts=mounts):
-            return tuple(
-                CopyPart(source=mount.source, paths=(mount.source_path,))
-                for mount in mounts
-                if mount.source is not None
-            )
-        case UseImage() | MakeDirectory():
-            return ()
 
 
 def compute_layers_digest(chain: Sequence[str]) -> str:

@@ -5,9 +5,8 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.builder.cache.core.keys import list_inputs
 from engine.builder.dockerfile.errors import DockerfileError
-from engine.builder.plan.steps import BuildPlan, StepFiles
+from engine.builder.plan.steps import BuildPlan, StepFiles, list_inputs
 from tests.support.examples import scaled
 from tests.unit.engine.builder.plan.plans import image_config, make_plan
 

@@ -7,12 +7,7 @@ from typing import Any
 
 import pytest
 
-from engine.builder.cache.core.keys import (
-    RunEnvironment,
-    compute_cache_key,
-    compute_layers_digest,
-    list_inputs,
-)
+from engine.builder.cache.core.keys import RunEnvironment, compute_cache_key, compute_layers_digest
 from engine.builder.plan.steps import (
     CopyFiles,
     CopyPart,
@@ -22,6 +17,7 @@ from engine.builder.plan.steps import (
     RunCommand,
     StepFiles,
     UseImage,
+    list_inputs,
 )
 
 PARENTS = ("sha256:a", "sha256:b")
