@@ -68,7 +68,7 @@ class UnpackPool:
         Errors:  InvalidArgument, Unsupported, Internal.
         """
         loop = asyncio.get_running_loop()
-        report = progress and partial(loop.call_soon_threadsafe, progress)
+        report = (lambda count: loop.call_soon_threadsafe(progress, count)) if progress else None
         arguments = [str(target), "1" if over_lower else "0", self._id_maps, self._zstd_path]
         async with asyncio.timeout(_TIMEOUT_S):
             return await run_with_processes(
