@@ -93,17 +93,17 @@ class PluginCatalog:
                 names.setdefault(capability, []).append(name)
         return names
 
-    def acquire(self, name: str, user: str) -> None:
-        """Record that `user` needs a plugin."""
-        self._users.add((name, user))
+    def acquire(self, name: str, consumer: str) -> None:
+        """Record that `consumer` needs a plugin."""
+        self._users.add((name, consumer))
 
-    def release(self, name: str, user: str) -> None:
+    def release(self, name: str, consumer: str) -> None:
         """Undo `acquire`."""
-        self._users.discard((name, user))
+        self._users.discard((name, consumer))
 
     def list_users(self, names: Collection[str]) -> builtins.list[str]:
         """Return the objects that have acquired a plugin under any of these names."""
-        return sorted({user for name, user in self._users if name in names})
+        return sorted({consumer for name, consumer in self._users if name in names})
 
     def subscribe(self, callback: Callable[[], None]) -> None:
         """Register a callback that runs whenever a managed plugin changes."""
