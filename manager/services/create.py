@@ -1,4 +1,4 @@
-"""Create a service."""
+"""Create a service: validate its spec, check its image and references, and store it."""
 
 from __future__ import annotations
 

@@ -54,7 +54,14 @@ def to_api(
     if insert_defaults:
         spec = with_defaults(spec)
         endpoint = replace(endpoint, Spec=spec.EndpointSpec or EndpointSpec())
-    job, next_ns = service.job, find_next_run_ns(service, now_ns)
+    job_status = None
+    if (job := service.job) is not None:
+        next_ns = find_next_run_ns(service, now_ns)
+        job_status = JobStatus(
+            JobIteration=ObjectVersion(Index=job.iteration),
+            LastExecution=to_api_time(job.started_ns),
+            NextExecution=to_api_time(next_ns) if next_ns else UNSET,
+        )
     return Service(
         ID=service.id,
         Version=ObjectVersion(Index=service.meta.version_index),
@@ -65,13 +72,7 @@ def to_api(
         Endpoint=endpoint,
         UpdateStatus=service.update_status,
         ServiceStatus=status,
-        JobStatus=None
-        if job is None
-        else JobStatus(
-            JobIteration=ObjectVersion(Index=job.iteration),
-            LastExecution=to_api_time(job.started_ns),
-            NextExecution=to_api_time(next_ns) if next_ns else UNSET,
-        ),
+        JobStatus=job_status,
     )
 
 

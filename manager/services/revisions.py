@@ -60,10 +60,6 @@ async def list_revisions(env: TrustEnv, ref: str) -> list[ServiceRevision]:
     """Return the revisions of a service, newest first. Errors: NoSuchService."""
     view = env.store.view()
     service = resolve_service(view.services, ref)
-    return _render_revisions(view, service)
-
-
-def _render_revisions(view: View, service: Service) -> list[ServiceRevision]:
     revisions = revisions_of(view, service.id)
     if not revisions:  # stored by release 0.1.0; its next change records this spec as revision 1
         created_at = to_api_time(service.meta.updated_ns)
@@ -109,7 +105,7 @@ async def roll_back_to_revision(
         )
         updated = replace(
             with_revision_spec(
-                tx, service, number, image, use_present_secrets=keeps_current_secrets
+                tx, service, number, image, keep_current_secrets=keeps_current_secrets
             ),
             update_status=manual_rollback_status(tx.now_ns),
         )
@@ -155,12 +151,12 @@ def with_revision_spec(
     image: ImageAdmission,
     *,
     use_latest_secrets: bool = False,
-    use_present_secrets: bool = False,
+    keep_current_secrets: bool = False,
 ) -> Service:
     """Return the service with the task template and endpoint spec of a revision.
 
     use_latest_secrets: use the newest versions of the revision's secrets and configs.
-    use_present_secrets: keep the service's current secrets; configs are still restored.
+    keep_current_secrets: keep the service's current secrets; configs are still restored.
     Errors:  NoSuchRevision, ReferencesMissing, PublishedPortTaken.
     """
     revision = _get_revision(tx, service, number)
@@ -174,7 +170,7 @@ def with_revision_spec(
         EndpointSpec=revision.spec.EndpointSpec,
         Labels=merge_revision_labels(service, revision),
     )
-    if use_present_secrets:
+    if keep_current_secrets:
         spec = with_current_secrets(tx, service, spec)
     check_references(tx, spec)
     check_ports(tx, spec, service.id)

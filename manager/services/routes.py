@@ -141,7 +141,7 @@ async def post_revision(
 
 @router.get("/services/{ref}/volumes", openapi_extra=describe(ServiceVolumes))
 async def get_service_volumes(ref: str, env: Cluster) -> JsonResponse:
-    """List a service's named volumes, with their home nodes, copies and hazards."""
+    """List a service's named volumes, with their pinned nodes, copies and data-loss risks."""
     return JsonResponse(await list_service_volumes(env, ref))
 
 

@@ -32,8 +32,8 @@ from manager.orchestrator.core.overlap import (
     starts_first_by_default,
 )
 from manager.orchestrator.core.spec_versions import (
-    _next_job_run,
     keep_count,
+    next_job_run,
     next_spec_version,
     with_new_spec,
 )
@@ -133,13 +133,12 @@ async def update_service(
         new_spec, count_warnings = resolve_replica_count(
             service, resolve_networks(tx, spec), sent, client_copy.spec
         )
-        updated = replace(
-            replace(_with_update_resumed(service), spec=new_spec)
-            if _only_repeats_rotation(service, new_spec)
-            or is_replicas_only_change(service.spec, new_spec)
-            else with_new_spec(service, new_spec, tx.now_ns),
-            registry_auth=_select_registry_auth(service, registry_auth),
-        )
+        is_repeat = _only_repeats_rotation(service, new_spec)
+        if is_repeat or is_replicas_only_change(service.spec, new_spec):
+            updated = replace(_with_update_resumed(service), spec=new_spec)
+        else:
+            updated = with_new_spec(service, new_spec, tx.now_ns)
+        updated = replace(updated, registry_auth=_select_registry_auth(service, registry_auth))
         job_tasks = tx.tasks.by(service=service.id) if service.job else ()
         updated, run_warnings = run_if_forced(service, updated, job_tasks, tx.now_ns)
         base_meta = replace(service.meta, version_index=_effective_version(env, service, version))
@@ -303,10 +302,8 @@ def _only_repeats_rotation(service: Service, new_spec: ServiceSpec) -> bool:
     previous = service.previous_spec
     if previous is None or service.job is not None or new_spec != service.spec:
         return False
-    old_template, new_template = previous.TaskTemplate, new_spec.TaskTemplate
-    return old_template != new_template and clear_version_ids(old_template) == clear_version_ids(
-        new_template
-    )
+    old, new = previous.TaskTemplate, new_spec.TaskTemplate
+    return old != new and clear_version_ids(old) == clear_version_ids(new)
 
 
 def _with_update_resumed(service: Service) -> Service:
@@ -352,7 +349,7 @@ def _with_previous_spec(service: Service, previous: ServiceSpec, now_ns: int) ->
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=manual_rollback_status(now_ns),
-        job=_next_job_run(service.job, previous, now_ns),
+        job=next_job_run(service.job, previous, now_ns),
     )
 
 

@@ -1,4 +1,7 @@
-"""Describe a service's named volumes for its page in the dashboard."""
+"""Describe a service's named volumes for its page in the dashboard.
+
+A volume's *home* is the node to which a claim pins it.
+"""
 
 from __future__ import annotations
 
@@ -50,15 +53,15 @@ def describe_volumes(view: View, service: Service) -> ServiceVolumes:
 
 def _describe_volume(view: View, service: Service, slot: int, mount: VolumeMount) -> ServiceVolume:
     copies = locate_volume(view, get_owner(service), mount.name, view.tasks.by(service=service.id))
-    volume_user = get_service_consumer(view, service)
-    claims = [] if volume_user is None else list_consumer_claims(view, volume_user.in_slot(slot))
+    consumer = get_service_consumer(view, service)
+    claims = [] if consumer is None else list_consumer_claims(view, consumer.in_slot(slot))
     claim = next((claim for claim in claims if mount.name in claim.sources), None)
     storage_types = {copy.storage for copy in copies} or {mount.storage}
     if claim is not None:
         placement = VolumePlacement.HOME
     elif VolumeStorage.SHARED in (mount.storage, *storage_types):
         placement = VolumePlacement.REMOTE
-    elif volume_user is None or mount.is_cache or storage_types == {VolumeStorage.MEMORY}:
+    elif consumer is None or mount.is_cache or storage_types == {VolumeStorage.MEMORY}:
         placement = VolumePlacement.PER_NODE
     else:
         will_be_pinned = is_volume_protected(view, service, mount.name, slot)

@@ -11,10 +11,15 @@ from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
-from manager.stacks.contents import check_new_contents, get_kind, put_content, restore_content
+from manager.stacks.contents import (
+    check_new_versions,
+    get_kind,
+    put_secret_or_config,
+    restore_secret_or_config,
+)
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
 from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
-from manager.stacks.core.members import list_contents, list_networks
+from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
 from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
@@ -99,13 +104,13 @@ def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
             _put_network(changeset, network_spec)
     for secret in spec.Secrets:
         with changeset.attempt("secret", secret.Name):
-            put_content(changeset, SECRET, secret)
+            put_secret_or_config(changeset, SECRET, secret)
     for config in spec.Configs:
         with changeset.attempt("config", config.Name):
-            put_content(changeset, CONFIG, config)
+            put_secret_or_config(changeset, CONFIG, config)
     services = [SavedService(s, request.RegistryAuth.get(s.Name, "")) for s in spec.Services]
     _write_services(changeset, services, put_service)
-    check_new_contents(changeset)
+    check_new_versions(changeset)
 
 
 def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
@@ -126,7 +131,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     stopped = prepare_volume_claims(changeset, specs, prunes=True)
     _write_services(changeset, [SavedService(spec, "") for spec in stopped], put_service)
     _write_services(changeset, snapshot.services.values(), write)
-    check_new_contents(changeset)
+    check_new_versions(changeset)
     tx = changeset.tx
     versions: list[Secret | Config] = [
         version
@@ -160,9 +165,9 @@ def _restore_dependencies(changeset: Changeset, snapshot: StackSnapshot, since_n
     for network in snapshot.networks:
         with changeset.attempt("network", network.Name):
             _put_network(changeset, network)
-    for content in snapshot.contents:
-        with changeset.attempt("secret or config", content.id):
-            restore_content(changeset, content, max(since_ns, content.replaced_ns))
+    for saved in snapshot.contents:
+        with changeset.attempt("secret or config", saved.id):
+            restore_secret_or_config(changeset, saved, max(since_ns, saved.replaced_ns))
 
 
 def _write_services(
@@ -209,11 +214,11 @@ def _strip_generated_fields(spec: NetworkSpec) -> NetworkSpec:
 def _list_members(changeset: Changeset) -> Collection[tuple[str, str, str]]:
     """Return the kind, name and id of each of the stack's objects, without older versions."""
     tx, stack = changeset.tx, changeset.stack
-    contents = [content for content in list_contents(tx, stack) if not is_older_version(content)]
+    current = [v for v in list_secrets_and_configs(tx, stack) if not is_older_version(v)]
     return [
         *(("service", service.spec.Name, service.id) for service in list_services(tx, stack)),
         *(("network", network.spec.Name, network.id) for network in list_networks(tx, stack)),
-        *((get_kind(content).table.kind, content.spec.Name, content.id) for content in contents),
+        *((get_kind(version).table.kind, version.spec.Name, version.id) for version in current),
     ]
 
 
@@ -223,9 +228,9 @@ def _mark_for_pruning(changeset: Changeset, kind: str, name: str, object_id: str
 
 
 def _check_dependencies(changeset: Changeset) -> None:
-    if changeset.faults:  # a refused service would look like a missing dependency
+    if changeset.errors:  # a refused service would look like a missing dependency
         return
     for watched in changeset.watched:
         service = changeset.tx.services.require(watched.id)
         problems = iter_unsatisfiable_dependencies(changeset.tx, service)
-        changeset.faults += [f"service {watched.name}: {problem}" for problem in problems]
+        changeset.errors += [f"service {watched.name}: {problem}" for problem in problems]

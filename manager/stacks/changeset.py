@@ -22,16 +22,16 @@ from skep.api.types.stacks import (
 )
 
 
-def describe_fault(kind: str, name: str, error: SkepError) -> str:
+def describe_rejection(kind: str, name: str, error: SkepError) -> str:
     """Format the error message for a rejected stack object."""
     return f"{kind} {name}: {strip_rpc_prefix(error.message)}"
 
 
 @dataclass(slots=True)
 class Changeset:
-    """The writes to one stack in one transaction, which must not commit if there are `faults`.
+    """The writes to one stack in one transaction, which must not commit if there are `errors`.
 
-    faults:      the error messages of rejected objects.
+    errors:      the error messages of rejected objects.
     watched:     the services to wait for.
     pruned_ids:  the objects to remove once the deploy has succeeded.
     adopted:     the new claims, which pin existing volumes to the nodes that hold their data.
@@ -50,7 +50,7 @@ class Changeset:
     collector: RolloutCollector | None = None
     changes: list[StackChange] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-    faults: list[str] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
     watched: list[WatchedService] = field(default_factory=list)
     created_ids: list[str] = field(default_factory=list)
     pruned_ids: list[str] = field(default_factory=list)
@@ -80,7 +80,7 @@ class Changeset:
                 yield
                 self.admit()
         except SkepError as error:
-            self.faults.append(describe_fault(kind, name, error))
+            self.errors.append(describe_rejection(kind, name, error))
 
     def record(
         self,

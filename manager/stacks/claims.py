@@ -158,16 +158,16 @@ def _place_group(
     members = [consumer for consumer in group if consumer.name in change.after]
     if all(map(change.is_unchanged, members)):
         return
-    faults = [
-        fault
+    errors = [
+        error
         for consumer, mount in _iter_new_mounts(tx, change, members)
         if not find_mount_claims(tx, consumer, mount)
         and not is_on_shared_storage(tx, mount.source)
-        and (fault := _adopt(changeset, group, consumer, mount))
+        and (error := _adopt(changeset, group, consumer, mount))
     ]
-    if not faults and first.mounts and count_tasks(group) > 1:
-        faults = [*filter(None, [_explain_unplaceable(changeset, change, group)])]
-    changeset.faults += [f"service {first.name}: {fault}" for fault in dict.fromkeys(faults)]
+    if not errors and first.mounts and count_tasks(group) > 1:
+        errors = [*filter(None, [_explain_unplaceable(changeset, change, group)])]
+    changeset.errors += [f"service {first.name}: {error}" for error in dict.fromkeys(errors)]
 
 
 def _iter_new_mounts(
@@ -277,7 +277,7 @@ def _iter_renamed_services(
                 mode = replace(old.spec.Mode, Replicated=replace(replicated, Replicas=0))
                 yield replace(old.spec, Mode=mode)
             else:
-                changeset.faults.append(
+                changeset.errors.append(
                     f"service {consumer.name}: it would write to {describe_data(source)} beside "
                     f"{name}, which is not in the file: deploy with --prune, which stops it first"
                 )

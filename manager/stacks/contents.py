@@ -39,12 +39,12 @@ from skep.api.types.stacks import FieldChange
 _DATA_CHANGE = FieldChange("Data", "(old content)", "(new content)")
 
 
-def get_kind(content: Secret | Config) -> SecretOrConfigKind[Any]:
+def get_kind(version: Secret | Config) -> SecretOrConfigKind[Any]:
     """Return the kind of a secret or config."""
-    return SECRET if isinstance(content, Secret) else CONFIG
+    return SECRET if isinstance(version, Secret) else CONFIG
 
 
-def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec) -> None:
+def put_secret_or_config(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec) -> None:
     """Store a spec as a secret's or config's current version. Errors: InvalidArgument, Conflict."""
     rows = changeset.tx.rows(kind.table)
     current = rows.find(name=spec.Name)
@@ -61,7 +61,7 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
         spec.Labels, LabelScope.SECRET, stored_labels, level=get_level(changeset.tx)
     )
     changeset.warn(kind.table.kind, spec.Name, warnings)
-    is_same = current is not None and _has_same_content(current, spec)
+    is_same = current is not None and _has_same_data(current, spec)
     if current is not None and not changeset.owns(current.spec.Labels):
         if is_same:
             return
@@ -71,12 +71,12 @@ def put_content(changeset: Changeset, kind: SecretOrConfigKind[Any], spec: Spec)
         raise Conflict(f"its content has changed, but its label {ROTATE} forbids that")
     check_older_versions(changeset.tx, spec)
     older = list_older_versions(rows, spec.Name)
-    reusable = current if is_same else next((v for v in older if _has_same_content(v, spec)), None)
+    reusable = current if is_same else next((v for v in older if _has_same_data(v, spec)), None)
     version = reusable or kind.factory(new_object_id(), spec)
     _set_current_version(changeset, version, spec.Labels, Cause.STACK_DEPLOY)
 
 
-def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) -> None:
+def restore_secret_or_config(changeset: Changeset, saved: SavedContent, since_ns: int) -> None:
     """Make a saved version current again, unless a rotation after `since_ns` has replaced it."""
     tx = changeset.tx
     version = tx.secrets.get(saved.id) or tx.configs.require(saved.id)
@@ -93,18 +93,18 @@ def restore_content(changeset: Changeset, saved: SavedContent, since_ns: int) ->
         _set_current_version(changeset, version, saved.labels, Cause.ROLLBACK)
 
 
-def check_new_contents(changeset: Changeset) -> None:
+def check_new_versions(changeset: Changeset) -> None:
     """Check new data against the services that use it. Call this once the services are written."""
     tx = changeset.tx
     add_variable_hazards(changeset)
     for change in changeset.changes:
         if change.Kind in ("secret", "config") and change.Action != "remove":
-            content = (tx.secrets if change.Kind == "secret" else tx.configs).find(name=change.Name)
-            assert content is not None
+            version = (tx.secrets if change.Kind == "secret" else tx.configs).find(name=change.Name)
+            assert version is not None
             with changeset.attempt(change.Kind, change.Name):
-                if isinstance(content, Secret):
-                    check_new_version(tx, content)
-                changeset.warn(change.Kind, change.Name, check_gateway_tls_use(tx, content)[1])
+                if isinstance(version, Secret):
+                    check_new_version(tx, version)
+                changeset.warn(change.Kind, change.Name, check_gateway_tls_use(tx, version)[1])
     changed = {(c.Kind, c.Name) for c in changeset.changes if _DATA_CHANGE in c.Fields}
     for service in tx.services if changed else ():
         for newest in find_newest_versions(tx, service.spec.TaskTemplate).values():
@@ -142,7 +142,7 @@ def _set_current_version(
     changeset.record(table.kind, name, "create" if current is None else "update", fields)
 
 
-def _has_same_content(stored: Secret | Config, spec: Spec) -> bool:
+def _has_same_data(stored: Secret | Config, spec: Spec) -> bool:
     if (
         isinstance(stored, Secret)
         and isinstance(spec, SecretSpec)

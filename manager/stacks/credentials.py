@@ -1,4 +1,8 @@
-"""Preserve rotated secrets across stack deploys and rollbacks; warn about changed credentials."""
+"""Preserve rotated secrets across stack deploys and rollbacks; warn about changed credentials.
+
+The warnings are *hazards*: risks that the deploy plan shows, each with a remedy. A snapshot's
+`contents` are its secret and config versions.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from manager.secrets.core.variables import (
 from manager.secrets.core.versions import find_superseded_version
 from manager.secrets.sources import find_source
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.hotfix import is_replaced_by_active_deploy
+from manager.stacks.core.hotfix import find_in_progress, is_replaced_by_active_deploy
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
@@ -158,7 +162,7 @@ def add_secret_hazard(changeset: Changeset, current: Secret, new: Secret) -> Non
         remedy = "add --keep-secrets to keep the present value"
         if changeset.restores_secrets:
             remedy = "replace --restore-secrets with --keep-secrets to keep the present value"
-        elif changeset.defaults is StackDefaults.V0_3 and not _is_deploying(changeset):
+        elif changeset.defaults is StackDefaults.V0_3 and not find_in_progress(tx, changeset.stack):
             remedy += "; a deploy with --defaults 0.4.0 makes that the stack's default"
         elif _has_rotation_failed(changeset, current, new.spec.Data):
             message = (
@@ -254,11 +258,6 @@ def _should_keep_secrets(changeset: Changeset) -> bool:
     if changeset.restores_secrets is None:
         return changeset.defaults is not StackDefaults.V0_3
     return not changeset.restores_secrets
-
-
-def _is_deploying(changeset: Changeset) -> bool:
-    latest = find_latest(changeset.tx, changeset.stack)
-    return latest is not None and not latest.state.is_final
 
 
 def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:

@@ -1,4 +1,4 @@
-"""Plan a stack's deploy, or start it. The leader's loop does the rest."""
+"""Plan a stack's deploy, or start it. The leader's loop (loop.py) then advances it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from manager.rollouts.env import RolloutsEnv
 from manager.secrets.complete_spec import complete_spec, move_options_to_labels
 from manager.secrets.sources import find_source
 from manager.stacks.apply import apply_spec
-from manager.stacks.changeset import Changeset, describe_fault
+from manager.stacks.changeset import Changeset, describe_rejection
 from manager.stacks.core.admission import check_deadline, check_stack_spec
 from manager.stacks.core.history import check_notes, find_matching_revision, record_notes
 from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
@@ -60,8 +60,8 @@ _PAST_TENSE: Final = {"create": "created", "update": "updated", "remove": "remov
 class StackRefused(InvalidArgument):
     """The stack is invalid, and nothing was changed. The message has one line per error."""
 
-    def __init__(self, stack: str, faults: Sequence[str]) -> None:
-        super().__init__("\n  ".join([f"stack {stack} was not changed:", *faults]))
+    def __init__(self, stack: str, errors: Sequence[str]) -> None:
+        super().__init__("\n  ".join([f"stack {stack} was not changed:", *errors]))
 
 
 class DeployInProgress(Conflict):
@@ -114,7 +114,7 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
     if not any(secret.Driver for secret in stack.Secrets):
         return request
     view = await env.store.read_current()
-    secrets, faults = [], []
+    secrets, errors = [], []
     for secret in stack.Secrets:
         spec = replace(secret, Labels={**secret.Labels, NAMESPACE_LABEL: stack.Name})
         try:
@@ -122,9 +122,9 @@ async def _prepare_request(env: RolloutsEnv, request: StackDeployRequest) -> Sta
         except (Unavailable, PermissionDenied):
             raise
         except SkepError as error:
-            faults.append(describe_fault("secret", spec.Name, error))
-    if faults:
-        raise StackRefused(stack.Name, faults)
+            errors.append(describe_rejection("secret", spec.Name, error))
+    if errors:
+        raise StackRefused(stack.Name, errors)
     return replace(request, Spec=replace(stack, Secrets=secrets))
 
 
@@ -193,7 +193,7 @@ async def deploy_stack(
             raise StackRefused(stack, plan.Errors)
         images.check_image_unchanged(tx)
         changeset = Changeset(tx, stack, principal.author, env.rollout_collector())
-        baseline = take_snapshot(tx, stack, uses_stable_side=True)
+        baseline = take_snapshot(tx, stack, uses_stable_specs=True)
         with tx.savepoint():
             applied_request = apply_spec(changeset, images.pin_request(request))
             images.record(changeset)
@@ -208,8 +208,9 @@ async def deploy_stack(
         )
         if request.RestoreSecrets is False:
             keep_deployed_secrets(tx, stack)
-        response = replace(response, Hazards=plan.Hazards, Defaults=changeset.defaults)
-        response = replace(response, Phases=phases)
+        response = replace(
+            response, Hazards=plan.Hazards, Defaults=changeset.defaults, Phases=phases
+        )
         response = record_notes(tx, stack, response, request)
         return replace(response, Changes=plan.Changes) if plan_id == plan.ID else response
 
@@ -224,7 +225,7 @@ def _simulate_deploy(
 ) -> StackPlan:
     stack = request.Spec.Name
     changeset = Changeset(tx, stack, "", collector)
-    baseline = take_snapshot(tx, stack, uses_stable_side=True)
+    baseline = take_snapshot(tx, stack, uses_stable_specs=True)
     with tx.savepoint():
         applied_request = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
@@ -233,13 +234,13 @@ def _simulate_deploy(
     plan_id = _compute_plan_id(changeset)
     # Write the revision and all steps too, so that the size limit and authorization cover them.
     revision = start_revision(changeset, baseline, "", request.Deadline)
-    changeset.faults += simulate_steps(tx, revision)
+    changeset.errors += simulate_steps(tx, revision)
     return StackPlan(
         Stack=stack,
         ID=plan_id,
         Changes=changes,
         Warnings=[*dict.fromkeys(changeset.warnings)],
-        Errors=changeset.faults,
+        Errors=changeset.errors,
         Hazards=changeset.list_hazards(),
         Defaults=changeset.defaults,
         Phases=phases,
@@ -250,8 +251,8 @@ def commit_changes(
     changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
 ) -> StackDeployResponse:
     """Start a revision for a changeset, unless nothing changes. Errors: StackRefused."""
-    if changeset.faults:
-        raise StackRefused(changeset.stack, changeset.faults)
+    if changeset.errors:
+        raise StackRefused(changeset.stack, changeset.errors)
     warnings = [*dict.fromkeys(changeset.warnings)]
     latest = find_latest(changeset.tx, changeset.stack)
     is_current = latest is find_matching_revision(changeset.tx, changeset.stack, baseline)
@@ -289,10 +290,7 @@ def _summarize(changes: Sequence[StackChange]) -> str:
     parts = []
     for action, verb in _PAST_TENSE.items():
         names = [change.Name for change in changes if change.Action == action]
-        more = (
-            f" and {len(names) - _MAX_SUMMARY_NAMES} more"
-            if len(names) > _MAX_SUMMARY_NAMES
-            else ""
-        )
+        omitted_count = len(names) - _MAX_SUMMARY_NAMES
+        more = f" and {omitted_count} more" if omitted_count > 0 else ""
         parts += [f"{verb} {', '.join(names[:_MAX_SUMMARY_NAMES])}{more}"] if names else []
     return "; ".join(parts) or "recorded the stack as it was running"

@@ -1,4 +1,7 @@
-"""Predict the effect of a deploy or a rollback on tasks, and the downtime that it causes."""
+"""Predict the effect of a deploy or a rollback on tasks, and the downtime that it causes.
+
+Downtime is reported as a *hazard*: a risk that the deploy plan shows, with a remedy.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +72,7 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     for name, forecast in forecasts.items():
         for reason, count in forecast.Unplaced.items():
             tasks = "1 task" if count == 1 else f"{count} tasks"
-            changeset.faults.append(f"service {name}: {tasks} would find no node: {reason}")
+            changeset.errors.append(f"service {name}: {tasks} would find no node: {reason}")
     return forecasts
 
 
@@ -92,12 +95,13 @@ def list_downtime_hazards(
         has_clients = receives_traffic(service.spec) or service.id in dependency_ids
         if not has_clients or active_rollout(tx, service.id) is not None:
             continue
-        if (why := _explain_downtime(changeset, service, forecast)) is not None:
+        if (explanation := _explain_downtime(changeset, service, forecast)) is not None:
+            cause, remedy = explanation
             yield Hazard(
                 Kind=HazardKind.DOWNTIME.value,
                 Object=f"service {service.spec.Name}",
-                Message=f"requests fail until its new task runs: the old one stops first, {why[0]}",
-                Remedy=why[1],
+                Message=f"requests fail until its new task runs: the old one stops first, {cause}",
+                Remedy=remedy,
             )
 
 

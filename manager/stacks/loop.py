@@ -57,13 +57,8 @@ class StackLoop:
 
     async def run(self) -> None:
         """Advance deploys until cancelled."""
-        filters = (
-            WatchFilter(STACK_REVISIONS),
-            WatchFilter(SERVICES),
-            WatchFilter(TASKS),
-            WatchFilter(NODES),
-        )
-        await run_controller(self, self._store, self._clock, *filters)
+        tables = STACK_REVISIONS, SERVICES, TASKS, NODES
+        await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
         """Enqueue all stacks that have revisions."""

@@ -55,7 +55,7 @@ def divide_into_steps(
     Call this last in the same savepoint as `apply_spec`, with the request that it returned.
     """
     tx = changeset.tx
-    if changeset.faults:
+    if changeset.errors:
         return []
     services = {service.spec.Name: service for service in list_services(tx, changeset.stack)}
     names = [c.Name for c in changeset.changes if c.Kind == "service" and c.Action != "remove"]
@@ -95,16 +95,16 @@ def write_step(
     if step is None or step.writes is None:
         return revision, []
     changeset = Changeset(tx, revision.stack, revision.author)
-    before = take_snapshot(tx, revision.stack, uses_stable_side=True)
+    before = take_snapshot(tx, revision.stack, uses_stable_specs=True)
     with changeset.attempt("phase", step.phase):
         write_objects(changeset, _without_rotated(changeset, step.writes, revision.meta.created_ns))
         _copy_admission_results(tx, revision, step, changeset.watched)
-        if changeset.faults:
+        if changeset.errors:
             tx.undo()
         admit()
     revision = replace(revision, step=DeployStep(step.phase, step.services))
-    if changeset.faults:
-        return revision, changeset.faults
+    if changeset.errors:
+        return revision, changeset.errors
     revision = _with_changes(revision, changeset, before)
     keeps_secrets = step.writes.RestoreSecrets is False
     return with_deployed_secrets(tx, revision) if keeps_secrets else revision, []
@@ -115,9 +115,9 @@ def simulate_steps(tx: Transaction, revision: StackRevision) -> list[str]:
     if not revision.has_pending_writes:
         return []
     while revision.next_steps:
-        revision, faults = write_step(tx, revision.advance_to_next_step())
-        if faults:
-            return [f"{fault} (before the later phases: use two deploys)" for fault in faults]
+        revision, errors = write_step(tx, revision.advance_to_next_step())
+        if errors:
+            return [f"{error} (before the later phases: use two deploys)" for error in errors]
     tx.stack_revisions.update(revision)
     return []
 
@@ -194,8 +194,8 @@ def _collect_object_keys(tx: Transaction, services: Iterable[Service]) -> set[_O
     keys = set()
     for spec in (service.spec for service in services):
         keys.add(("service", spec.Name))
-        for content in references.iter_secrets_and_configs(tx, spec):
-            keys.add((get_kind(content).table.kind, get_original_name(content)))
+        for version in references.iter_secrets_and_configs(tx, spec):
+            keys.add((get_kind(version).table.kind, get_original_name(version)))
         for attachment in (*spec.TaskTemplate.Networks, *spec.Networks):
             if network := tx.networks.get(attachment.Target):
                 keys.add(("network", network.spec.Name))
@@ -229,7 +229,7 @@ def _undo_changes(
         store_claim(changeset.tx, claim)
     auth_updates = Changeset(changeset.tx, changeset.stack, changeset.author, changeset.collector)
     write_objects(auth_updates, _filter_request(request, {("service", name) for name in unchanged}))
-    changeset.faults += auth_updates.faults
+    changeset.errors += auth_updates.errors
     changeset.watched, changeset.created_ids = auth_updates.watched, []
 
 
@@ -312,8 +312,8 @@ def _with_changes(
             baseline,
             services=baseline.services | old_services,
             contents=[
-                replace(content, replaced_ns=tx.now_ns) if content.id in replaced_ids else content
-                for content in baseline.contents
+                replace(version, replaced_ns=tx.now_ns) if version.id in replaced_ids else version
+                for version in baseline.contents
             ],
         ),
         watched=[*revision.watched, *changeset.watched],

@@ -1,4 +1,4 @@
-"""Plan a stack's rollback, or start it. The leader's loop does the rest."""
+"""Plan a stack's rollback, or start it. The leader's loop (loop.py) then advances it."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ from manager.stacks.core.history import (
     record_notes,
     reword_for_rollback,
 )
+from manager.stacks.core.hotfix import find_in_progress
 from manager.stacks.core.machine import fail
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.credentials import keep_deployed_secrets
@@ -87,7 +88,7 @@ async def roll_back_stack(
         if plan.Errors:
             raise StackRefused(stack, plan.Errors)
         changeset = Changeset(tx, stack, principal.author, restores_secrets=request.RestoreSecrets)
-        baseline = take_snapshot(tx, stack, uses_stable_side=True)
+        baseline = take_snapshot(tx, stack, uses_stable_specs=True)
         target = _find_rollback_target(tx, stack, request.Revision, baseline)
         if target.snapshot != snapshot:
             raise Conflict(f"stack {stack} has changed during the request: try again")
@@ -106,12 +107,11 @@ def _simulate_rollback(
     tx: Transaction, stack: str, request: StackRollbackRequest, images: StackImages
 ) -> tuple[StackSnapshot, StackRollbackPlan]:
     """Return a rollback's target and plan. Errors: NotFound, DeployInProgress."""
-    latest = find_latest(tx, stack)
-    if latest is not None and not latest.state.is_final and not request.Revision:
+    if find_in_progress(tx, stack) is not None and not request.Revision:
         return StackSnapshot(), _simulate_abort(tx, stack, request)
     check_idle(tx, stack)
     changeset = Changeset(tx, stack, "", restores_secrets=request.RestoreSecrets)
-    current = take_snapshot(tx, stack, uses_stable_side=True)
+    current = take_snapshot(tx, stack, uses_stable_specs=True)
     target = _find_rollback_target(tx, stack, request.Revision, current)
     apply_snapshot(changeset, images.pin_snapshot(target.snapshot))
     _make_rollbacks_immediate(tx, stack, request)
@@ -159,7 +159,7 @@ def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
         Revision=number,
         Changes=reword_for_rollback(changes, changeset.defaults),
         Warnings=[*dict.fromkeys(changeset.warnings)],
-        Errors=changeset.faults,
+        Errors=changeset.errors,
         Hazards=changeset.list_hazards(),
         Defaults=changeset.defaults,
     )
@@ -167,8 +167,7 @@ def _to_rollback_plan(changeset: Changeset, number: int) -> StackRollbackPlan:
 
 def _abort(tx: Transaction, stack: str, author: str) -> int:
     """Roll back the deploy in progress; return its number, or 0 if there is none."""
-    latest = find_latest(tx, stack)
-    if latest is None or latest.state.is_final:
+    if (latest := find_in_progress(tx, stack)) is None:
         return 0
     if latest.state is not DeployState.ROLLING_BACK:
         store_revision(tx, latest, fail(latest, ABORTED_BY + (author or "a client"), tx.now_ns))

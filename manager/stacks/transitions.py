@@ -20,7 +20,7 @@ from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
 from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
 from manager.stacks.core.machine import advance, fail, without_next_steps
-from manager.stacks.core.members import list_contents, take_snapshot
+from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
@@ -117,9 +117,8 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
     if revision.state is DeployState.SUPERSEDED:
         return
     is_deployed = revision.state is DeployState.DEPLOYED
-    if in_use := _remove_objects(
-        tx, revision, revision.pruned_ids if is_deployed else revision.created_ids
-    ):
+    obsolete_ids = revision.pruned_ids if is_deployed else revision.created_ids
+    if in_use := _remove_objects(tx, revision, obsolete_ids):
         note = f"not removed, because they are in use: {', '.join(in_use)}"
         tx.stack_revisions.update(
             replace(stored, reason="; ".join(filter(None, (stored.reason, note))))
@@ -129,10 +128,10 @@ def store_revision(tx: Transaction, before: StackRevision, revision: StackRevisi
 def _begin_step(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Start a step's pulls, or apply its writes. Fail the deploy if they are now rejected."""
     create_pull_tasks(tx, revision, new_object_id)
-    revision, faults = write_step(
+    revision, errors = write_step(
         tx, revision, partial(_authorize_writes, tx, revision, is_undo=False)
     )
-    return fail(revision, "; ".join(faults), tx.now_ns) if faults else revision
+    return fail(revision, "; ".join(errors), tx.now_ns) if errors else revision
 
 
 def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
@@ -151,7 +150,7 @@ def undo_deploy(tx: Transaction, revision: StackRevision) -> Changeset:
 def _roll_back(tx: Transaction, revision: StackRevision) -> StackRevision:
     changeset = undo_deploy(tx, revision)
     revision = replace(revision, watched=changeset.watched, snapshot=StackSnapshot())
-    return fail(revision, "; ".join(changeset.faults), tx.now_ns) if changeset.faults else revision
+    return fail(revision, "; ".join(changeset.errors), tx.now_ns) if changeset.errors else revision
 
 
 def _without_deploy_state(revision: StackRevision) -> StackRevision:
@@ -199,17 +198,17 @@ def _remove_objects(
     referenced_ids = {
         id_ for spec in specs for id_ in list_secret_and_config_ids(spec.TaskTemplate)
     }
-    for content in list_contents(tx, revision.stack):
-        is_listed = content.id in object_ids
-        if is_listed or (_is_pruned(tx, content) and content.id not in referenced_ids):
-            is_removed = _try_removal(tx, revision, partial(_remove_content, tx, content))
-            in_use += [content.spec.Name] if is_listed and not is_removed else []
+    for version in list_secrets_and_configs(tx, revision.stack):
+        is_listed = version.id in object_ids
+        if is_listed or (_is_pruned(tx, version) and version.id not in referenced_ids):
+            is_removed = _try_removal(tx, revision, partial(_remove_secret_or_config, tx, version))
+            in_use += [version.spec.Name] if is_listed and not is_removed else []
     return in_use
 
 
-def _is_pruned(tx: Transaction, content: Secret | Config) -> bool:
+def _is_pruned(tx: Transaction, version: Secret | Config) -> bool:
     """Return whether the secret or config was pruned, so that it has no current version."""
-    return tx.rows(get_kind(content).table).find(name=get_original_name(content)) is None
+    return tx.rows(get_kind(version).table).find(name=get_original_name(version)) is None
 
 
 def _try_removal(tx: Transaction, revision: StackRevision, remove: Callable[[], None]) -> bool:
@@ -222,11 +221,11 @@ def _try_removal(tx: Transaction, revision: StackRevision, remove: Callable[[], 
     return True
 
 
-def _remove_content(tx: Transaction, content: Secret | Config) -> None:
-    kind = get_kind(content)
-    check_unused(tx, kind, content)
-    if not list_referring_revisions(tx, {content.id}):
-        remove_version(tx, kind.table, content)
-    elif not is_older_version(content):
-        retire_version(tx, kind.table, content)
-    check_ca_references(tx, content.spec.Name)
+def _remove_secret_or_config(tx: Transaction, version: Secret | Config) -> None:
+    kind = get_kind(version)
+    check_unused(tx, kind, version)
+    if not list_referring_revisions(tx, {version.id}):
+        remove_version(tx, kind.table, version)
+    elif not is_older_version(version):
+        retire_version(tx, kind.table, version)
+    check_ca_references(tx, version.spec.Name)

@@ -21,7 +21,7 @@ def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
         previous_spec_version=service.spec_version,
         previous_registry_auth=service.registry_auth,
         update_status=None,
-        job=_next_job_run(service.job, spec, now_ns),
+        job=next_job_run(service.job, spec, now_ns),
     )
 
 
@@ -33,7 +33,7 @@ def next_spec_version(service: Service) -> int:
     return max(service.meta.version_index, service.spec_version + 1)
 
 
-def _next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
+def next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
     """Return the job run that an update starts; a cron job keeps its schedule."""
     if job is None or SCHEDULE.is_set(spec.Labels):
         return job

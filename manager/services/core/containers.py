@@ -22,11 +22,6 @@ from skep.api.types.containers import HealthConfig, Mount
 from skep.process.times import MILLISECOND_NS
 
 MIN_HEALTH_DURATION_NS = MILLISECOND_NS
-# Maps a mount type to its error message, and to whether its source must be an absolute path.
-_SOURCE_RULES = {
-    "bind": ("invalid bind mount source, must be an absolute path: {}", True),
-    "volume": ("invalid volume mount source, must not be an absolute path: {}", False),
-}
 
 
 def check_container(
@@ -108,10 +103,13 @@ def _check_mount(mount: Mount) -> None:
         raise InvalidSpec(f"invalid mount target, must be an absolute path: {mount.Target}")
     source = mount.Source or ""
     match mount.Type:
-        case "bind" | "volume":
-            message, must_be_absolute = _SOURCE_RULES[mount.Type]
-            if str(source).startswith("/") is not must_be_absolute:
-                raise InvalidSpec(message.format(source))
+        case "bind":
+            if not source.startswith("/"):
+                raise InvalidSpec(f"invalid bind mount source, must be an absolute path: {source}")
+        case "volume":
+            if source.startswith("/"):
+                reason = f"invalid volume mount source, must not be an absolute path: {source}"
+                raise InvalidSpec(reason)
         case "tmpfs":
             if source:
                 raise InvalidSpec("invalid tmpfs source, source must be empty")

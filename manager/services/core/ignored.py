@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
 from skep.api.node_networks import is_node_local
 from skep.api.raft_timing import TIMING_SCHEMA, clamp_ticks, list_tick_violations
 from skep.api.types.cluster_networks import NetworkSpec
@@ -21,11 +19,9 @@ def list_ignored_service_fields(spec: ServiceSpec) -> list[str]:
     has_runtime_config = any(config.File is None for config in configs)
     has_two_lists = spec.Networks and task.Networks and spec.Networks != task.Networks
     return _format_warnings(
-        [
-            ("Placement.Preferences", is_global and preferences, "a global service is not spread"),
-            ("Networks", has_two_lists, "TaskTemplate.Networks takes precedence"),
-            ("Configs.Runtime", has_runtime_config, "it is for credential specs on Windows"),
-        ]
+        ("Placement.Preferences", is_global and preferences, "a global service is not spread"),
+        ("Networks", has_two_lists, "TaskTemplate.Networks takes precedence"),
+        ("Configs.Runtime", has_runtime_config, "it is for credential specs on Windows"),
     )
 
 
@@ -34,29 +30,16 @@ def list_ignored_network_fields(request: NetworkCreateRequest, spec: NetworkSpec
     if request.IPAM is None:
         return []
     pools = request.IPAM.Config
+    has_options = request.IPAM.Options and request.IPAM.Driver in {"", "default"}
     return _format_warnings(
-        [
-            (
-                "IPAM.Options",
-                request.IPAM.Options and request.IPAM.Driver in {"", "default"},
-                "the default IPAM driver has none",
-            ),
-            (
-                "AuxiliaryAddresses",
-                not is_node_local(spec) and any(pool.AuxiliaryAddresses for pool in pools),
-                "an overlay network cannot reserve addresses; use --ip-range",
-            ),
-            (
-                "Gateway",
-                any(pool.Gateway and not pool.Subnet for pool in pools),
-                "it has no Subnet",
-            ),
-            (
-                "IPRange",
-                any(pool.IPRange and not pool.Subnet for pool in pools),
-                "it has no Subnet",
-            ),
-        ]
+        ("IPAM.Options", has_options, "the default IPAM driver has none"),
+        (
+            "AuxiliaryAddresses",
+            not is_node_local(spec) and any(pool.AuxiliaryAddresses for pool in pools),
+            "an overlay network cannot reserve addresses; use --ip-range",
+        ),
+        ("Gateway", any(pool.Gateway and not pool.Subnet for pool in pools), "it has no Subnet"),
+        ("IPRange", any(pool.IPRange and not pool.Subnet for pool in pools), "it has no Subnet"),
     )
 
 
@@ -65,11 +48,9 @@ def list_ignored_swarm_fields(spec: SwarmSpec, schema: int) -> list[str]:
     raft = spec.Raft
     has_ca_options = any(external.Options for external in spec.CAConfig.ExternalCAs)
     return _format_warnings(
-        [
-            *_list_ignored_ticks(raft, schema),
-            ("Raft.KeepOldSnapshots", raft.KeepOldSnapshots, "one snapshot is kept"),
-            ("ExternalCAs.Options", has_ca_options, "the protocol cfssl has none"),
-        ]
+        *_list_ignored_ticks(raft, schema),
+        ("Raft.KeepOldSnapshots", raft.KeepOldSnapshots, "one snapshot is kept"),
+        ("ExternalCAs.Options", has_ca_options, "the protocol cfssl has none"),
     )
 
 
@@ -87,5 +68,5 @@ def _list_ignored_ticks(raft: RaftConfig, schema: int) -> list[tuple[str, object
     ]
 
 
-def _format_warnings(rows: Iterable[tuple[str, object, str]]) -> list[str]:
-    return [f"{name} is ignored: {reason}" for name, value, reason in rows if value]
+def _format_warnings(*rows: tuple[str, object, str]) -> list[str]:
+    return [f"{name} is ignored: {reason}" for name, is_ignored, reason in rows if is_ignored]

@@ -25,8 +25,8 @@ MAX_TASKS: Final = 5
 """Maximum number of tasks recorded for a failed deploy, and again for a failed rollback."""
 
 _MAX_TASKS_PER_SERVICE: Final = 2
-_BLAMED_STATES: Final = (ServiceState.FAILED, ServiceState.CRASHING)
-_FAILED_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_FAILED)
+_FAILING_SERVICE_STATES: Final = (ServiceState.FAILED, ServiceState.CRASHING)
+_FAILED_DEPLOY_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_FAILED)
 
 
 class TaskOutput(Struct, frozen=True):
@@ -39,7 +39,7 @@ class TaskOutput(Struct, frozen=True):
 
 def is_failure(before: StackRevision, after: StackRevision) -> bool:
     """Return whether a state transition means that the deploy or its rollback has just failed."""
-    return after.state is not before.state and after.state in _FAILED_STATES
+    return after.state is not before.state and after.state in _FAILED_DEPLOY_STATES
 
 
 def select_failed_tasks(
@@ -49,23 +49,24 @@ def select_failed_tasks(
     if view.schema < FIELDS[StackRevision]["failed_tasks"]:
         return []
     unready = [service for service in services if service.state is not ServiceState.READY]
-    has_culprit = any(service.state in _BLAMED_STATES for service in unready)
+    has_failing_service = any(service.state in _FAILING_SERVICE_STATES for service in unready)
     recorded_names = {task.Name for task in revision.failed_tasks}
     tasks = []
-    for progress in sorted(unready, key=lambda service: service.state not in _BLAMED_STATES):
+    for progress in sorted(
+        unready, key=lambda service: service.state not in _FAILING_SERVICE_STATES
+    ):
         if (service := view.services.get(progress.id)) is None:
             continue
         failures = filter(get_container_id, reversed(list_failures(view, revision, service)))
         newest = sorted({get_error(t): t for t in failures}.values(), key=lambda t: -t.ended_ns)
-        if not newest and (progress.state in _BLAMED_STATES or not has_culprit):
-            newest = _find_suspect(view, revision, service.id)
-        tasks += [task for task in newest if task.name not in recorded_names][
-            :_MAX_TASKS_PER_SERVICE
-        ]
+        if not newest and (progress.state in _FAILING_SERVICE_STATES or not has_failing_service):
+            newest = _find_stuck_task(view, revision, service.id)
+        unrecorded = [task for task in newest if task.name not in recorded_names]
+        tasks += unrecorded[:_MAX_TASKS_PER_SERVICE]
     return tasks[:MAX_TASKS]
 
 
-def _find_suspect(view: View, revision: StackRevision, service_id: str) -> list[Task]:
+def _find_stuck_task(view: View, revision: StackRevision, service_id: str) -> list[Task]:
     """Return the deploy's newest task that is stuck starting or was stopped, such as a canary."""
     tasks = [
         task
@@ -92,12 +93,12 @@ def describe_failed_task(view: View, task: Task, output: TaskOutput) -> FailedTa
     )
     secrets = _list_secrets(view, task)
     if secrets is None or not all(secret.spec.Data for secret in secrets):
-        return _withhold(
+        return _omit_output(
             record, "the managers do not know all of its secrets, and cannot mask them"
         )
     values = {secret.spec.Data for secret in secrets}
     if not is_maskable(values):
-        return _withhold(record, "its secrets are too large to mask")
+        return _omit_output(record, "its secrets are too large to mask")
     texts = list_secret_texts(values)
     return replace(
         record,
@@ -106,7 +107,7 @@ def describe_failed_task(view: View, task: Task, output: TaskOutput) -> FailedTa
     )
 
 
-def _withhold(record: FailedTask, reason: str) -> FailedTask:
+def _omit_output(record: FailedTask, reason: str) -> FailedTask:
     return replace(record, Note=f"its output is not kept: {reason}")
 
 

@@ -1,7 +1,8 @@
-"""Let a deploy supersede a deploy in progress.
+"""Let a deploy, such as a hotfix, supersede a deploy in progress.
 
-The new deploy starts from the partially updated stack, but inherits the baseline: if it fails,
-its rollback undoes both deploys. It never stops a running job of the replaced deploy.
+The new deploy starts from the partially updated stack, but inherits the *baseline*, the snapshot
+that a rollback restores. So if it fails, its rollback undoes both deploys. It never stops a running
+job of the replaced deploy. A snapshot's `contents` are its secrets and configs.
 """
 
 from __future__ import annotations
@@ -127,13 +128,13 @@ def is_replaced_by_active_deploy(tx: Transaction, stack: str, current: Secret, d
 
 
 def list_related_version_ids(
-    tx: Transaction, contents: Collection[SavedContent], ids: Collection[str]
+    tx: Transaction, versions: Collection[SavedContent], ids: Collection[str]
 ) -> set[str]:
-    """Return the ids in `contents` that are versions of the same secrets or configs as `ids`."""
+    """Return the ids in `versions` that belong to the same secrets or configs as `ids`."""
     current_ids = {current.id for id_ in ids if (current := _find_current(tx, id_))}
     return {
         saved.id
-        for saved in contents
+        for saved in versions
         if (current := _find_current(tx, saved.id)) and current.id in current_ids
     }
 

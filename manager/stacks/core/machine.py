@@ -46,8 +46,8 @@ def advance(
     if superseded := _find(services, ServiceState.SUPERSEDED):
         return _enter(revision, DeployState.SUPERSEDED, now_ns, _describe(superseded)), 0
     unready = [service for service in services if service.state is not ServiceState.READY]
+    ready_ids = [service.id for service in services if service.state is ServiceState.READY]
     if revision.next_steps and _has_step_ended(revision, unready):
-        ready_ids = [service.id for service in services if service.state is ServiceState.READY]
         revision = replace(revision.advance_to_next_step(), ready_ids=ready_ids)
         return _enter(revision, DeployState.DEPLOYING, now_ns, ""), 0
     if not unready:
@@ -56,7 +56,6 @@ def advance(
         return _enter(revision, state, now_ns, revision.reason if is_rollback else ""), 0
     if failed := _find(unready, ServiceState.FAILED):
         return fail(revision, _describe(failed), now_ns, unready), 0
-    ready_ids = [service.id for service in services if service.state is ServiceState.READY]
     if ready_ids != revision.ready_ids:
         return replace(revision, ready_ids=ready_ids, progress_ns=now_ns), 0
     return _wait(revision, unready, now_ns)
@@ -122,11 +121,9 @@ def _wait(
     if revision.state is not DeployState.ROLLING_BACK:
         paused = _find(unready, *_NEEDS_USER)
         is_paused = states <= _NEEDS_USER | {ServiceState.WAITING}
-        state, reason = (
-            (DeployState.PAUSED, _describe(paused))
-            if paused and is_paused
-            else (DeployState.DEPLOYING, "")
-        )
+        state, reason = DeployState.DEPLOYING, ""
+        if paused and is_paused:
+            state, reason = DeployState.PAUSED, _describe(paused)
         if (state, reason) != (revision.state, revision.reason):
             return _enter(revision, state, now_ns, reason), 0
     wake_times_ns = [service.wake_ns for service in unready if service.wake_ns]

@@ -27,11 +27,11 @@ def list_networks(view: View | Transaction, stack: str) -> list[Network]:
     return sorted(networks, key=lambda network: network.spec.Name)
 
 
-def list_contents(view: View | Transaction, stack: str) -> list[Secret | Config]:
+def list_secrets_and_configs(view: View | Transaction, stack: str) -> list[Secret | Config]:
     """Return all versions of a stack's secrets and configs, sorted by name."""
     label = f"{NAMESPACE_LABEL}={stack}"
-    contents: list[Secret | Config] = [*view.secrets.by(label=label), *view.configs.by(label=label)]
-    return sorted(contents, key=lambda content: content.spec.Name)
+    versions: list[Secret | Config] = [*view.secrets.by(label=label), *view.configs.by(label=label)]
+    return sorted(versions, key=lambda version: version.spec.Name)
 
 
 def take_snapshot(
@@ -39,15 +39,15 @@ def take_snapshot(
     stack: str,
     *,
     without_ids: Collection[str] = (),
-    uses_stable_side: bool = False,
+    uses_stable_specs: bool = False,
 ) -> StackSnapshot:
-    """Return a snapshot of a stack's current objects.
+    """Return a snapshot of a stack's current objects; its `contents` are secrets and configs.
 
-    uses_stable_side: save the stable spec of a service in a rollout, instead of its canary spec.
+    uses_stable_specs: save the stable spec of a service in a rollout, instead of its canary spec.
     """
     services = {}
     for service in list_services(view, stack):
-        rollout = active_rollout(view, service.id) if uses_stable_side else None
+        rollout = active_rollout(view, service.id) if uses_stable_specs else None
         saved = service if rollout is None else stable_service(view, service, rollout)
         if rollout is not None and keeps_secrets(view, service):
             # Secret rotations apply to both stable and canary tasks.
@@ -59,9 +59,9 @@ def take_snapshot(
         services=services,
         networks=[net.spec for net in list_networks(view, stack) if net.id not in without_ids],
         contents=[
-            SavedContent(content.id, content.spec.Labels)
-            for content in list_contents(view, stack)
-            if content.id not in without_ids and not is_older_version(content)
+            SavedContent(version.id, version.spec.Labels)
+            for version in list_secrets_and_configs(view, stack)
+            if version.id not in without_ids and not is_older_version(version)
         ],
     )
 

@@ -98,7 +98,7 @@ def assess_pulls(
         if _is_awaited(view, task, revision.id)
     }
     slow_node_timeout_ns = min(SLOW_NODE_NS, revision.deadline_ns // 2)
-    verdicts = {}
+    states = {}
     for pull, name in _with_task_names(revision.pulls):
         pull_tasks = [tasks[name, node_id] for node_id in pull.node_ids if (name, node_id) in tasks]
         pulled = [task for task in pull_tasks if task.status.State is TaskState.READY]
@@ -109,15 +109,11 @@ def assess_pulls(
         # image may exist on only some nodes, and the tasks end up on those nodes.
         if refused and (pull.needs_all or not (pulled or pulling)):
             cause = f"{_format_node_names(view, refused)}: {refused[0].status.Err}"
-            verdicts[pull.service] = (
-                ServiceState.FAILED,
-                f"cannot pull its image on {cause}",
-                0,
-            )
+            states[pull.service] = ServiceState.FAILED, f"cannot pull its image on {cause}", 0
         elif pulling and not 0 < due_ns <= now_ns:
             message = f"its image is being pulled on {_format_node_names(view, pulling)}"
-            verdicts[pull.service] = ServiceState.STARTING, message, due_ns
-    return verdicts
+            states[pull.service] = ServiceState.STARTING, message, due_ns
+    return states
 
 
 def _is_awaited(view: View | Transaction, task: Task, revision_id: str) -> bool:

@@ -63,11 +63,9 @@ def forecast_tasks(
     new task that is assigned a node.
     """
     task_changes = [_compute_task_changes(tx, with_safe_order(tx, service)) for service in services]
-    unplaced = (
-        _simulate_scheduling(_DryRunScheduler(tx, on_placed), task_changes)
-        if any(t.new for t in task_changes)
-        else {}
-    )
+    unplaced = {}
+    if any(t.new for t in task_changes):
+        unplaced = _simulate_scheduling(_DryRunScheduler(tx, on_placed), task_changes)
     return {
         t.service.spec.Name: replace(t.forecast, Unplaced=dict(unplaced.get(t.service.id, {})))
         for t in task_changes
