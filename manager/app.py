@@ -50,6 +50,7 @@ router = APIRouter()
 
 # FastAPI tries the routes in order, so the busiest come first.
 ROUTERS = (
+    services.direct_router,
     services.router,
     tasks.router,
     secrets_and_configs.router,
@@ -87,7 +88,7 @@ def create_manager_app(
     env: AppEnv, access: AccessControl, forwarders: Sequence[Middleware]
 ) -> FastAPI:
     """Return the application. The caller sets the state that only some routes need."""
-    app = create_app(ROUTERS, access, forwarders, busiest=services.router)
+    app = create_app(ROUTERS, access, forwarders)
     app.openapi = build_openapi  # type: ignore[method-assign] # as FastAPI's docs recommend
     app.state.cluster_env = env
     app.state.build_request_env = build_request_env

@@ -9,7 +9,6 @@ from typing import NoReturn
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.middleware import Middleware
-from fastapi.routing import APIRoute
 from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp
 
@@ -32,8 +31,6 @@ def create_app(
     routers: Iterable[APIRouter],
     access: AccessControl,
     forwarders: Sequence[Middleware] = (),
-    *,
-    busiest: APIRouter | None = None,
 ) -> FastAPI:
     """Return an application with API versions, Docker's error bodies and the access check.
 
@@ -42,8 +39,6 @@ def create_app(
 
     forwarders:  middleware that may send a request elsewhere, outermost first. It runs before the
                  access check, which is left to the process that serves the request.
-    busiest:     the router with the most traffic. Its routes are added directly, for speed:
-                 FastAPI matches an included router's routes twice per request.
     """
     app = FastAPI(
         openapi_url=None,  # our own route serves the OpenAPI document, so access control applies
@@ -51,10 +46,7 @@ def create_app(
         telemetry={"tracing": False, "metrics": False, "logs": False},
     )
     for router in routers:
-        if router is busiest:
-            _add_routes(app, router)
-        else:
-            app.include_router(router)
+        app.include_router(router)
     app.exception_handler(HTTPException)(_translate_http_exception)
     app.exception_handler(RequestValidationError)(_translate_validation_error)
     # The middleware that is added last runs first.
@@ -82,17 +74,6 @@ def list_leader_middleware(
         Middleware(LeaderProxy, leadership, leader, has_rollout_history),
         Middleware(RequestPacer, load),
     ]
-
-
-def _add_routes(app: FastAPI, router: APIRouter) -> None:
-    for route in router.routes:
-        assert isinstance(route, APIRoute)
-        app.add_api_route(
-            route.path,
-            route.endpoint,
-            methods=[*(route.methods or ())],
-            dependencies=route.dependencies,
-        )
 
 
 def _route_lifespan(app: ASGIApp, router: ASGIApp) -> ASGIApp:

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Cluster, Query, body, get_cluster_env
+from manager.routing.direct_route import DirectRoute
 from manager.routing.object_version import parse_object_version
 from manager.services.api_versions import SERVICE_STATUS_MIN_VERSION, restrict_spec_to_version
 from manager.services.create import create_service
@@ -27,7 +28,7 @@ from skep.api.http.bodies import EmptyResponse, JsonResponse, get_header
 from skep.api.http.lists import PageResponse, describe_list, parse_page
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal
-from skep.api.http.query import Arguments, parse_query
+from skep.api.http.query import Arguments
 from skep.api.types.revisions import RevisionDiff, ServiceRevision
 from skep.api.types.service_volumes import ServiceVolumes
 from skep.api.types.services import (
@@ -39,11 +40,13 @@ from skep.api.types.services import (
 from skep.api.versions import get_api_version
 
 router = APIRouter()
+# Scripts and `docker stack deploy` send these requests in bulk.
+direct_router = APIRouter(route_class=DirectRoute)
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
 
 
-@router.get("/services", openapi_extra=describe_list(Service))
+@direct_router.get("/services", openapi_extra=describe_list(Service))
 async def get_services(env: Env, query: Query, request: Request) -> Response:
     """List services."""
     with_status = get_api_version(request) >= SERVICE_STATUS_MIN_VERSION and query.strict_boolean(
@@ -53,7 +56,7 @@ async def get_services(env: Env, query: Query, request: Request) -> Response:
     return PageResponse(await list_services(env, query.filters(), page, with_status=with_status))
 
 
-@router.post("/services/create")
+@direct_router.post("/services/create")
 async def post_service(
     env: Env, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
 ) -> JsonResponse:
@@ -64,10 +67,9 @@ async def post_service(
     return JsonResponse(_with_warnings(created, warnings), status=201)
 
 
-@router.get("/services/{ref}")
-async def get_service(ref: str, env: Env, request: Request) -> JsonResponse:
+@direct_router.get("/services/{ref}")
+async def get_service(ref: str, env: Env, query: Query) -> JsonResponse:
     """Show one service."""
-    query = await parse_query(request)  # a FastAPI dependency would slow down every update
     insert_defaults = query.strict_boolean("insertDefaults")
     return JsonResponse(await inspect_service(env, ref, insert_defaults=insert_defaults))
 
@@ -79,12 +81,15 @@ async def delete_service(ref: str, env: Env) -> EmptyResponse:
     return EmptyResponse(200)
 
 
-@router.post("/services/{ref}/update")
+@direct_router.post("/services/{ref}/update")
 async def post_service_update(
-    ref: str, env: Env, request: Request, spec: Annotated[ServiceSpec, body(ServiceSpec)]
+    ref: str,
+    env: Env,
+    query: Query,
+    request: Request,
+    spec: Annotated[ServiceSpec, body(ServiceSpec)],
 ) -> JsonResponse:
     """Update a service; `rollback=previous` reverts its last change."""
-    query = await parse_query(request)  # as in `get_service`
     version = parse_object_version("service", query)
     match query.text("rollback"):
         case "" | "none":

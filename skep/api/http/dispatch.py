@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Awaitable, Callable
-from typing import Any
 
 from msgspec import Struct
 from starlette.requests import Request
@@ -17,7 +16,7 @@ from starlette.types import Receive, Scope, Send
 
 from skep.api.access.control import PageNotFound
 from skep.api.access.route_index import RouteIndex, list_parameters
-from skep.api.http.routing import Dependency, RouteSpec, find_dependency
+from skep.api.http.routing import Dependency, Endpoint, RouteSpec, find_dependency
 
 
 class Route(Struct, frozen=True):
@@ -27,17 +26,14 @@ class Route(Struct, frozen=True):
     request_param_name: str | None
     resolvers: tuple[tuple[str, Dependency], ...]
 
-    async def serve(
-        self, arguments: dict[str, Any], scope: Scope, receive: Receive, send: Send
-    ) -> None:
-        """Call the endpoint, and send its result."""
-        request = Request(scope, receive, send)
+    async def call(self, request: Request) -> Response:
+        """Resolve the dependencies, and call the endpoint."""
+        arguments = dict(request.scope["path_params"])
         for name, resolve in self.resolvers:
             arguments[name] = await resolve(request)
         if self.request_param_name is not None:
             arguments[self.request_param_name] = request
-        response = await self.endpoint(**arguments)
-        await response(scope, receive, send)
+        return await self.endpoint(**arguments)
 
 
 class Dispatcher:
@@ -48,25 +44,26 @@ class Dispatcher:
 
     def add(self, spec: RouteSpec) -> None:
         """Add a route. Errors: TypeError if it has a parameter that no request can supply."""
-        route = _analyze(spec)
+        route = analyze_route(spec.path, spec.endpoint)
         for method in spec.methods:
             self._routes.add(method, spec.path, route)
 
-    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request. Errors: PageNotFound, and those of the route."""
         match = self._routes.find(scope["method"], scope["path"])
         if match is None:
             raise PageNotFound
-        route, arguments = match
-        scope["path_params"] = arguments
-        return route.serve(dict(arguments), scope, receive, send)
+        route, scope["path_params"] = match
+        response = await route.call(Request(scope, receive, send))
+        await response(scope, receive, send)
 
 
-def _analyze(spec: RouteSpec) -> Route:
+def analyze_route(path: str, endpoint: Endpoint) -> Route:
+    """Work out how to supply an endpoint's parameters. Errors: TypeError if one is unsupported."""
     request_param_name = None
     resolvers: list[tuple[str, Dependency]] = []
     string_names: set[str] = set()
-    for name, parameter in inspect.signature(spec.endpoint, eval_str=True).parameters.items():
+    for name, parameter in inspect.signature(endpoint, eval_str=True).parameters.items():
         if (dependency := find_dependency(parameter)) is not None:
             resolvers.append((name, dependency))
         elif parameter.annotation is Request:
@@ -74,7 +71,7 @@ def _analyze(spec: RouteSpec) -> Route:
         elif parameter.annotation is str:
             string_names.add(name)
         else:
-            raise TypeError(f"the route {spec.path} has an unsupported parameter: {name}")
-    if string_names != set(list_parameters(spec.path)):
-        raise TypeError(f"the route {spec.path} must take each parameter of its path, as a str")
-    return Route(spec.endpoint, request_param_name, tuple(resolvers))
+            raise TypeError(f"the route {path} has an unsupported parameter: {name}")
+    if string_names != set(list_parameters(path)):
+        raise TypeError(f"the route {path} must take each parameter of its path, as a str")
+    return Route(endpoint, request_param_name, tuple(resolvers))

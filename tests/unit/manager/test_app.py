@@ -25,7 +25,7 @@ async def test_dependency_can_be_overridden() -> None:
         assert [node["ID"] for node in await api.get("/v1.47/nodes")] == ["m1", "w1", "w2"]
 
 
-async def test_dependency_of_the_busiest_router_can_be_overridden() -> None:
+async def test_dependency_of_a_direct_route_can_be_overridden() -> None:
     async with small_cluster() as cluster, small_cluster() as other:
         api = ManagerApp(cluster)
         spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}}
