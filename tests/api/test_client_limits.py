@@ -84,3 +84,14 @@ async def test_request_behind_trailers_cannot_evade_the_limits(client, unsent_by
     response = await exchange(client, first + b"GET /large HTTP/1.1\r\nConnection: close\r\n\r\n")
 
     assert (parse_reply(response).status, unsent_bytes) == (400, [])
+
+
+async def test_invalid_body_after_the_response_gets_no_second_response(client: Client) -> None:
+    reader, writer = await client.open()
+    with closing(writer):
+        writer.write(b"POST /nowhere HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n")
+        await reader.readuntil(b'page not found"}\n')
+
+        writer.write(b"not a chunk size\r\n")
+
+        assert await asyncio.wait_for(reader.read(), 20) == b""

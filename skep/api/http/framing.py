@@ -269,7 +269,7 @@ class FramingProtocol(asyncio.Protocol):
                 return
         payload_bytes = self._parser.feed_body(data)
         if payload_bytes is None:
-            self._reject(_BAD_REQUEST)
+            self._reject_body(_BAD_REQUEST)
             return
         self._body_parts.append(data)
         self._batch_bytes += payload_bytes
@@ -279,7 +279,7 @@ class FramingProtocol(asyncio.Protocol):
             self._phase = RequestPhase.READ_AHEAD
             self._read_next_request()
         elif self._framing_bytes > HEAD_LIMIT_BYTES:  # the parser buffers trailers without a limit
-            self._reject(_HEAD_TOO_LARGE)
+            self._reject_body(_HEAD_TOO_LARGE)
         elif self._batch_bytes >= _BODY_BATCH_BYTES:
             self._deliver_body()
         elif self._body_timer is None:
@@ -338,6 +338,13 @@ class FramingProtocol(asyncio.Protocol):
             self._idle_timer = self._loop.call_later(KEEP_ALIVE_S, self._close_if_idle)
         else:
             self.transport.close()
+
+    def _reject_body(self, status: str) -> None:
+        """Reject an invalid body. If the response has already started, only close."""
+        if self._uvicorn_transport.is_head_pending:
+            self._reject(status)
+        else:
+            self._close_gracefully()
 
     def _reject(self, status: str) -> None:
         """Respond to invalid HTTP in plain text, and close the connection."""
