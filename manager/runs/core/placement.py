@@ -8,7 +8,7 @@ from manager.inventory.core.locations import locate_volume
 from manager.inventory.core.mounts import VolumeMount, list_service_mounts
 from manager.orchestrator.claims.core.consumers import get_service_consumer
 from manager.orchestrator.claims.core.labels import is_stateful
-from manager.orchestrator.claims.core.placement import Home, explain_split, find_pin
+from manager.orchestrator.claims.core.placement import Pin, explain_split, find_pin
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.core.slots import is_global
@@ -72,7 +72,7 @@ def choose_location(tx: Transaction, service: Service, suffix: str) -> TaskLocat
 def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> TaskLocation | None:
     """Locate a slot's claimed volumes, if any. Errors: Conflict if they are on several nodes."""
     volume_user = get_service_consumer(tx, service)
-    pinning = Home() if volume_user is None else find_pin(tx, volume_user.in_slot(slot))
+    pinning = Pin() if volume_user is None else find_pin(tx, volume_user.in_slot(slot))
     if not pinning.claims:
         return None
     if pinning.node_id == NO_NODE:
