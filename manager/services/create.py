@@ -13,6 +13,7 @@ from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.spec_versions import keep_count
 from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
+from manager.services.preauthorization import admit_image
 from manager.services.references import (
     authorize_secret_use,
     check_ports,
@@ -20,7 +21,6 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
-from manager.services.trials import admit_image
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import JobRun, Service

@@ -17,8 +17,8 @@ from manager.rollouts.core.changes import record_service_change, supersede_rollo
 from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.operations import StaleRollout, inspect_rollout, resolve_rollout
 from manager.services.core.spec_diff import diff_revisions
+from manager.services.preauthorization import admit_image
 from manager.services.references import check_ports, check_references
-from manager.services.trials import admit_image
 from manager.services.update import (
     build_rollback_response,
     find_current_service,

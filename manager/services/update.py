@@ -44,6 +44,7 @@ from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import describe_expired_references
 from manager.services.core.services import check_service_spec
+from manager.services.preauthorization import admit_image, authorize_redacted_update
 from manager.services.references import (
     authorize_secret_use,
     check_ports,
@@ -51,7 +52,6 @@ from manager.services.references import (
     list_mount_type_warnings,
     resolve_networks,
 )
-from manager.services.trials import admit_image, authorize_redacted_update
 from manager.state.core.secret_references import clear_version_ids
 from manager.state.core.service_spec import normalize_spec
 from manager.state.core.tables import SERVICES

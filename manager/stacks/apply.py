@@ -11,17 +11,17 @@ from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
-from manager.stacks.contents import (
-    check_new_versions,
-    get_kind,
-    put_secret_or_config,
-    restore_secret_or_config,
-)
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
 from manager.stacks.core.hotfix import find_in_progress, with_rotated_baseline
 from manager.stacks.core.members import list_networks, list_secrets_and_configs
 from manager.stacks.core.phases import disable_gate_restarts
 from manager.stacks.credentials import add_registry_auth_hazards, find_rotations, keep_credentials
+from manager.stacks.secrets_and_configs import (
+    check_new_versions,
+    get_kind,
+    put_secret_or_config,
+    restore_secret_or_config,
+)
 from manager.stacks.services import put_service, restore_service, with_current_secrets_and_configs
 from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.config import Config

@@ -26,8 +26,8 @@ from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.orchestrator.drain.core import budget
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.ended import has_exited_server, list_completed_tasks
-from manager.stacks.core.trial import forecast_tasks
+from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
+from manager.stacks.core.scheduling_dry_run import forecast_tasks
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task

@@ -18,12 +18,12 @@ from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
-from manager.stacks.contents import get_kind
 from manager.stacks.core.hotfix import list_related_version_ids
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
 from manager.stacks.core.pulls import plan_pulls
 from manager.stacks.credentials import with_deployed_secrets
+from manager.stacks.secrets_and_configs import get_kind
 from manager.state.core.additions import FIELDS
 from manager.state.core.query import Rows
 from manager.state.core.transaction import Transaction

@@ -11,7 +11,7 @@ from manager.orchestrator.core.immediate import make_immediate
 from manager.stacks.apply import apply_snapshot
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.admission import check_deadline
-from manager.stacks.core.ended import iter_rerun_hazards
+from manager.stacks.core.exited_servers import iter_rerun_hazards
 from manager.stacks.core.history import (
     ROLLBACK_SUMMARY,
     check_notes,

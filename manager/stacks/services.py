@@ -17,7 +17,7 @@ from manager.services.create import add_service
 from manager.services.references import resolve_networks
 from manager.services.update import check_replacement, manual_rollback_status, store_update
 from manager.stacks.changeset import Changeset
-from manager.stacks.core.ended import has_exited_server
+from manager.stacks.core.exited_servers import has_exited_server
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.progress import has_stalled
 from manager.state.core.service_spec import normalize_spec

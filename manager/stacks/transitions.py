@@ -15,7 +15,6 @@ from manager.secrets.operations import check_unused
 from manager.services.remove import delete_service
 from manager.stacks.apply import apply_baseline
 from manager.stacks.changeset import Changeset
-from manager.stacks.contents import get_kind
 from manager.stacks.core.failed_tasks import is_failure
 from manager.stacks.core.history import add_revision, find_matching_revision, trim_history
 from manager.stacks.core.hotfix import list_written_services, mark_superseded, take_over
@@ -24,6 +23,7 @@ from manager.stacks.core.members import list_secrets_and_configs, take_snapshot
 from manager.stacks.core.progress import assess_deploy
 from manager.stacks.core.pulls import create_pull_tasks, remove_leftover_pull_tasks
 from manager.stacks.phases import write_step
+from manager.stacks.secrets_and_configs import get_kind
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config

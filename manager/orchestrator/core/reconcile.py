@@ -6,7 +6,7 @@ from manager.orchestrator.core.actions import DeleteService, ReconcilePlan, Reco
 from manager.orchestrator.core.canaries import restore_global, roll_out, roll_out_global
 from manager.orchestrator.core.draft import ServiceDraft
 from manager.orchestrator.core.duplicates import stop_duplicates
-from manager.orchestrator.core.ending_leases import replace_tasks_with_expiring_leases
+from manager.orchestrator.core.expiring_leases import replace_tasks_with_expiring_leases
 from manager.orchestrator.core.global_ import add_global_tasks, stop_ineligible_tasks
 from manager.orchestrator.core.handover import hand_over
 from manager.orchestrator.core.jobs import (

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from manager.orchestrator.core.canaries import has_finished_canary
 from manager.orchestrator.core.dirty import needs_update
 from manager.orchestrator.core.draft import ServiceDraft, get_slot_key, task_order
-from manager.orchestrator.core.ending_leases import has_expiring_lease
+from manager.orchestrator.core.expiring_leases import has_expiring_lease
 from manager.orchestrator.core.global_ import meets_constraints
 from manager.orchestrator.core.omitted_slots import MAX_SLOTS_PER_PASS, OmittedSlots, SlotKey
 from manager.orchestrator.core.restart import is_finished

@@ -15,7 +15,7 @@ from manager.orchestrator.data_loss.core.hazards import (
 )
 from manager.orchestrator.drain.core.lifecycle import request_drain
 from manager.orchestrator.drain.core.status import describe_drain
-from manager.orchestrator.drain.rehearsal import SimulationResult, simulate_drain
+from manager.orchestrator.drain.simulation import SimulationResult, simulate_drain
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.core.tables import NODES, slot_key

@@ -8,8 +8,8 @@ from typing import Final
 from msgspec import Struct
 
 from manager.scheduler.core.filters import Filter
-from manager.scheduler.core.layout import EligibleNodeTree
 from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.node_tree import EligibleNodeTree
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements
 from manager.scheduler.core.spread import DecisionTree, ServiceLoad

@@ -17,8 +17,8 @@ from heapq import heapify, heappop, heappush, heapreplace
 from msgspec import Struct
 
 from manager.scheduler.core.filters import Filter
-from manager.scheduler.core.layout import EligibleNodeTree, LabelPath, NodePool, Subtree
 from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.node_tree import EligibleNodeTree, LabelPath, NodePool, Subtree
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.stacks.core.trial import list_likely_nodes
+from manager.stacks.core.scheduling_dry_run import list_likely_nodes
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner

@@ -32,7 +32,7 @@ from manager.orchestrator.core.slots import group_slot_histories, is_global, lis
 from manager.orchestrator.core.updater import is_updating
 from manager.orchestrator.drain.core.lifecycle import is_healthy
 from manager.reporting.finding import FindingSubject, suggest_ps_command
-from manager.stacks.core.ended import is_exited_server
+from manager.stacks.core.exited_servers import is_exited_server
 from manager.stacks.core.history import find_origin_revision
 from manager.state.core.query import View
 from manager.state.core.tables import slot_key

@@ -11,8 +11,8 @@ import pytest
 import pytest_asyncio
 from msgspec.structs import replace
 
-from manager.scheduler.core.layout import EligibleNodeTree
 from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.node_tree import EligibleNodeTree
 from manager.services.remove import remove_service
 from manager.state.core.table_state import TableState
 from manager.state.queries.node_status import mark_down, mark_unknown

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from manager.scheduler.core.layout import EligibleNodeTree
 from manager.scheduler.core.node_info import NodeInfo
+from manager.scheduler.core.node_tree import EligibleNodeTree
 from manager.scheduler.core.requirements import Requirements, ServiceVersion
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
