@@ -17,13 +17,13 @@ from manager.leader.services import CurrentLeaderServices
 from manager.logs.rpc import LogsService
 from manager.raft.node import RaftNode
 from manager.raft.rpc import RaftService
-from manager.relay.cut_off import get_node_name
 from manager.relay.rpc import RelayService
 from manager.server.control_rpc import ManagerControlService
 from manager.server.leader_proxy import serve_forwarded
 from manager.server.membership_rpc import MembershipService
 from manager.server.raft_status import RaftStatusView
 from manager.server.tls_identity import TlsState
+from manager.state.queries.node_status import get_node_name
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.rpc import TunnelService
 from manager.tunnel.tunnels import Tunnels
@@ -67,7 +67,7 @@ def create_grpc_services(
             tunnels, leader.create_getter(lambda term: term.node_broker)
         ),
         "skep.v1.Relay": RelayService(
-            env.node_id, consensus, status.leader, partial(get_node_name, store)
+            env.node_id, consensus, status.leader, lambda id_: get_node_name(store.view(), id_)
         ),
         "skep.v1.CA": CAService(env, consensus, GrpcLeaderCA(lambda: tls.credentials)),
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),

@@ -13,8 +13,7 @@ from manager.allocator.core.network_keys import (
     is_encrypted,
     rotate_keys,
 )
-from manager.loops.controller import NEVER, run_controller
-from manager.state.core.apply import StoreEvent
+from manager.loops.controller import NEVER, StatelessController, run_controller
 from manager.state.core.query import View
 from manager.state.core.tables import CLUSTERS, NETWORKS
 from manager.state.core.transaction import Transaction
@@ -30,7 +29,7 @@ log = structlog.get_logger(__name__)
 _MAX_SLEEP_S = 60.0
 
 
-class NetworkKeyLoop:
+class NetworkKeyLoop(StatelessController):
     """Rotates the keys.
 
     `now_ns` returns the wall-clock time, and `new_secret` returns the random bytes of a new key.
@@ -53,12 +52,6 @@ class NetworkKeyLoop:
         await run_controller(
             self, self._store, self._clock, WatchFilter(NETWORKS), WatchFilter(CLUSTERS)
         )
-
-    def resync(self, view: View) -> None:
-        """Do nothing: `reconcile` reads the current state."""
-
-    def on_event(self, event: StoreEvent) -> None:
-        """Do nothing: `reconcile` reads the current state."""
 
     async def reconcile(self) -> float:
         """Rotate the keys if that is due; return the seconds until the next check."""

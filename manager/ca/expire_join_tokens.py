@@ -9,9 +9,7 @@ from msgspec.structs import replace
 
 from manager.ca.core.tokens import find_next_change_ns, get_ttl_ns, renew_tokens
 from manager.ca.issuer import Issuer
-from manager.loops.controller import NEVER, run_controller
-from manager.state.core.apply import StoreEvent
-from manager.state.core.query import View
+from manager.loops.controller import NEVER, StatelessController, run_controller
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
@@ -25,7 +23,7 @@ from skep.process.clock import Clock
 _MAX_SLEEP_S: Final = 60.0
 
 
-class JoinTokenLoop:
+class JoinTokenLoop(StatelessController):
     """Renews join tokens when one is due for renewal, or when the cluster changes."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, issuer: Issuer) -> None:
@@ -36,12 +34,6 @@ class JoinTokenLoop:
     async def run(self) -> None:
         """Renew tokens until cancelled."""
         await run_controller(self, self._store, self._clock, WatchFilter(CLUSTERS))
-
-    def resync(self, view: View) -> None:
-        """Do nothing: `reconcile` reads the current state."""
-
-    def on_event(self, event: StoreEvent) -> None:
-        """Do nothing: `reconcile` reads the current state."""
 
     async def reconcile(self) -> float:
         """Renew the tokens that are due; return the seconds until the next check."""

@@ -44,14 +44,10 @@ _MIN_VALIDITY = timedelta(hours=1)
 _NS_PER_US = 1000
 
 
-def _now() -> datetime:
-    return datetime.now(UTC)
-
-
 class LocalIssuer:
     """Implements `Issuer`. `now` returns the wall clock time."""
 
-    def __init__(self, now: Callable[[], datetime] = _now) -> None:
+    def __init__(self, now: Callable[[], datetime] = lambda: datetime.now(UTC)) -> None:
         self._now = now
 
     def new_root(self) -> RootKeyPair:

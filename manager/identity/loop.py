@@ -16,9 +16,7 @@ from manager.identity.core.keyring import (
     publish_key,
 )
 from manager.identity.keys import generate_key
-from manager.loops.controller import NEVER, run_controller
-from manager.state.core.apply import StoreEvent
-from manager.state.core.query import View
+from manager.loops.controller import NEVER, StatelessController, run_controller
 from manager.state.core.tables import CLUSTERS, SIGNING_KEYS
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
@@ -36,7 +34,7 @@ CheckKey = Callable[[SigningKey], Awaitable[str]]
 _MAX_SLEEP_S: Final = 60.0
 
 
-class SigningKeyLoop:
+class SigningKeyLoop(StatelessController):
     """Runs each step of the key rotation schedule (`core/keyring.py`) when it is due."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, check_key: CheckKey) -> None:
@@ -49,12 +47,6 @@ class SigningKeyLoop:
         await run_controller(
             self, self._store, self._clock, WatchFilter(CLUSTERS), WatchFilter(SIGNING_KEYS)
         )
-
-    def resync(self, view: View) -> None:
-        """Do nothing: `reconcile` reads the current state."""
-
-    def on_event(self, event: StoreEvent) -> None:
-        """Do nothing: `reconcile` reads the current state."""
 
     async def reconcile(self) -> float:
         """Run the key rotation steps that are due; return the seconds until the next check."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from manager.logs.core.lines import LineSplitter
 from manager.logs.core.merge import LogMerge, Source
-from manager.logs.core.selection import LogSelector, describe_incomplete_log
+from manager.logs.core.selection import LogSelector
 from manager.state.objects.task import Task
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.process.notifier import Notifier
@@ -21,6 +21,10 @@ _BACKLOG_TIMEOUT_S = 10.0
 # old releases, which never report the end of their backlog.
 _LIVE_TIMEOUT_S = 1.0
 _STALLED_MESSAGE = "Error grabbing logs: the reader did not keep up, and was dropped\n"
+_INCOMPLETE_MESSAGE = (
+    "Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved "
+    "for the following reasons: {}\n"
+)
 
 
 class ReaderStalled(Exception):
@@ -92,7 +96,7 @@ class Subscription:
         """Return the message that ends an incomplete log; "" for a complete one."""
         if self._is_stalled:
             return _STALLED_MESSAGE
-        return describe_incomplete_log(self._problems) if self._problems else ""
+        return _INCOMPLETE_MESSAGE.format(", ".join(self._problems)) if self._problems else ""
 
     def expect_source(self, node_id: str, *, is_legacy: bool) -> None:
         """Make the merge wait for a stream that a node has been asked to open."""

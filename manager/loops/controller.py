@@ -56,6 +56,16 @@ class Controller(Protocol):
         ...
 
 
+class StatelessController:
+    """Base class for a controller that keeps no state, and needs only `reconcile`."""
+
+    def resync(self, view: View) -> None:
+        """Do nothing: `reconcile` reads the current state."""
+
+    def on_event(self, event: StoreEvent) -> None:
+        """Do nothing: `reconcile` reads the current state."""
+
+
 async def run_controller(
     controller: Controller, store: ReplicatedStore, clock: Clock, *filters: WatchFilter[Any]
 ) -> None:

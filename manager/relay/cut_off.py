@@ -10,7 +10,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from manager.raft.core.managers import RaftMember
 from manager.routing.env import ManagerEnv
-from manager.state.replicated_store import ReplicatedStore
+from manager.state.queries.node_status import get_node_name
 from skep.api.access.principal import PrincipalKind
 from skep.api.cluster_errors import rpc_text
 from skep.api.errors import Unavailable
@@ -82,7 +82,7 @@ def _describe_partition(
     env: ManagerEnv, node_id: str, leader: RaftMember, follower: RaftMember
 ) -> str:
     own_name, leader_name, follower_name = (
-        get_node_name(env.store, member_id)
+        get_node_name(env.store.view(), member_id)
         for member_id in (node_id, leader.node_id, follower.node_id)
     )
     return (
@@ -90,9 +90,3 @@ def _describe_partition(
         f"which {follower_name} still follows: use that manager for now, and allow the managers' "
         f"TCP port between {own_name} and {leader_name} in both directions"
     )
-
-
-def get_node_name(store: ReplicatedStore, node_id: str) -> str:
-    """Return a node's host name, or its id if this manager does not know it."""
-    node = store.view().nodes.get(node_id)
-    return node_id if node is None else node.display_name

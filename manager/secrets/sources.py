@@ -16,6 +16,7 @@ from manager.dispatcher.loop import DispatchLoop
 from manager.loops.controller import wait_for_object
 from manager.reporting.finding import FindingCheck
 from manager.routing.env import ClusterEnv
+from manager.secrets.core.validate import check_leased_secret
 from manager.secrets.drivers.core.protocol import check_plugin_secret
 from manager.secrets.drivers.loop import DriverLoop
 from manager.secrets.generate.core import renewals
@@ -23,7 +24,6 @@ from manager.secrets.generate.core import settings as generate_settings
 from manager.secrets.generate.loop import RenewalLoop, fetch_random_value
 from manager.secrets.vault import sync
 from manager.secrets.vault.core import groups as sync_groups
-from manager.secrets.vault.core.leases import check_leased_secret
 from manager.secrets.vault.core.problems import check_unstable_secrets
 from manager.secrets.vault.loop import SyncLoop
 from manager.secrets.vault.reader import VaultReader

@@ -17,12 +17,12 @@ from manager.orchestrator.claims.core.consumers import (
 )
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.orchestrator.core.replicated import get_replicas
-from manager.orchestrator.data_loss.core.exposure import get_node_name
 from manager.orchestrator.data_loss.core.hazards import list_service_hazards
 from manager.routing.env import ClusterEnv
 from manager.state.core.query import View
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
+from manager.state.queries.node_status import get_node_name
 from manager.state.refs import resolve_service
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.service_volumes import ServiceVolume, ServiceVolumes, VolumePlacement

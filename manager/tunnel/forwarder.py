@@ -15,7 +15,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from manager.dispatcher.core.member_names import get_container_id
 from manager.state.core.query import View
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_unreachable
+from manager.state.queries.node_status import get_node_name, is_unreachable
 from manager.tasks.render import to_api
 from manager.tunnel.core.references import is_task_reference, require_exec_task, require_task
 from manager.tunnel.relay import RequestRelay, build_request_head
@@ -147,5 +147,4 @@ class TunnelForwarder:
             ) from error
 
     def _get_node_name(self, task: Task) -> str:
-        node = self._get_view().nodes.get(task.node_id)
-        return task.node_id if node is None else node.display_name
+        return get_node_name(self._get_view(), task.node_id)

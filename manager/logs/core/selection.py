@@ -31,11 +31,3 @@ class LogSelector(Struct, frozen=True):
             task = view.tasks.get(task_id)
             if task is not None and self.matches(task):
                 yield task
-
-
-def describe_incomplete_log(reasons: Iterable[str]) -> str:
-    """Return the message at the end of an incomplete log."""
-    return (
-        "Error grabbing logs: warning: incomplete log stream. some logs could not be retrieved "
-        f"for the following reasons: {', '.join(reasons)}\n"
-    )

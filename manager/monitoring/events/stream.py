@@ -21,7 +21,7 @@ from manager.monitoring.events.core.cursor import (
     to_short_id,
 )
 from manager.monitoring.events.core.filters import StreamQuery
-from manager.monitoring.events.core.updates import Update, apply_updates, build_gap, get_node_name
+from manager.monitoring.events.core.updates import Update, apply_updates, build_gap, get_hostname
 from manager.monitoring.events.log_source import find_position, follow_log, list_node_removals
 from manager.monitoring.events.node_source import EventsEnv, read_node
 from manager.state.objects.node import Node
@@ -149,7 +149,7 @@ class ClusterEventStream:
         await cancel(*map(self._sources.pop, self._sources.keys() - nodes.keys() - {_LOG}))
 
     def _is_selected(self, node: Node) -> bool:
-        name = get_node_name(node)  # empty until a new node has registered
+        name = get_hostname(node)  # empty until a new node has registered
         return (
             bool(name)
             and has_engine(node.description)

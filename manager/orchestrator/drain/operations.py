@@ -8,7 +8,7 @@ from typing import Final
 
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.overlap import explain_stop_first
-from manager.orchestrator.data_loss.core.exposure import get_node_name, is_live
+from manager.orchestrator.data_loss.core.exposure import is_live
 from manager.orchestrator.data_loss.core.hazards import (
     predict_idle_service_hazards,
     predict_move_hazards,
@@ -22,6 +22,7 @@ from manager.state.core.tables import NODES, slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
 from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.node_status import get_node_name
 from manager.state.refs import resolve
 from skep.api.compatibility import DRAIN_ORDER
 from skep.api.errors import InvalidArgument

@@ -24,7 +24,7 @@ from manager.state.queries.secret_versions import (
     list_older_versions,
 )
 from skep.api.cluster_errors import InvalidSpec
-from skep.api.container_templates import SAMPLE_CONTEXT, TEMPLATE_NAME
+from skep.api.container_templates import SAMPLE_CONTEXT, TEMPLATE_NAME, build_expander
 from skep.api.errors import Conflict
 from skep.api.templates.errors import CallError, TemplateError
 from skep.api.templates.execute import render
@@ -34,6 +34,7 @@ from skep.api.types.configs import ConfigSpec
 from skep.api.types.objects import Driver
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.vault.core.sources import expand_placeholders, validate_labels
 
 SECRET_LIMIT_BYTES = 500 * 1024
 CONFIG_LIMIT_BYTES = 1000 * 1024
@@ -46,6 +47,17 @@ def check_secret_spec(spec: SecretSpec, *, needs_data: bool = True) -> None:
     if needs_data:
         _check_size("secret", spec.Data, SECRET_LIMIT_BYTES)
     check_storable(spec)
+
+
+def check_leased_secret(spec: SecretSpec) -> None:
+    """Reject a leased Vault secret with data, or with invalid settings. Errors: InvalidSpec."""
+    labels = validate_labels(spec)
+    if spec.Data:
+        raise InvalidSpec("a leased secret takes no data: each task gets its own from Vault")
+    try:
+        expand_placeholders(labels, build_expander(SAMPLE_CONTEXT, Budget()))
+    except TemplateError as error:
+        raise InvalidSpec(f"invalid placeholder in a path or parameter: {error.message}") from error
 
 
 def check_config_spec(spec: ConfigSpec) -> None:

@@ -20,6 +20,8 @@ from __future__ import annotations
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import (
@@ -248,3 +250,9 @@ def assume_registered(node: Node) -> Node:
     """Treat an UNKNOWN node as READY, because all nodes are UNKNOWN right after an election."""
     is_unknown = node.status.State == NodeState.UNKNOWN
     return replace(node, status=replace(node.status, State=NodeState.READY)) if is_unknown else node
+
+
+def get_node_name(state: View | Transaction, node_id: str) -> str:
+    """Return a node's name for messages, or its id if the node is unknown."""
+    node = state.nodes.get(node_id)
+    return node_id if node is None else node.display_name

@@ -13,7 +13,7 @@ from manager.autoscale.core.autoscaler import to_scaling_event
 from manager.identity.core.keyring import to_key_event
 from manager.monitoring.events.core.cursor import EventPosition
 from manager.monitoring.events.core.filters import EventFilter
-from manager.monitoring.events.core.updates import Update, get_node_name
+from manager.monitoring.events.core.updates import Update, get_hostname
 from manager.reporting.object_events import ObjectEvent, to_object_event
 from manager.rollouts.core.events import to_rollout_event
 from manager.secrets.core.events import to_reload_event, to_version_event
@@ -142,7 +142,7 @@ def _to_cluster_event(
         case Task():
             return replace(
                 event,
-                Node=get_node_name(find(NODES.kind, subject.node_id)) if subject.node_id else "",
+                Node=get_hostname(find(NODES.kind, subject.node_id)) if subject.node_id else "",
                 NodeID=subject.node_id,
                 Service=subject.service_name,
                 ServiceID=subject.service_id,
@@ -150,6 +150,6 @@ def _to_cluster_event(
         case Service():
             return replace(event, Service=subject.spec.Name, ServiceID=subject.id)
         case Node():
-            return replace(event, Node=get_node_name(subject), NodeID=subject.id)
+            return replace(event, Node=get_hostname(subject), NodeID=subject.id)
         case _:
             return event

@@ -56,13 +56,13 @@ def build_gap(action: GapAction, message: str, time_ns: int, node: Node | None) 
         Type=GAP,
         Action=action,
         Attributes={"message": message},
-        Node=get_node_name(node),
+        Node=get_hostname(node),
         NodeID="" if node is None else node.id,
         TimeNano=time_ns,
     )
 
 
-def get_node_name(node: Node | None) -> str:
+def get_hostname(node: Node | None) -> str:
     """Return a node's hostname; "" if the node is unknown."""
     return "" if node is None else node.description.Hostname
 
@@ -106,7 +106,7 @@ def _to_cluster_event(message: EventMessage, node: Node) -> ClusterEvent:
         Action=message.Action,
         ID=message.Actor.ID,
         Attributes=attributes,
-        Node=get_node_name(node),
+        Node=get_hostname(node),
         NodeID=node.id,
         Service=attributes.get("com.docker.swarm.service.name", ""),
         ServiceID=attributes.get("com.docker.swarm.service.id", ""),

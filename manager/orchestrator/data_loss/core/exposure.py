@@ -76,12 +76,6 @@ def is_live(task: Task) -> bool:
     return bool(task.node_id) and task.desired_state <= TaskState.COMPLETE and not task.ended_ns
 
 
-def get_node_name(state: View | Transaction, node_id: str) -> str:
-    """Return a node's name for messages."""
-    node = state.nodes.get(node_id)
-    return node_id if node is None else node.display_name
-
-
 def _iter_eligible_nodes(state: View | Transaction, service: Service) -> Iterator[Node]:
     scope = find_scope(state, service)
     for node in state.nodes.scan():

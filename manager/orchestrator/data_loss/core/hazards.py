@@ -13,7 +13,6 @@ from manager.inventory.core.mounts import has_named_volumes, list_task_mounts
 from manager.orchestrator.core.replicated import get_replicas
 from manager.orchestrator.data_loss.core.exposure import (
     find_sole_eligible_node,
-    get_node_name,
     is_live,
     list_exposed_mounts,
     list_exposed_volumes,
@@ -25,6 +24,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.queries.node_status import get_node_name
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.overview import Finding, FindingLevel
 
