@@ -15,13 +15,13 @@ class UsageError(InvalidArgument):
 
 
 class Command(Struct, frozen=True, kw_only=True):
-    """A command of `skep`. `run` returns the exit code, or raises a SkepError."""
+    """A command of `skep`. `run` returns the exit code (None means 0), or raises a SkepError."""
 
     description: str
     """Paragraphs, separated by empty lines."""
     examples: Sequence[str]
     """Command lines for a shell."""
-    run: Callable[[argparse.Namespace], int]
+    run: Callable[[argparse.Namespace], int | None]
     add_arguments: Callable[[argparse.ArgumentParser], None] | None = None
     has_connection_flags: bool = True
     parses_own_arguments: bool = False

@@ -169,7 +169,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _print_help(args: argparse.Namespace) -> int:
+def _print_help(args: argparse.Namespace) -> int | None:
     if args.words[:1] == [LABELS_TOPIC]:
         sys.stdout.write("\n".join([*map(format_label_help, args.words[1:] or [""])]))
         return ExitCode.OK

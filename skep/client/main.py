@@ -54,7 +54,7 @@ def _run(words: Sequence[str]) -> int:
         if entry.target:
             command = load_command(entry)
             error_exit_code = command.error_exit_code
-            return _run_command(entry, command, [*flags, *remaining])
+            return _run_command(entry, command, [*flags, *remaining]) or ExitCode.OK
         return _run_group(entry, remaining)
     except UsageError as error:
         print_error(f"{prog}: {error.message}\nSee `{prog} --help`.")
@@ -65,7 +65,7 @@ def _run(words: Sequence[str]) -> int:
     return error_exit_code or exit_code
 
 
-def _run_command(entry: Entry, command: Command, words: Sequence[str]) -> int:
+def _run_command(entry: Entry, command: Command, words: Sequence[str]) -> int | None:
     if command.parses_own_arguments:
         return command.run(argparse.Namespace(arguments=words))
     args = CommandParser(entry, command).parse_words(words)

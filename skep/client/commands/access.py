@@ -9,9 +9,8 @@ from functools import partial
 from skep.api.types.access import AccessChange, AccessPolicy, Entitlement, Grant, Quota, ScopeStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_lines, print_warnings
 
 _PATH = "/cluster/access"
 GRANT_HEADINGS = ("USER", "GROUP", "ROLE", "SCOPE", "ENTITLEMENTS")
@@ -27,8 +26,7 @@ def format_grant(grant: Grant) -> tuple[str, ...]:
 
 def _print_change(change: AccessChange) -> None:
     print_lines(change.Changes or ["the access policy is unchanged"])
-    for warning in change.Warnings:
-        print_warning(warning)
+    print_warnings(change.Warnings)
 
 
 def add_force_flag(parser: argparse.ArgumentParser) -> None:
@@ -44,19 +42,17 @@ def _add_apply_arguments(parser: argparse.ArgumentParser) -> None:
     add_force_flag(parser)
 
 
-def _apply(args: argparse.Namespace) -> int:
+def _apply(args: argparse.Namespace) -> None:
     from skep.client.policy_file import read_policy_file  # noqa: PLC0415 - slow to import
 
     policy = read_policy_file(args.file, AccessPolicy)
     query = {"dry-run": int(args.dry_run), "force": int(args.force)}
     _print_change(connect(args).post(_PATH, AccessChange, body=policy, query=query))
-    return ExitCode.OK
 
 
-def _show(args: argparse.Namespace) -> int:
+def _show(args: argparse.Namespace) -> None:
     policy = connect(args).get(_PATH, AccessPolicy)
     print_object(args, policy, _format_policy(policy))
-    return ExitCode.OK
 
 
 def _format_policy(policy: AccessPolicy) -> Iterator[str]:
@@ -76,9 +72,8 @@ def _format_policy(policy: AccessPolicy) -> Iterator[str]:
     yield from format_table([GRANT_HEADINGS, *map(format_grant, policy.Grants)])
 
 
-def _remove(args: argparse.Namespace) -> int:
+def _remove(args: argparse.Namespace) -> None:
     _print_change(connect(args).delete(_PATH, AccessChange, query={"force": int(args.force)}))
-    return ExitCode.OK
 
 
 def _add_grant_arguments(parser: argparse.ArgumentParser) -> None:
@@ -103,10 +98,9 @@ def _add_new_grant_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_grant(args: argparse.Namespace) -> int:
+def _add_grant(args: argparse.Namespace) -> None:
     grant = _parse_grant(args, list(map(Entitlement, dict.fromkeys(args.entitlement))))
     _print_change(connect(args).post(f"{_PATH}/grants/create", AccessChange, body=grant))
-    return ExitCode.OK
 
 
 def _add_removal_arguments(parser: argparse.ArgumentParser) -> None:
@@ -114,12 +108,11 @@ def _add_removal_arguments(parser: argparse.ArgumentParser) -> None:
     add_force_flag(parser)
 
 
-def _remove_grant(args: argparse.Namespace) -> int:
+def _remove_grant(args: argparse.Namespace) -> None:
     grant, query = _parse_grant(args, []), {"force": int(args.force)}
     _print_change(
         connect(args).post(f"{_PATH}/grants/remove", AccessChange, body=grant, query=query)
     )
-    return ExitCode.OK
 
 
 def _parse_grant(args: argparse.Namespace, entitlements: list[Entitlement]) -> Grant:
@@ -132,16 +125,14 @@ def _parse_grant(args: argparse.Namespace, entitlements: list[Entitlement]) -> G
     )
 
 
-def _list_grants(args: argparse.Namespace) -> int:
+def _list_grants(args: argparse.Namespace) -> None:
     grants = connect(args).get(f"{_PATH}/grants", list[Grant])
     print_listing(args, grants, GRANT_HEADINGS, format_grant, key=lambda g: g.User or g.Group)
-    return ExitCode.OK
 
 
-def _list_scopes(args: argparse.Namespace) -> int:
+def _list_scopes(args: argparse.Namespace) -> None:
     scopes = connect(args).get("/cluster/access/scopes", list[ScopeStatus])
     print_listing(args, scopes, _SCOPE_HEADINGS, _format_scope)
-    return ExitCode.OK
 
 
 def _format_scope(status: ScopeStatus) -> tuple[str, ...]:

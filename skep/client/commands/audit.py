@@ -10,9 +10,8 @@ from skep.api.access.operation import Action, Resource
 from skep.api.types.audit import MAX_RECORDS, RESULTS, AuditPage, AuditRecord
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
-from skep.client.output.terminal import print_warning
+from skep.client.output.terminal import print_warning, print_warnings
 from skep.client.times import format_time, parse_since
 from skep.process.times import SECOND_NS, from_api_time
 
@@ -65,14 +64,12 @@ def _parse_count(text: str) -> float:
     return int(text)
 
 
-def _run(args: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> None:
     page = _search(connect(args), args, args.tail or _DEFAULT_COUNT)
     print_listing(args, page.Records[::-1], _HEADINGS, _format_row)
     if page.HasMore and args.tail is None:
         print_warning(f"these are the newest {_DEFAULT_COUNT} records; -n all shows the rest")
-    for warning in page.Warnings:
-        print_warning(warning)
-    return ExitCode.OK
+    print_warnings(page.Warnings)
 
 
 def _search(api: ApiClient, args: argparse.Namespace, count: float) -> AuditPage:

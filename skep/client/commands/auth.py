@@ -20,10 +20,9 @@ def _add_whoami_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser)
 
 
-def _whoami(args: argparse.Namespace) -> int:
+def _whoami(args: argparse.Namespace) -> None:
     user = connect(args).get("/access/whoami", WhoAmI)
     print_object(args, user, _format_user(user, with_rights=args.rights))
-    return ExitCode.OK
 
 
 def _format_user(user: WhoAmI, *, with_rights: bool) -> Iterator[str]:

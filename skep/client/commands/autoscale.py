@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Iterator
+from functools import partial
 
 from skep.api.types.autoscale import AutoscalerStatus, MetricStatus, format_load
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_listing, print_object
 from skep.client.output.terminal import colored
 from skep.client.times import format_time
@@ -18,14 +18,9 @@ _METRIC_HEADINGS = ("METRIC", "TOTAL", "PER TASK", "TARGET", "REPLICAS", "NOTE")
 _DECISION_HEADINGS = ("TIME", "REPLICAS", "REASON")
 
 
-def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
-    add_format_flags(parser, quiet_help="print only the services' names")
-
-
-def _list(args: argparse.Namespace) -> int:
+def _list(args: argparse.Namespace) -> None:
     statuses = connect(args).get("/cluster/autoscalers", list[AutoscalerStatus])
     print_listing(args, statuses, _HEADINGS, _format_row)
-    return ExitCode.OK
 
 
 def _format_row(status: AutoscalerStatus) -> tuple[str, ...]:
@@ -44,10 +39,9 @@ def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser)
 
 
-def _show_status(args: argparse.Namespace) -> int:
+def _show_status(args: argparse.Namespace) -> None:
     status = connect(args).get(api_path("services", args.service, "autoscaler"), AutoscalerStatus)
     print_object(args, status, _format_status(status))
-    return ExitCode.OK
 
 
 def _format_status(status: AutoscalerStatus) -> Iterator[str]:
@@ -86,7 +80,7 @@ LS = Command(
     description="List the autoscaled services, with their load and target per task, and the "
     "reason if a service cannot scale with its load.",
     examples=("skep autoscale ls", "skep autoscale ls --format '{{.Service}} {{.Replicas}}'"),
-    add_arguments=_add_list_arguments,
+    add_arguments=partial(add_format_flags, quiet_help="print only the services' names"),
     run=_list,
 )
 STATUS = Command(

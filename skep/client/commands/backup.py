@@ -20,7 +20,6 @@ from skep.client.commands.backup_key import (
 )
 from skep.client.connection.api_client import DEFAULT_TIMEOUT_S, connect, read_chunks
 from skep.client.core.backup_folder import format_backup_name, select_backups_to_prune
-from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import add_timeout_flag
 from skep.process.atomic_files import fsync_paths
@@ -43,7 +42,7 @@ def _add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     add_timeout_flag(parser, _TIMEOUT_HELP)
 
 
-def _back_up(args: argparse.Namespace) -> int:
+def _back_up(args: argparse.Namespace) -> None:
     target, key_file, verifier = args.file, args.key_file, None
     if args.keep is not None:
         if not target.is_dir() or key_file is None or args.keep < 1:
@@ -61,7 +60,6 @@ def _back_up(args: argparse.Namespace) -> int:
         verifier.verify_backup(target, key)
         for name in select_backups_to_prune(os.listdir(target.parent), args.keep):
             (target.parent / name).unlink()
-    return ExitCode.OK
 
 
 def _write_backup(args: argparse.Namespace, target: Path) -> str:
@@ -128,7 +126,7 @@ def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
     add_timeout_flag(parser, _TIMEOUT_HELP)
 
 
-def _restore(args: argparse.Namespace) -> int:
+def _restore(args: argparse.Namespace) -> None:
     api = connect(args)
     is_local = api.endpoint.scheme == "unix"
     if not is_local and not args.file.startswith("/"):
@@ -159,7 +157,6 @@ def _restore(args: argparse.Namespace) -> int:
             "the access policy, users and credentials are those of the backup: apply your current "
             "policy, and repeat any later `skep user revoke`, `skep user rm` and `skep token rm`"
         )
-    return ExitCode.OK
 
 
 BACKUP = Command(

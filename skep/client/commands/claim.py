@@ -6,12 +6,12 @@ A claim pins a volume, or a slot of a stateful service, to the node that has its
 from __future__ import annotations
 
 import argparse
+from functools import partial
 from urllib.parse import unquote
 
 from skep.api.types.claims import WARNING_HEADER, ClaimStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, api_path, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_lines, print_warnings
 
@@ -19,14 +19,9 @@ _HEADINGS = ("NAME", "NODE", "VOLUMES", "STATE")
 _CLAIM_HELP = "a name from `skep claim ls`, or SERVICE.SLOT for all data of a slot"
 
 
-def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
-    add_format_flags(parser, quiet_help="print only the claims' names")
-
-
-def _list(args: argparse.Namespace) -> int:
+def _list(args: argparse.Namespace) -> None:
     claims = connect(args).get("/cluster/claims", list[ClaimStatus])
     print_listing(args, claims, _HEADINGS, _format_row)
-    return ExitCode.OK
 
 
 def _format_row(claim: ClaimStatus) -> tuple[str, ...]:
@@ -45,11 +40,10 @@ def _add_adopt_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _adopt(args: argparse.Namespace) -> int:
+def _adopt(args: argparse.Namespace) -> None:
     query = {"name": args.service, "node": args.node}
     claims = connect(args).post("/cluster/claims/adopt", list[ClaimStatus], query=query)
     print_lines([f"{claim.Name} stays on {claim.Hostname}" for claim in claims])
-    return ExitCode.OK
 
 
 def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
@@ -57,24 +51,22 @@ def _add_move_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("node", metavar="NODE", help="the node that now has the volumes")
 
 
-def _move(args: argparse.Namespace) -> int:
+def _move(args: argparse.Namespace) -> None:
     api = connect(args)
     for name in args.claims:
         _send_claim_change(api, "POST", api_path("cluster", "claims", name, "move"), node=args.node)
         print_lines([name])
-    return ExitCode.OK
 
 
 def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("claims", metavar="CLAIM", nargs="+", help=_CLAIM_HELP)
 
 
-def _release(args: argparse.Namespace) -> int:
+def _release(args: argparse.Namespace) -> None:
     api = connect(args)
     for name in args.claims:
         _send_claim_change(api, "DELETE", api_path("cluster", "claims", name))
         print_lines([name])
-    return ExitCode.OK
 
 
 def _send_claim_change(api: ApiClient, method: str, path: str, **query: str) -> None:
@@ -87,7 +79,7 @@ LS = Command(
     description="List the volumes and stateful slots that are pinned to a node, and the reason if "
     "their tasks are waiting.",
     examples=("skep claim ls", "skep claim ls --format '{{.Name}} {{.Hostname}}'"),
-    add_arguments=_add_list_arguments,
+    add_arguments=partial(add_format_flags, quiet_help="print only the claims' names"),
     run=_list,
 )
 ADOPT = Command(

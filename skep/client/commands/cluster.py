@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from skep.api.compatibility import CHANGES, NEWEST_LEVEL, Compatibility, CompatibilityLevel
@@ -12,7 +13,6 @@ from skep.api.raft_timing import TIMING_SCHEMA, list_tick_violations
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
 from skep.client.connection.node import CLUSTER_PATH, NODE_PATH, fetch_compatibility_level
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import colored, print_lines, print_warning
 
@@ -27,18 +27,17 @@ def _add_status_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _show_status(args: argparse.Namespace) -> int:
+def _show_status(args: argparse.Namespace) -> None:
     status = connect(args).get("/cluster/status", dict[str, Any])
     if args.json:
         print_lines(format_items("json", [status]))
-        return ExitCode.OK
+        return
     if not (args.format or args.quiet):
         quorum = "has a quorum" if status["HasQuorum"] else colored("HAS NO QUORUM", "red")
         print_lines([f"Cluster {status['ClusterID']}: {quorum}, term {status['Term']}"])
     elif not status["HasQuorum"]:
         print_warning("the cluster has no quorum")
     print_listing(args, status["Members"], _HEADINGS, _format_row)
-    return ExitCode.OK
 
 
 def _format_row(member: dict[str, Any]) -> Sequence[str]:
@@ -58,7 +57,7 @@ def _add_label_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _set_labels(args: argparse.Namespace) -> int:
+def _set_labels(args: argparse.Namespace) -> None:
     for label in args.swarm_labels:
         if not label.partition("=")[0] or "=" not in label:
             raise InvalidArgument(f"{label} is not KEY=VALUE")
@@ -68,7 +67,6 @@ def _set_labels(args: argparse.Namespace) -> int:
     labels = (spec.get("Labels") or {}) | dict(label.split("=", 1) for label in args.swarm_labels)
     query = {"version": swarm["Version"]["Index"]}
     api.call("POST", "/swarm/update", query=query, body={**spec, "Labels": labels})
-    return ExitCode.OK
 
 
 def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
@@ -87,7 +85,7 @@ def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _update_ticks(args: argparse.Namespace) -> int:
+def _update_ticks(args: argparse.Namespace) -> None:
     given = {"ElectionTick": args.election_tick, "HeartbeatTick": args.heartbeat_tick}
     ticks = {name: value for name, value in given.items() if value is not None}
     if not ticks:
@@ -105,21 +103,15 @@ def _update_ticks(args: argparse.Namespace) -> int:
         )
     query = {"version": swarm["Version"]["Index"]}
     api.call("POST", "/swarm/update", query=query, body={**swarm["Spec"], "Raft": raft})
-    return ExitCode.OK
 
 
-def _add_show_level_arguments(parser: argparse.ArgumentParser) -> None:
-    add_format_flags(parser, quiet_help="print only the level")
-
-
-def _show_level(args: argparse.Namespace) -> int:
+def _show_level(args: argparse.Namespace) -> None:
     level = fetch_compatibility_level(connect(args))
     lines = [f"The compatibility level is {level}."]
     if withheld := [change for change in CHANGES if change.is_disabled_at(level)]:
         lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
         lines += (f"- {change.describe()}" for change in withheld)
     print_object(args, Compatibility(level), [level.value] if args.quiet else lines)
-    return ExitCode.OK
 
 
 def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:
@@ -127,12 +119,11 @@ def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("level", metavar="LEVEL", choices=levels, help=" or ".join(levels))
 
 
-def _set_level(args: argparse.Namespace) -> int:
+def _set_level(args: argparse.Namespace) -> None:
     api = connect(args)
     path, owner = (CLUSTER_PATH, "cluster") if _is_in_swarm(api) else (NODE_PATH, "node")
     result = api.post(path, Compatibility, body=Compatibility(CompatibilityLevel(args.level)))
     print_lines([f"This {owner} now has the compatibility level {result.Level}."])
-    return ExitCode.OK
 
 
 def _is_in_swarm(api: ApiClient) -> bool:
@@ -164,7 +155,7 @@ COMPATIBILITY_SHOW = Command(
     description="Show the compatibility level: the release whose behaviour this cluster keeps, so "
     "that its scripts work after an upgrade. List what the newest level would change.",
     examples=("skep compatibility show", "skep compatibility show -q"),
-    add_arguments=_add_show_level_arguments,
+    add_arguments=partial(add_format_flags, quiet_help="print only the level"),
     run=_show_level,
 )
 COMPATIBILITY_SET = Command(

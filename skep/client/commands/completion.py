@@ -6,7 +6,6 @@ import argparse
 import sys
 
 from skep.client.command import Command
-from skep.client.exit_codes import ExitCode
 
 _BASH = r"""# bash completion for skep
 _skep() {
@@ -63,9 +62,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("shell", choices=_SCRIPTS, metavar="SHELL", help="bash, zsh or fish")
 
 
-def _print_script(args: argparse.Namespace) -> int:
+def _print_script(args: argparse.Namespace) -> None:
     sys.stdout.write(_SCRIPTS[args.shell])
-    return ExitCode.OK
 
 
 COMPLETION = Command(

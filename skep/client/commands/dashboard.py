@@ -10,7 +10,6 @@ from urllib.parse import quote
 from skep.client.command import Command
 from skep.client.connection.resolve import choose_context, resolve_endpoint
 from skep.client.docker_config import DEFAULT_CONTEXT
-from skep.client.exit_codes import ExitCode
 
 DEFAULT_PORT = 7537  # SKEP on a phone keypad
 _MAX_PORT = 65535
@@ -52,7 +51,7 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--no-open", action="store_true", help="only print the address")
 
 
-def _run(args: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> None:
     from skep.client.dashboard.run import run_dashboard  # noqa: PLC0415 - slow to import
 
     endpoint, context = resolve_endpoint(args), choose_context(args)
@@ -64,7 +63,6 @@ def _run(args: argparse.Namespace) -> int:
         may_use_other_port=args.port is None,
         should_open=not args.no_open,
     )
-    return ExitCode.OK
 
 
 DASHBOARD = Command(

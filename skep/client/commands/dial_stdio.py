@@ -12,18 +12,16 @@ from skep.api.errors import SkepError
 from skep.client.command import Command
 from skep.client.connection.resolve import resolve_endpoint
 from skep.client.connection.stream import DaemonStream
-from skep.client.exit_codes import ExitCode
 
 _CHUNK_BYTES = 256 * 1024
 
 
-def _relay(args: argparse.Namespace) -> int:
+def _relay(args: argparse.Namespace) -> None:
     with closing(DaemonStream(resolve_endpoint(args))) as stream:
         threading.Thread(target=_send_input, args=(stream,), daemon=True).start()
         while data := stream.recv(_CHUNK_BYTES):
             sys.stdout.buffer.write(data)
             sys.stdout.buffer.flush()
-    return ExitCode.OK
 
 
 def _send_input(stream: DaemonStream) -> None:

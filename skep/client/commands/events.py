@@ -11,7 +11,6 @@ from skep.api.errors import SkepError, Unavailable
 from skep.api.types.cluster_events import BOOKMARK, GAP, KEEPALIVE_S, ClusterEvent
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.filters import add_filter_flag, group_filters
 from skep.client.output.formats import add_format_flags, print_stream_item
 from skep.client.output.terminal import print_warning
@@ -46,10 +45,9 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser)
 
 
-def _run(args: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> None:
     for event in _read_events(connect(args), args):
         print_stream_item(args, event, _format_event(event))
-    return ExitCode.OK
 
 
 def _read_events(api: ApiClient, args: argparse.Namespace) -> Iterator[ClusterEvent]:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import argparse
 import json
 from collections.abc import Sequence
+from functools import partial
 
 from skep.api.types.identity import SigningKeyState, SigningKeyStatus
 from skep.client.command import Command
 from skep.client.connection.api_client import connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.times import format_time
@@ -17,11 +17,7 @@ from skep.client.times import format_time
 _HEADINGS = ("ID", "STATE", "CREATED", "UNTIL")
 
 
-def _add_keys_arguments(parser: argparse.ArgumentParser) -> None:
-    add_format_flags(parser, quiet_help="print only the keys' ids", own_formats=("pem", "jwks"))
-
-
-def _show_keys(args: argparse.Namespace) -> int:
+def _show_keys(args: argparse.Namespace) -> None:
     keys = connect(args).get("/cluster/identity/keys", list[SigningKeyStatus])
     if args.format == "pem":
         # Separate the keys with commas for Vault; other PEM parsers ignore text between blocks.
@@ -30,13 +26,12 @@ def _show_keys(args: argparse.Namespace) -> int:
         print_lines([json.dumps({"keys": [key.JWK for key in keys]})])
     else:
         _print_keys(args, keys)
-        return ExitCode.OK
+        return
     if keys[0].State is SigningKeyState.ACTIVE and keys[0].Until:
         print_warning(
             f"a new key is due at {format_time(keys[0].Until)}, and is published up to a day "
             "earlier: copy the keys again then, or set skep.identity.key-rotation=off"
         )
-    return ExitCode.OK
 
 
 def _print_keys(args: argparse.Namespace, keys: Sequence[SigningKeyStatus]) -> None:
@@ -63,18 +58,19 @@ def _add_rotate_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser)
 
 
-def _rotate(args: argparse.Namespace) -> int:
+def _rotate(args: argparse.Namespace) -> None:
     query = {"now": args.now, "revoke": args.revoke}
     keys = connect(args).post("/cluster/identity/rotate", list[SigningKeyStatus], query=query)
     _print_keys(args, keys)
-    return ExitCode.OK
 
 
 KEYS = Command(
     description="List the public keys that verify the cluster's identity tokens. `--format pem` "
     "and `--format jwks` print them for Vault or a cloud provider.",
     examples=("skep identity keys", "skep identity keys --format pem"),
-    add_arguments=_add_keys_arguments,
+    add_arguments=partial(
+        add_format_flags, quiet_help="print only the keys' ids", own_formats=("pem", "jwks")
+    ),
     run=_show_keys,
 )
 ROTATE = Command(

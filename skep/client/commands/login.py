@@ -26,7 +26,6 @@ from skep.client.connection.token import TOKEN_VARIABLE, check_token, read_token
 from skep.client.connection.transport import UnverifiedServer
 from skep.client.core.endpoint import Endpoint, TlsFiles, parse_endpoint
 from skep.client.docker_config import DEFAULT_CONTEXT, get_config_dir
-from skep.client.exit_codes import ExitCode
 from skep.client.login.contexts import LoginContext, LoginRecord
 from skep.client.login.keys import create_key_and_request
 from skep.client.output.terminal import print_lines, print_warnings
@@ -82,14 +81,14 @@ def _add_login_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _log_in(args: argparse.Namespace) -> int:
+def _log_in(args: argparse.Namespace) -> None:
     context, endpoint, previous = _choose_target(args)
     workers = _plan_worker_contexts(args, context, is_renewal=bool(previous.Host))
     if _only_adds_workers(args, previous):
         _write_worker_contexts(args, context, workers)
         if args.use:
             context.make_current()
-        return ExitCode.OK
+        return
     ca_file = _choose_ca_file(args, context if previous.Host else None)
     ca = _read_ca(ca_file)
     context.check_writable()
@@ -108,7 +107,6 @@ def _log_in(args: argparse.Namespace) -> int:
     print_warnings(response.Warnings)
     print_lines(_describe_login(args, context, login))
     _write_worker_contexts(args, context, workers)
-    return ExitCode.OK
 
 
 def _only_adds_workers(args: argparse.Namespace, previous: LoginRecord) -> bool:
@@ -309,7 +307,7 @@ def _add_logout_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _log_out(args: argparse.Namespace) -> int:
+def _log_out(args: argparse.Namespace) -> None:
     context, login = _find_login(args, "name the login with --context")
     try:
         if login.Expires > time.time():
@@ -324,7 +322,6 @@ def _log_out(args: argparse.Namespace) -> int:
     _remove_worker_contexts(args, context)
     context.remove()
     print_lines([f'Logged out of {login.Host}, and removed the context "{context.name}".'])
-    return ExitCode.OK
 
 
 def _revoke(endpoint: Endpoint) -> None:

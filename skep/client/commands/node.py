@@ -167,7 +167,7 @@ def _get_exit_code(statuses: list[DrainStatus]) -> ExitCode | None:
     return ExitCode.HALTED if any(status.WaitingServices for status in statuses) else ExitCode.OK
 
 
-def _activate(args: argparse.Namespace) -> int:
+def _activate(args: argparse.Namespace) -> None:
     api = connect(args)
     for name, node in _find_nodes(api, args.nodes).items():
         api.call(
@@ -177,7 +177,6 @@ def _activate(args: argparse.Namespace) -> int:
             body=replace(node.Spec, Availability=NodeAvailability.ACTIVE.value),
         )
         print_lines([f"{name}: active"])
-    return ExitCode.OK
 
 
 DRAIN = Command(

@@ -26,14 +26,9 @@ from skep.client.output.terminal import Color, colored, print_lines, print_warni
 _HEADINGS = ("SERVICE", "STRATEGY", "STATE", "STEP", "SHARE", "OLD", "NEW")
 
 
-def _add_ls_arguments(parser: argparse.ArgumentParser) -> None:
-    add_format_flags(parser, quiet_help="print only the services' names")
-
-
-def _list_rollouts(args: argparse.Namespace) -> int:
+def _list_rollouts(args: argparse.Namespace) -> None:
     rollouts = connect(args).get("/cluster/rollouts", list[RolloutStatus])
     print_listing(args, rollouts, _HEADINGS, _format_row)
-    return ExitCode.OK
 
 
 def _format_row(rollout: RolloutStatus) -> tuple[str, ...]:
@@ -85,12 +80,12 @@ def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _show_history(args: argparse.Namespace) -> int:
+def _show_history(args: argparse.Namespace) -> None:
     api = connect(args)
     if not (args.json or args.format or args.quiet):
         print_revisions(api, args)
         if is_withheld(api, HISTORIES):
-            return ExitCode.OK
+            return
     results = api.get(api_path("services", args.service, "rollouts"), list[RolloutResult])
     if args.json:
         print_lines(format_items("json", [results]))
@@ -100,7 +95,6 @@ def _show_history(args: argparse.Namespace) -> int:
         print_lines(str(result.NewRevision) for result in results)
     else:
         print_lines(line for result in results for line in ("", *format_result(result)))
-    return ExitCode.OK
 
 
 def _add_action_arguments(parser: argparse.ArgumentParser) -> None:
@@ -136,14 +130,13 @@ def _parse_state_id(text: str) -> str:
     return text
 
 
-def _apply_action(action: str, args: argparse.Namespace) -> int:
+def _apply_action(action: str, args: argparse.Namespace) -> None:
     status = connect(args).post(
         api_path("services", args.service, "rollout", action),
         RolloutStatus,
         query={"revision": args.revision, "step": args.step, "state": args.state},
     )
     print_object(args, status, [status.Message])
-    return ExitCode.OK
 
 
 def _define_action(action: str, description: str) -> Command:
@@ -159,7 +152,7 @@ LS = Command(
     description="List the rollouts in progress, with the new tasks' share of the traffic, and the "
     "numbers of old and new tasks.",
     examples=("skep rollout ls", "skep rollout ls --format '{{.Service}} {{.State}}'"),
-    add_arguments=_add_ls_arguments,
+    add_arguments=partial(add_format_flags, quiet_help="print only the services' names"),
     run=_list_rollouts,
 )
 STATUS = Command(

@@ -33,7 +33,7 @@ from skep.client.connection.node import is_withheld
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_lines, print_warning, print_warnings
 from skep.client.waiting import add_timeout_flag, wait
 
 _MAX_DATA_BYTES = 1000 * 1024
@@ -142,8 +142,7 @@ def _print_and_wait(
         print_lines(result.Services)
     else:
         print_object(args, result, lines)
-    for warning in result.Warnings:
-        print_warning(warning)
+    print_warnings(result.Warnings)
     return watch_rotation(api, args, kind, result)
 
 
@@ -161,8 +160,7 @@ def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:
         print_lines(update.Service for update in plan.Updates)
     else:
         print_object(args, plan, lines)
-    for warning in plan.Warnings:
-        print_warning(warning)
+    print_warnings(plan.Warnings)
 
 
 def _format_update(update: PlannedUpdate) -> str:

@@ -21,7 +21,7 @@ from skep.client.connection.node import is_withheld, require_flag_support
 from skep.client.core.spec_changes import describe_changes
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_lines, print_warnings
 from skep.client.times import format_time
 
 _HEADINGS = ("REVISION", "CREATED", "BY", "IMAGE", "CHANGES")
@@ -82,9 +82,8 @@ def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _show_history(args: argparse.Namespace) -> int:
+def _show_history(args: argparse.Namespace) -> None:
     print_revisions(connect(args), args)
-    return ExitCode.OK
 
 
 def _add_rollback_arguments(parser: argparse.ArgumentParser) -> None:
@@ -113,13 +112,12 @@ def _roll_back(args: argparse.Namespace) -> int:
     if args.now:
         require_flag_support(api, ["--now"])
         query["immediate"] = 1
-    for warning in api.post(path, ServiceUpdateResponse, query=query).Warnings or ():
-        print_warning(warning)
+    print_warnings(api.post(path, ServiceUpdateResponse, query=query).Warnings or ())
     print_lines([f"{args.service} goes back to revision {args.to}."])
     return watch_rollback(api, args) if is_waiting(args) else ExitCode.OK
 
 
-def _list_schedules(args: argparse.Namespace) -> int:
+def _list_schedules(args: argparse.Namespace) -> None:
     query = {"filters": {"label": [SCHEDULE.name]}}
     services = connect(args).get("/services", list[Service], query=query)
     jobs = [
@@ -133,7 +131,6 @@ def _list_schedules(args: argparse.Namespace) -> int:
         if service.JobStatus is not None
     ]
     print_listing(args, jobs, _SCHEDULE_HEADINGS, _format_job, key=lambda job: job.Name)
-    return ExitCode.OK
 
 
 def _format_job(job: _ScheduledJob) -> Sequence[str]:

@@ -23,11 +23,10 @@ def add_stack_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("stack", metavar="STACK", help="name of the stack")
 
 
-def _list_stacks(args: argparse.Namespace) -> int:
+def _list_stacks(args: argparse.Namespace) -> None:
     stacks = connect(args).get("/stacks", list[StackStatus])
     headings = ("NAME", "SERVICES", "TASKS", "REVISION", "STATE", "CREATED", "BY")
     print_listing(args, stacks, headings, _format_stack)
-    return ExitCode.OK
 
 
 def _format_stack(stack: StackStatus) -> Sequence[str]:
@@ -57,7 +56,7 @@ def _add_history_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="print only revision numbers")
 
 
-def _show_history(args: argparse.Namespace) -> int:
+def _show_history(args: argparse.Namespace) -> None:
     path = api_path("stacks", args.stack, "revisions")
     revisions = connect(args).get(path, list[StackHistoryEntry])
     headings = ("REVISION", "STATE", "CREATED", "BY", "DESCRIPTION")
@@ -70,7 +69,6 @@ def _show_history(args: argparse.Namespace) -> int:
         )
     else:  # keep the columns of release 0.3.0, which scripts parse
         print_listing(args, revisions, headings, _format_revision)
-    return ExitCode.OK
 
 
 def _add_status_arguments(parser: argparse.ArgumentParser) -> None:

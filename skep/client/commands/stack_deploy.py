@@ -56,7 +56,7 @@ from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import merge_hazards, print_hazards
-from skep.client.output.terminal import print_error, print_lines, print_warning, print_warnings
+from skep.client.output.terminal import print_error, print_lines, print_warnings
 from skep.client.waiting import is_transient, parse_seconds
 
 if TYPE_CHECKING:
@@ -171,8 +171,7 @@ def _plan(args: argparse.Namespace) -> int:
     plan = replace(plan, Hazards=merge_hazards(plan.Hazards, loaded.hazards))
     plan = redact_result(plan, args, loaded)
     print_hazards(plan.Hazards)
-    for warning in plan.Warnings:
-        print_warning(warning)
+    print_warnings(plan.Warnings)
     _print_phases(args, plan.Phases)
     print_object(args, plan, [plan.ID] if args.quiet else format_plan(plan))
     if plan.Errors:
@@ -278,8 +277,7 @@ def _start_and_wait(
     hazards = merge_hazards(response.Hazards, loaded.hazards if loaded else ())
     response = redact_result(replace(response, Hazards=hazards), args, loaded)
     print_hazards(response.Hazards)
-    for warning in response.Warnings:
-        print_warning(warning)
+    print_warnings(response.Warnings)
     _print_phases(args, response.Phases)
     if response.IsUnchanged:
         lines = [f"Stack {stack} has no changes, and stays at revision {response.Revision}."]

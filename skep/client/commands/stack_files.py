@@ -18,10 +18,9 @@ from skep.api.errors import SkepError
 from skep.api.types.stacks import StackDefaults, StackSettings, StackSpec
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.hazards import print_hazards
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_lines, print_warning, print_warnings
 
 if TYPE_CHECKING:
     from skep.client.compose.load import LoadedStack
@@ -94,8 +93,7 @@ def load_from_arguments(
         profiles=args.profile,
         fetch_settings=get_settings,
     )
-    for warning in loaded.warnings:
-        print_warning(warning)
+    print_warnings(loaded.warnings)
     return loaded
 
 
@@ -111,7 +109,7 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="only check the files")
 
 
-def _print_config(args: argparse.Namespace) -> int:
+def _print_config(args: argparse.Namespace) -> None:
     loaded = load_from_arguments(args, lambda _: StackSettings(Defaults=args.defaults, IsNew=True))
     print_hazards(loaded.hazards)
     spec = loaded.spec
@@ -119,7 +117,6 @@ def _print_config(args: argparse.Namespace) -> int:
     spec = msgspec.structs.replace(spec, Secrets=secrets)
     if not args.quiet:
         print_object(args, spec, _format_yaml(spec))
-    return ExitCode.OK
 
 
 def _format_yaml(spec: StackSpec) -> Iterator[str]:
@@ -130,11 +127,10 @@ def _format_yaml(spec: StackSpec) -> Iterator[str]:
     yield from yaml.dump(fields, Dumper=dumper, sort_keys=False, allow_unicode=True).splitlines()
 
 
-def _print_schema(_args: argparse.Namespace) -> int:
+def _print_schema(_args: argparse.Namespace) -> None:
     from skep.client.compose.core.json_schema import build_json_schema  # noqa: PLC0415 - slow to import
 
     print_lines(json.dumps(build_json_schema(), indent=2).splitlines())
-    return ExitCode.OK
 
 
 SCHEMA = Command(

@@ -11,7 +11,6 @@ from skep.api.types.logs import StackLogLine
 from skep.client.command import Command
 from skep.client.commands.stack import add_stack_argument
 from skep.client.connection.api_client import api_path, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_stream_item
 from skep.client.times import parse_since
 
@@ -50,7 +49,7 @@ def _parse_tail(text: str) -> str:
     return text
 
 
-def _show_logs(args: argparse.Namespace) -> int:
+def _show_logs(args: argparse.Namespace) -> None:
     query = {"follow": args.follow, "tail": args.tail, "since": args.since}
     path = api_path("stacks", args.stack, "logs")
     width = 0
@@ -63,7 +62,6 @@ def _show_logs(args: argparse.Namespace) -> int:
         print_stream_item(args, line, f"{line.Time} {text}" if args.timestamps else text)
     if args.follow:
         raise Unavailable("the manager has ended the stream: run the command again with --since")
-    return ExitCode.OK
 
 
 LOGS = Command(

@@ -9,7 +9,6 @@ from skep.api.types.logins import AccessChangeResponse, CredentialStatus, TokenR
 from skep.client.command import Command, UsageError
 from skep.client.commands.access import add_force_flag
 from skep.client.connection.api_client import connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing, print_object
 from skep.client.output.terminal import is_terminal, print_error, print_lines, print_warnings
 from skep.client.times import format_unix_time, parse_lifetime_s
@@ -34,7 +33,7 @@ def _add_create_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser)
 
 
-def _create(args: argparse.Namespace) -> int:
+def _create(args: argparse.Namespace) -> None:
     spec = TokenSpec(
         User=args.user, OneTime=args.one_time, TTL=args.ttl, Description=args.description
     )
@@ -44,7 +43,6 @@ def _create(args: argparse.Namespace) -> int:
     if is_terminal():
         expiry = format_unix_time(token.Expires)
         print_error(f"This token of {token.User} expires at {expiry}, and is not shown again.")
-    return ExitCode.OK
 
 
 def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
@@ -52,10 +50,9 @@ def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="print only the ids")
 
 
-def _list(args: argparse.Namespace) -> int:
+def _list(args: argparse.Namespace) -> None:
     credentials = connect(args).get(_CREDENTIALS, list[CredentialStatus], query={"user": args.user})
     print_listing(args, credentials, _HEADINGS, _format_row)
-    return ExitCode.OK
 
 
 def _format_row(credential: CredentialStatus) -> tuple[str, ...]:
@@ -68,7 +65,7 @@ def _add_remove_arguments(parser: argparse.ArgumentParser) -> None:
     add_force_flag(parser)
 
 
-def _remove(args: argparse.Namespace) -> int:
+def _remove(args: argparse.Namespace) -> None:
     if not all(text.isascii() and text.isalnum() for text in args.ids):
         raise UsageError("name a token by its id from `skep token ls`, not by its value")
     api, query = connect(args), {"force": int(args.force)}
@@ -76,7 +73,6 @@ def _remove(args: argparse.Namespace) -> int:
         response = api.delete(f"{_CREDENTIALS}/{prefix}", AccessChangeResponse, query=query)
         print_warnings(response.Warnings)
         print_lines([prefix])
-    return ExitCode.OK
 
 
 CREATE = Command(

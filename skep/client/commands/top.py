@@ -22,11 +22,10 @@ from skep.api.types.cluster_stats import (
 from skep.client.command import Command, UsageError
 from skep.client.commands.top_format import format_stats
 from skep.client.connection.api_client import ApiClient, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.filters import add_filter_flag, group_filters
 from skep.client.output.formats import add_format_flags, format_items
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import is_terminal, print_lines, print_warning
+from skep.client.output.terminal import is_terminal, print_lines, print_warnings
 from skep.client.waiting import is_transient, parse_seconds
 
 _PAGE_TYPES: Mapping[str, type[StatsPage[Any]]] = {
@@ -89,7 +88,7 @@ def _parse_history(text: str) -> int:
     return seconds
 
 
-def _run(args: argparse.Namespace) -> int:
+def _run(args: argparse.Namespace) -> None:
     if args.kind == "nodes" and args.service is not None:
         raise UsageError("nodes takes no service: to select nodes, use --filter name=NAME")
     if args.kind is None and (args.filter or args.format or args.quiet):
@@ -99,9 +98,7 @@ def _run(args: argparse.Namespace) -> int:
     if args.watch:
         _watch(api, args, lines, warnings)
     print_lines(lines)
-    for warning in warnings:
-        print_warning(warning)
-    return ExitCode.OK
+    print_warnings(warnings)
 
 
 def _watch(

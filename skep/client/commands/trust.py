@@ -11,7 +11,7 @@ from skep.client.connection.api_client import connect
 from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_object
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_lines, print_warnings
 
 _PATH = "/cluster/trust"
 
@@ -30,14 +30,13 @@ def _apply(args: argparse.Namespace) -> int:
 
     policy, query = read_policy_file(args.file, TrustPolicy), {"dry-run": int(args.dry_run)}
     response = connect(args).post(_PATH, TrustPolicyResponse, body=policy, query=query)
-    for warning in response.Warnings:
-        print_warning(warning)
+    print_warnings(response.Warnings)
     change = "would change" if args.dry_run else "is applied"
     print_lines([f"the trust policy {change if response.IsChanged else 'is unchanged'}"])
     return ExitCode.FAILED if args.dry_run and response.Warnings else ExitCode.OK
 
 
-def _show(args: argparse.Namespace) -> int:
+def _show(args: argparse.Namespace) -> None:
     policy = connect(args).get(_PATH, TrustPolicy)
     signers = {signer.Name: f"{signer.Name} ({_get_kind(signer)})" for signer in policy.Signers}
     rows = [
@@ -46,7 +45,6 @@ def _show(args: argparse.Namespace) -> int:
         for pattern in rule.Repositories
     ]
     print_object(args, policy, format_table([("REPOSITORIES", "MODE", "SIGNERS"), *rows]))
-    return ExitCode.OK
 
 
 def _get_kind(signer: Signer) -> str:
@@ -84,10 +82,9 @@ def _explain(verdict: ImageVerdict) -> Iterator[tuple[str, str]]:
         yield "Verdict:", "allowed" if verdict.SignedBy else "allowed without a signature"
 
 
-def _remove(args: argparse.Namespace) -> int:
+def _remove(args: argparse.Namespace) -> None:
     connect(args).call("DELETE", _PATH)
     print_lines(["the trust policy is removed"])
-    return ExitCode.OK
 
 
 APPLY = Command(

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import argparse
+from functools import partial
 
 from skep.api.types.logins import AccessChangeResponse, GroupChange, UserSpec, UserStatus
 from skep.client.command import Command, UsageError
 from skep.client.commands.access import add_force_flag
 from skep.client.connection.api_client import api_path, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_lines, print_warnings
 from skep.client.times import format_unix_time
@@ -26,19 +26,13 @@ def _add_create_arguments(parser: argparse.ArgumentParser) -> None:
     _add_group_flag(parser, "--group", "a group of the user")
 
 
-def _create(args: argparse.Namespace) -> int:
+def _create(args: argparse.Namespace) -> None:
     connect(args).call("POST", _USERS, body=UserSpec(Name=args.name, Groups=args.group or []))
     print_lines([args.name])
-    return ExitCode.OK
 
 
-def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
-    add_format_flags(parser, quiet_help="print only the users' names")
-
-
-def _list(args: argparse.Namespace) -> int:
+def _list(args: argparse.Namespace) -> None:
     print_listing(args, connect(args).get(_USERS, list[UserStatus]), _HEADINGS, _format_row)
-    return ExitCode.OK
 
 
 def _format_row(user: UserStatus) -> tuple[str, ...]:
@@ -53,14 +47,13 @@ def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
     add_force_flag(parser)
 
 
-def _update(args: argparse.Namespace) -> int:
+def _update(args: argparse.Namespace) -> None:
     if not (args.group_add or args.group_rm):
         raise UsageError("name a change with --group-add or --group-rm")
     change = GroupChange(Add=args.group_add or [], Remove=args.group_rm or [])
     path = _USERS + api_path(args.name, "update")
     query = {"force": int(args.force)}
     _report(args.name, connect(args).post(path, AccessChangeResponse, body=change, query=query))
-    return ExitCode.OK
 
 
 def _add_names(parser: argparse.ArgumentParser) -> None:
@@ -68,20 +61,18 @@ def _add_names(parser: argparse.ArgumentParser) -> None:
     add_force_flag(parser)
 
 
-def _revoke(args: argparse.Namespace) -> int:
+def _revoke(args: argparse.Namespace) -> None:
     api, query = connect(args), {"force": int(args.force)}
     for name in args.names:
         _report(
             name, api.post(_USERS + api_path(name, "revoke"), AccessChangeResponse, query=query)
         )
-    return ExitCode.OK
 
 
-def _remove(args: argparse.Namespace) -> int:
+def _remove(args: argparse.Namespace) -> None:
     api, query = connect(args), {"force": int(args.force)}
     for name in args.names:
         _report(name, api.delete(_USERS + api_path(name), AccessChangeResponse, query=query))
-    return ExitCode.OK
 
 
 def _report(name: str, response: AccessChangeResponse) -> None:
@@ -100,7 +91,7 @@ LS = Command(
     description="List the users, with their groups and the number of their valid tokens and "
     "certificates.",
     examples=("skep user ls", "skep user ls --format '{{.Name}} {{.Groups}}'"),
-    add_arguments=_add_list_arguments,
+    add_arguments=partial(add_format_flags, quiet_help="print only the users' names"),
     run=_list,
 )
 UPDATE = Command(

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 
 from skep.api.versions import CURRENT, MINIMUM, format_version
 from skep.client.command import Command
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_object
 from skep.client.output.terminal import print_lines
 from skep.process.version import installed_version, revision
@@ -37,11 +36,10 @@ def print_plugin_metadata(_words: Sequence[str]) -> None:
     print_lines(format_items("json", [metadata]))
 
 
-def _print_version(args: argparse.Namespace) -> int:
+def _print_version(args: argparse.Namespace) -> None:
     version, oldest, newest = installed_version(), format_version(MINIMUM), format_version(CURRENT)
     fields = {"Version": version, "ApiVersion": newest, "MinAPIVersion": oldest}
     print_object(args, fields, [f"skep {version}, API {oldest} to {newest}"])
-    return ExitCode.OK
 
 
 VERSION = Command(

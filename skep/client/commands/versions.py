@@ -10,7 +10,6 @@ from skep.api.ids import short_id
 from skep.api.types.contents import Cause, HistoryEntry, VersionUse
 from skep.client.command import Command
 from skep.client.connection.api_client import api_path, connect
-from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_listing
 from skep.client.output.terminal import print_warning
 from skep.client.times import format_time
@@ -24,12 +23,11 @@ def _add_history_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="print only version numbers")
 
 
-def _show_history(kind: str, args: argparse.Namespace) -> int:
+def _show_history(kind: str, args: argparse.Namespace) -> None:
     entries = connect(args).get(api_path(f"{kind}s", args.name, "versions"), list[HistoryEntry])
     print_listing(args, entries, _HISTORY_HEADINGS, _format_entry, key=lambda e: str(e.Version))
     for problem in filter(None, (entry.SyncProblem for entry in entries)):
         print_warning(f"{kind} {args.name} is not synced: {problem}")
-    return ExitCode.OK
 
 
 def _format_entry(entry: HistoryEntry) -> Sequence[str]:
@@ -64,13 +62,12 @@ def _add_usage_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
     add_format_flags(parser, quiet_help="print only the names of services")
 
 
-def _show_usage(kind: str, args: argparse.Namespace) -> int:
+def _show_usage(kind: str, args: argparse.Namespace) -> None:
     scope = ("cluster", f"{kind}s") if args.name is None else (f"{kind}s", args.name)
     uses = connect(args).get(api_path(*scope, "usage"), list[VersionUse])
     if args.quiet:
         uses = [*{use.Service: use for use in uses}.values()]
     print_listing(args, uses, _USAGE_HEADINGS, _format_use, key=lambda use: use.Service)
-    return ExitCode.OK
 
 
 def _format_use(use: VersionUse) -> Sequence[str]:

@@ -66,7 +66,7 @@ def print_warning(text: str) -> None:
 
 
 def print_warnings(texts: Iterable[str]) -> None:
-    """Write a server's warnings to the standard error."""
+    """Write warnings to the standard error."""
     for text in texts:
         print_warning(text)
 
