@@ -14,7 +14,7 @@ from engine.adapters.openat2 import open_in_root, open_regular_file
 
 TYPE_CHECKING = False  # importing typing and re2 would slow down the worker process
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from engine.builder.dockerfile.path_patterns import PathPatterns
 
@@ -108,28 +108,31 @@ def select_sources(
 
 def open_source(root: int, path: str, flags: int) -> int:
     """Open a path, resolving symlinks inside the tree. Errors: MissingPath, OSError."""
-    try:
-        return open_in_root(root, path, flags)
-    except OSError as error:
-        if error.errno in _NOT_FOUND_ERRNOS:
-            raise MissingPath(path) from None
-        raise
+    fd = _open_if_exists(lambda: open_in_root(root, path, flags))
+    if fd is None:
+        raise MissingPath(path)
+    return fd
 
 
 def read_small_file(root: int, path: str, max_bytes: int) -> bytes | None:
     """Return the first `max_bytes` of a file, None if it is missing. Errors: OSError."""
-    try:
-        fd = open_regular_file(root, path)
-    except OSError as error:
-        if error.errno in _NOT_FOUND_ERRNOS:
-            return None
-        raise
+    fd = _open_if_exists(lambda: open_regular_file(root, path))
     if fd is None:
         return None
     try:
         return os.read(fd, min(os.fstat(fd).st_size, max_bytes))
     finally:
         os.close(fd)
+
+
+def _open_if_exists(open_path: Callable[[], int | None]) -> int | None:
+    """Return the descriptor that `open_path` opens, or None if its path is missing."""
+    try:
+        return open_path()
+    except OSError as error:
+        if error.errno in _NOT_FOUND_ERRNOS:
+            return None
+        raise
 
 
 def _select(root: int, path: str, exclude: PathPatterns | None) -> Iterator[SourceMatch]:
@@ -191,12 +194,9 @@ def _glob(root: int, pattern: str) -> list[str]:
 
 def _list_directory(root: int, path: str) -> list[tuple[str, bool]]:
     """Return (name, is a directory) for each entry, or nothing if the path is not a directory."""
-    try:
-        fd = open_in_root(root, path, os.O_RDONLY | os.O_DIRECTORY)
-    except OSError as error:
-        if error.errno in _NOT_FOUND_ERRNOS:
-            return []
-        raise
+    fd = _open_if_exists(lambda: open_in_root(root, path, os.O_RDONLY | os.O_DIRECTORY))
+    if fd is None:
+        return []
     try:
         with os.scandir(fd) as entries:
             return sorted((entry.name, entry.is_dir(follow_symlinks=False)) for entry in entries)
