@@ -241,6 +241,19 @@ async def test_member_restarts_from_its_snapshot_and_later_entries() -> None:
         assert network.registers[1].values["a"] == 34
 
 
+async def test_restarted_member_knows_the_size_of_its_snapshot() -> None:
+    """The size decides when a large snapshot is replaced, and how much log is kept."""
+    async with raft_network(1) as network:
+        member = network.members[1]
+        await wait_for_outcome(network, asyncio.create_task(member.propose(command(1))))
+        await member.take_snapshot()
+        await network.stop(1)
+
+        restarted = await network.start(1)
+
+        assert restarted._snapshots._size_bytes == member._snapshots._size_bytes > 0
+
+
 async def test_restarted_member_remembers_the_committed_membership() -> None:
     """The commit index may be written late, but no later than the entries that depend on it."""
     async with raft_network(3) as network:
