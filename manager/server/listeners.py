@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import resource
 import signal
@@ -26,6 +27,7 @@ from skep.api.http.listeners import (
 from skep.api.http.server import ApiServer
 from skep.api.http.server_tls import GetAuthority
 from skep.process.version import installed_version
+from skep.transport.connection import describe_os_error
 from skep.transport.server import RpcServer
 
 _SOCKET_MODE = 0o600
@@ -99,6 +101,9 @@ async def serve_grpc(
         try:
             await stack.enter_async_context(server.serve(address, _RPC_GRACE_S))
         except OSError as error:
-            message = f"cannot listen on {address}: it is in use, or not of this machine"
-            raise CannotListen(message) from error
+            if error.errno in (errno.EADDRINUSE, errno.EADDRNOTAVAIL):
+                reason = "it is in use, or not of this machine"
+            else:
+                reason = describe_os_error(error)
+            raise CannotListen(f"cannot listen on {address}: {reason}") from error
         yield
