@@ -90,7 +90,7 @@ def create_networks_env(
 
 
 def create_standby(networks: NetworksEnv) -> Standby:
-    """Create the standby, which covers DNS and the HTTP gateway while the daemon is down."""
+    """Create the standby, which takes over DNS and gateway monitoring while the daemon is down."""
     assert isinstance(networks.name_servers, DnsServers)
     directory = networks.settings.current.exec_root / _GATEWAY_DIRECTORY
     return Standby(networks, networks.name_servers, directory, SystemClock())

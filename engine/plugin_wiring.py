@@ -47,6 +47,6 @@ def create_plugins_env(containers: ContainersEnv, catalog: PluginCatalog) -> Plu
         events=containers.events,
         clock=containers.clock,
         check_trust=containers.trust.check_plugin,
-        list_users=catalog.list_users,
+        list_consumers=catalog.list_consumers,
         notify=catalog.notify,
     )

@@ -110,11 +110,8 @@ def _get_route(plan: RoutePlan | None) -> ProxyRoute | None:
     return None if plan is None else plan.route
 
 
-# Reserve host ports 80 and 443 while any route has a host name.
-
-
 class HostNamePorts:
-    """The host ports on which the gateway serves host names.
+    """Reserves host ports 80 and 443 while any route has a host name.
 
     reserved: the ports that are currently reserved.
     problems: one message for each port that could not be reserved.

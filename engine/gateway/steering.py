@@ -98,7 +98,7 @@ class GatewayDnat:
                     "in its sandbox",
                     sandbox_path(env),
                     OPEN_PORTS_TABLE,
-                    _merge_elements(route_rules.gateway for route_rules in all_rules),
+                    _merge_elements(rules.gateway for rules in all_rules),
                 ),
             ]
             for record in list_client_sandboxes(env):
@@ -124,8 +124,8 @@ class GatewayDnat:
         self, before: Iterable[RouteElements], after: Iterable[RouteElements]
     ) -> None:
         script = OPEN_PORTS_TABLE.update(
-            _merge_elements(route_rules.gateway for route_rules in before),
-            _merge_elements(route_rules.gateway for route_rules in after),
+            _merge_elements(rules.gateway for rules in before),
+            _merge_elements(rules.gateway for rules in after),
         )
         if not await self._try_update(GATEWAY_SANDBOX, sandbox_path(self._env), script):
             await self._rebuild_gateway()
@@ -136,8 +136,8 @@ class GatewayDnat:
         if not self._env.settings.current.iptables:
             return
         script = self._host_table.update(
-            _merge_elements(route_rules.host for route_rules in before),
-            _merge_elements(route_rules.host for route_rules in after),
+            _merge_elements(rules.host for rules in before),
+            _merge_elements(rules.host for rules in after),
         )
         if not await self._try_update(_HOST_KEY, HOST_NETNS, script):
             await self._rebuild_host()

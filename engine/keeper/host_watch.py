@@ -1,4 +1,6 @@
-"""Notify the keeper of changes to the host's links, addresses, routes, forwarding and IPsec.
+"""Watch the host's links, addresses, routes, forwarding and IPsec state through netlink.
+
+Changes are passed to the keeper, the watchdog that repairs this state.
 
 Source:  linux/rtnetlink.h, linux/netconf.h, linux/xfrm.h.
 """
@@ -14,7 +16,7 @@ from engine.adapters.network import netlink
 from engine.adapters.network.netlink_attributes import IFINFOMSG, parse_attributes
 from engine.adapters.network.netlink_watch import OVERFLOW, NetlinkWatch, Notification
 from engine.adapters.network.netlink_xfrm import NETLINK_XFRM
-from engine.keeper.keeper import Keeper, Part
+from engine.keeper.keeper import Keeper, StateKind
 
 # The rtnetlink multicast groups: links, then IPv4 and IPv6 addresses, routes and netconf settings.
 _ROUTE_GROUPS = 1, 5, 9, 7, 11, 24, 25
@@ -43,7 +45,7 @@ class HostWatch:
             self._watches[socket.NETLINK_ROUTE] = watch
             watch.ignore(own_port, (netlink.NEW_ADDRESS, netlink.NEW_ROUTE))
         except OSError as error:
-            self._keeper.report_unwatched(Part.LINKS, str(error))
+            self._keeper.report_unwatched(StateKind.LINKS, str(error))
             return
         watch.start(lambda: self._on_route_changes(watch.read()))
 
@@ -54,10 +56,10 @@ class HostWatch:
         try:
             watch = self._watches[NETLINK_XFRM] = NetlinkWatch(NETLINK_XFRM, _XFRM_GROUPS)
         except OSError as error:
-            self._keeper.report_unwatched(Part.IPSEC, str(error))
+            self._keeper.report_unwatched(StateKind.IPSEC, str(error))
             return
         watch.start(lambda: self._on_ipsec_changes(watch.read()))
-        self._keeper.report_watched(Part.IPSEC)
+        self._keeper.report_watched(StateKind.IPSEC)
 
     def close(self) -> None:
         """Close all netlink subscriptions."""
@@ -67,15 +69,15 @@ class HostWatch:
     def _on_route_changes(self, notifications: list[Notification]) -> None:
         has_overflowed = OVERFLOW in notifications
         if has_overflowed or any(map(_is_global_netconf_change, notifications)):
-            self._keeper.notify(Part.FORWARDING)
+            self._keeper.notify(StateKind.FORWARDING)
         names = set(_iter_disrupted_links(notifications))
         if has_overflowed or (names and not names.isdisjoint(self._list_own_links())):
-            self._keeper.notify(Part.LINKS)
-            self._keeper.notify(Part.PARENTS)
+            self._keeper.notify(StateKind.LINKS)
+            self._keeper.notify(StateKind.PARENTS)
 
     def _on_ipsec_changes(self, notifications: list[Notification]) -> None:
         if any(notification.kind in _XFRM_CHANGE_TYPES for notification in notifications):
-            self._keeper.notify(Part.IPSEC)
+            self._keeper.notify(StateKind.IPSEC)
 
 
 def _is_global_netconf_change(notification: Notification) -> bool:

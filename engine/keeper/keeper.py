@@ -1,4 +1,7 @@
-"""Repair the host's network state whenever the kernel reports a change, without polling."""
+"""The keeper: a watchdog that repairs the host's network state when other programs change it.
+
+It reacts to the kernel's notifications, and does not poll.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ log = structlog.get_logger(__name__)
 Repair = Callable[[], Awaitable[Repairs]]
 
 
-class Part(StrEnum):
+class StateKind(StrEnum):
     """A kind of kernel state that is watched and repaired. The values are used in messages."""
 
     TABLES = "the nftables tables"
@@ -36,8 +39,8 @@ class Part(StrEnum):
 # The log event for a successful repair. The event for accept rules does not say "restored", because
 # these rules are also added to newly created chains.
 _EVENTS: Final = {
-    Part.TABLES: "firewall.restored",
-    Part.ACCEPT_RULES: "firewall.foreign_chains_opened",
+    StateKind.TABLES: "firewall.restored",
+    StateKind.ACCEPT_RULES: "firewall.foreign_chains_opened",
 }
 # Debounce delay: one command causes a burst of notifications.
 _DEBOUNCE_S: Final = 0.02
@@ -52,33 +55,33 @@ class Keeper:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._changed = {part: asyncio.Event() for part in Part}
+        self._changed = {kind: asyncio.Event() for kind in StateKind}
         # Rejected accept rules are only a warning: the firewall's own rules may allow the bridges.
         self._histories = {
-            part: RepairHistory(is_error=part is not Part.ACCEPT_RULES) for part in Part
+            kind: RepairHistory(is_error=kind is not StateKind.ACCEPT_RULES) for kind in StateKind
         }
-        self._histories[Part.SANDBOXES].remedy = "if that does not help, restart the container"
-        self._unwatched: dict[Part, NodeProblem] = {}
+        self._histories[StateKind.SANDBOXES].remedy = "if that does not help, restart the container"
+        self._unwatched: dict[StateKind, NodeProblem] = {}
         self._tasks: list[asyncio.Task[Never]] = []
 
-    def notify(self, part: Part) -> None:
-        """Schedule a check of a part. Checks requested before `start` are deferred until then."""
-        self._changed[part].set()
+    def notify(self, kind: StateKind) -> None:
+        """Schedule a check. Checks requested before `start` are deferred until then."""
+        self._changed[kind].set()
 
-    def report_unwatched(self, part: Part, reason: str) -> None:
-        """Record that the kernel sends no notifications for a part."""
-        log.warning("network.not_watched", part=part.value, error=reason)
-        message = f"Skep will not notice if another program changes {part}: {reason}"
-        self._unwatched[part] = NodeProblem(
+    def report_unwatched(self, kind: StateKind, reason: str) -> None:
+        """Record that the kernel sends no notifications for this kind of state."""
+        log.warning("network.not_watched", part=kind.value, error=reason)
+        message = f"Skep will not notice if another program changes {kind}: {reason}"
+        self._unwatched[kind] = NodeProblem(
             reason="network-state-unwatched", message=message, is_error=False
         )
 
-    def report_watched(self, part: Part) -> None:
+    def report_watched(self, kind: StateKind) -> None:
         """Undo `report_unwatched`, if it was called."""
-        self._unwatched.pop(part, None)
+        self._unwatched.pop(kind, None)
 
-    def start(self, repairs: Mapping[Part, Repair]) -> None:
-        """Start a repair task for each part."""
+    def start(self, repairs: Mapping[StateKind, Repair]) -> None:
+        """Start a repair task for each kind of state."""
         self._tasks = [
             asyncio.create_task(self._run_repair_loop(*item)) for item in repairs.items()
         ]
@@ -94,8 +97,8 @@ class Keeper:
         problems = [problem for history in histories for problem in history.list_problems(now_s)]
         return [*problems, *self._unwatched.values()]
 
-    async def _run_repair_loop(self, part: Part, repair: Repair) -> Never:
-        changed, history = self._changed[part], self._histories[part]
+    async def _run_repair_loop(self, kind: StateKind, repair: Repair) -> Never:
+        changed, history = self._changed[kind], self._histories[kind]
         last_failed: Mapping[str, str] = {}
         while True:
             if (delay_s := history.retry_delay_s) is None:
@@ -103,15 +106,15 @@ class Keeper:
             else:
                 await wait_first(changed.wait(), self._clock.sleep(delay_s))
             await self._clock.sleep(
-                _ACCEPT_RULES_DEBOUNCE_S if part is Part.ACCEPT_RULES else _DEBOUNCE_S
+                _ACCEPT_RULES_DEBOUNCE_S if kind is StateKind.ACCEPT_RULES else _DEBOUNCE_S
             )
             changed.clear()
-            restored, failed = await _try_repair(part, repair)
+            restored, failed = await _try_repair(kind, repair)
             # Stop logging repairs that another program keeps undoing, and log each failure once.
             to_log = [name for name in restored if not history.is_contested(name)]
             history.record(restored, failed, self._clock.now_s())
             if to_log:
-                log.warning(_EVENTS.get(part, "network.restored"), objects=to_log)
+                log.warning(_EVENTS.get(kind, "network.restored"), objects=to_log)
             if contested := [name for name in to_log if history.is_contested(name)]:
                 log.warning("network.contested", objects=contested)
             if failed and failed != last_failed:
@@ -122,11 +125,11 @@ class Keeper:
             )
 
 
-async def _try_repair(part: Part, repair: Repair) -> Repairs:
+async def _try_repair(kind: StateKind, repair: Repair) -> Repairs:
     try:
         return await repair()
     except SkepError as error:
-        return Repairs(failed={part.value: error.message})
+        return Repairs(failed={kind.value: error.message})
     except Exception as error:
-        log.exception("network.repair_crashed", part=part.value)
-        return Repairs(failed={part.value: repr(error)})
+        log.exception("network.repair_crashed", part=kind.value)
+        return Repairs(failed={kind.value: repr(error)})

@@ -25,7 +25,7 @@ _ALL_PORTS = 0
 
 
 def list_own_links(env: NetworksEnv) -> set[str]:
-    """Return the names of the host's interfaces that the keeper restores."""
+    """Return the names of the host interfaces that the engine owns and repairs."""
     names = {network.bridge for network in env.store.all()} | _list_managed_parents(env)
     for sandbox in env.store.all_sandboxes():
         names.update(endpoint.link for endpoint in sandbox.endpoints)

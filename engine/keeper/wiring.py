@@ -1,4 +1,4 @@
-"""Connect the kernel's notifications and the repairs to the keeper."""
+"""Wire up the keeper (the network state watchdog) with its notifications and repair functions."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from engine.core.networks.nft_batch import INET
 from engine.core.networks.routing_filter import FAMILIES, routing_filter_table_name
 from engine.core.networks.table_journal import TableName
 from engine.keeper.host_watch import HostWatch
-from engine.keeper.keeper import Keeper, Part
+from engine.keeper.keeper import Keeper, StateKind
 from engine.keeper.links import (
     delete_untranslated_flows,
     list_own_links,
@@ -38,10 +38,10 @@ class HostKeeper(Keeper):
         """Subscribe to the kernel's notifications. Failures are reported as node problems."""
         settings = self._env.settings.current
         self._host_watch.watch_links(self._env.links.netlink_port)
-        self._env.networks.pending_repairs.on_added = partial(self.notify, Part.SANDBOXES)
+        self._env.networks.pending_repairs.on_added = partial(self.notify, StateKind.SANDBOXES)
         self._env.state.encryption.on_use = self._host_watch.watch_ipsec
         listener = RulesetListener(
-            partial(self.notify, Part.TABLES), partial(self.notify, Part.ACCEPT_RULES)
+            partial(self.notify, StateKind.TABLES), partial(self.notify, StateKind.ACCEPT_RULES)
         )
         has_rules = bool(settings.firewall_families)
         inherited = _list_inherited_tables(settings.firewall_table) if has_rules else []
@@ -49,20 +49,20 @@ class HostKeeper(Keeper):
             await self._ruleset.watch(listener, inherited)
         except SkepError as error:
             if has_rules:  # without firewall rules, nftables is not required
-                self.report_unwatched(Part.TABLES, error.message)
+                self.report_unwatched(StateKind.TABLES, error.message)
 
     def run(self) -> None:
         """Start the repair tasks, which first handle any changes seen since `watch`."""
         env = self._env
         self.start(
             {
-                Part.TABLES: self._restore_tables,
-                Part.ACCEPT_RULES: env.firewall.restore_accept_rules,
-                Part.LINKS: partial(restore_links, env.networks),
-                Part.PARENTS: partial(restore_parents, env.networks, set()),
-                Part.FORWARDING: partial(restore_forwarding, env.networks),
-                Part.IPSEC: partial(restore_encryption, env),
-                Part.SANDBOXES: partial(env.networks.pending_repairs.retry, env.store),
+                StateKind.TABLES: self._restore_tables,
+                StateKind.ACCEPT_RULES: env.firewall.restore_accept_rules,
+                StateKind.LINKS: partial(restore_links, env.networks),
+                StateKind.PARENTS: partial(restore_parents, env.networks, set()),
+                StateKind.FORWARDING: partial(restore_forwarding, env.networks),
+                StateKind.IPSEC: partial(restore_encryption, env),
+                StateKind.SANDBOXES: partial(env.networks.pending_repairs.retry, env.store),
             }
         )
 

@@ -38,7 +38,7 @@ class PluginCatalog:
         self._create_env: Callable[[], PluginsEnv] | None = None
         self._env: PluginsEnv | None = None
         self._env_lock = asyncio.Lock()
-        self._users: set[tuple[str, str]] = set()
+        self._consumers: set[tuple[str, str]] = set()
         self._subscribers: builtins.list[Callable[[], None]] = []
 
     async def restore(self, data_root: Path, create_env: Callable[[], PluginsEnv]) -> None:
@@ -94,16 +94,16 @@ class PluginCatalog:
         return names
 
     def acquire(self, name: str, consumer: str) -> None:
-        """Record that `consumer` needs a plugin."""
-        self._users.add((name, consumer))
+        """Record that a volume, network or container needs a plugin."""
+        self._consumers.add((name, consumer))
 
     def release(self, name: str, consumer: str) -> None:
         """Undo `acquire`."""
-        self._users.discard((name, consumer))
+        self._consumers.discard((name, consumer))
 
-    def list_users(self, names: Collection[str]) -> builtins.list[str]:
+    def list_consumers(self, names: Collection[str]) -> builtins.list[str]:
         """Return the objects that have acquired a plugin under any of these names."""
-        return sorted({consumer for name, consumer in self._users if name in names})
+        return sorted({consumer for name, consumer in self._consumers if name in names})
 
     def subscribe(self, callback: Callable[[], None]) -> None:
         """Register a callback that runs whenever a managed plugin changes."""

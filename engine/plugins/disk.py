@@ -71,14 +71,14 @@ class PluginDisk:
 
     def locate(self, record: PluginRecord) -> PluginPaths:
         """Return a plugin's paths."""
-        home = self._root / record.id
-        content = home / record.content.directory
+        directory = self._root / record.id
+        content = directory / record.content.directory
         return PluginPaths(
-            home=home,
+            directory=directory,
             content=content,
             rootfs=content / "roots" / ROOTFS_ID / "merged",
-            propagated_mount=home / "propagated-mount",
-            log=home / "plugin.log",
+            propagated_mount=directory / "propagated-mount",
+            log=directory / "plugin.log",
             socket=self.run_directory / short_id(record.id) / record.config.Interface.Socket,
         )
 
@@ -115,28 +115,28 @@ class PluginDisk:
         """Store a new plugin with its staged content."""
         replace_file(staged.parent / _RECORD, msgspec.json.encode(record))
         sync_filesystems(staged)
-        staged.parent.rename(self.locate(record).home)
+        staged.parent.rename(self.locate(record).directory)
         fsync_paths(self._root)
 
     def add_content(self, record: PluginRecord, staged: Path) -> None:
         """Move staged content next to a plugin's current content."""
-        sync_filesystems(staged.rename(self.locate(record).home / staged.name))
+        sync_filesystems(staged.rename(self.locate(record).directory / staged.name))
 
     def write(self, record: PluginRecord) -> None:
         """Replace a plugin's record."""
-        replace_file(self.locate(record).home / _RECORD, msgspec.json.encode(record))
+        replace_file(self.locate(record).directory / _RECORD, msgspec.json.encode(record))
 
     def remove(self, record: PluginRecord) -> None:
         """Delete a plugin's directory."""
         self._staging.mkdir(mode=0o700, exist_ok=True)
-        removed = self.locate(record).home.rename(self._staging / record.id)
+        removed = self.locate(record).directory.rename(self._staging / record.id)
         fsync_paths(self._root)
         self.delete(removed)
 
     def delete_unused_content(self, record: PluginRecord) -> None:
         """Delete all content directories except the record's current version."""
         paths = self.locate(record)
-        for directory in set(paths.home.glob(f"{_CONTENT_PREFIX}*")) - {paths.content}:
+        for directory in set(paths.directory.glob(f"{_CONTENT_PREFIX}*")) - {paths.content}:
             self.delete(directory)
 
     def delete(self, directory: Path) -> None:
@@ -173,7 +173,7 @@ def _read_link(path: Path) -> str | None:
         raise
 
 
-# Share and release a plugin's mounts. These functions block, and raise OSError.
+# The mount functions below block, and raise OSError.
 
 
 def make_shared(directory: Path) -> None:

@@ -42,9 +42,9 @@ class PluginRunner(Protocol):
 class PluginsEnv:
     """The dependencies of the operations on managed plugins.
 
-    check_trust:  see `TrustEnforcer.check_plugin`.
-    list_users:   returns the volumes, networks and containers using a plugin by any of its names.
-    supervisors:  the supervisor task of each enabled plugin, by plugin id.
+    check_trust:     verifies a plugin's signature; see `TrustEnforcer.check_plugin`.
+    list_consumers:  returns the objects, such as volumes, that use a plugin by any of its names.
+    supervisors:     the supervisor task of each enabled plugin, by plugin id.
     """
 
     settings: LiveSettings
@@ -56,7 +56,7 @@ class PluginsEnv:
     events: EventBus
     clock: Clock
     check_trust: Callable[[Reference, str, AuthConfig | None], Awaitable[list[str]]]
-    list_users: Callable[[Collection[str]], list[str]]
+    list_consumers: Callable[[Collection[str]], list[str]]
     notify: Callable[[], None]
     supervisors: dict[str, asyncio.Task[None]] = field(default_factory=dict)
 

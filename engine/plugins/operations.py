@@ -1,4 +1,8 @@
-"""List, inspect, configure, enable, disable and remove managed plugins."""
+"""List, inspect, configure, enable, disable and remove managed plugins.
+
+A plugin is recorded as enabled only after it has started, and as disabled before it is stopped.
+If either operation is interrupted, the next daemon sees a disabled plugin and stops its process.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,9 @@ from skep.api.errors import Conflict, Internal, InvalidArgument, SkepError
 from skep.api.filters import Filters
 from skep.api.types.plugins import PluginInspect
 from skep.process.tasks import cancel, run_to_completion, wait_first
+
+_START_TIMEOUT_S: Final = 30.0
+_MAX_CONSUMERS_SHOWN: Final = 5
 
 
 def list_plugins(env: PluginsEnv, filters: Filters) -> list[PluginInspect]:
@@ -63,15 +70,6 @@ async def configure(
         await run_to_completion(env.store.put(changed))
 
 
-# Enable and disable plugins.
-#
-# A plugin is recorded as enabled only after it has started, and as disabled before it is stopped.
-# If either operation is interrupted, the next daemon sees a disabled plugin and stops its process.
-
-_START_TIMEOUT_S: Final = 30.0
-_MAX_USERS_SHOWN: Final = 5
-
-
 async def enable(env: PluginsEnv, ref: str, timeout_s: float = 0) -> None:
     """Start a plugin, and wait until it listens. Errors: NotFound, Conflict, Internal."""
     if timeout_s < 0:
@@ -115,9 +113,9 @@ def check_unused(env: PluginsEnv, record: PluginRecord, *, force: bool) -> None:
             f"plugin {record.name} is in use: without it, the daemon would refuse every request. "
             "Remove it from authorization-plugins first, and reload the daemon"
         )
-    if not force and (users := env.list_users(record.aliases)):
-        rest = " and others" if len(users) > _MAX_USERS_SHOWN else ""
-        shown = ", ".join(users[:_MAX_USERS_SHOWN])
+    if not force and (consumers := env.list_consumers(record.aliases)):
+        rest = " and others" if len(consumers) > _MAX_CONSUMERS_SHOWN else ""
+        shown = ", ".join(consumers[:_MAX_CONSUMERS_SHOWN])
         raise Conflict(f"plugin {record.name} is in use by {shown}{rest}")
 
 

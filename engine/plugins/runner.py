@@ -104,7 +104,7 @@ class ConmonPluginRunner:
             await self._wait_for_exit(process, _STOP_TIMEOUT_S)
         await self._delete_process(record)
         paths = self.disk.locate(record)
-        await run_on_disk(unmount_tree, paths.home)
+        await run_on_disk(unmount_tree, paths.directory)
         await run_on_disk(self.disk.delete, paths.socket.parent)
 
     def _find_process(self, record: PluginRecord) -> MonitoredProcess | None:

@@ -85,7 +85,7 @@ async def start_plugin_host(root, runner=None, clock=None):
         events=EventBus(clock),
         clock=clock,
         check_trust=None,
-        list_users=catalog.list_users,
+        list_consumers=catalog.list_consumers,
         notify=catalog.notify,
     )
     await catalog.restore(root, lambda: env)

@@ -202,10 +202,8 @@ class HaProxy:
             if self._worker is None:
                 await self._synchronize()
             desired, scope = self._desired, ChangeScope()
-            rollout_services, autoscaled_services = (
-                set(desired.split_services),
-                set(desired.counted_services),
-            )
+            rollout_services = set(desired.split_services)
+            autoscaled_services = set(desired.counted_services)
             # Apply removals first, so that new routes reuse their slots and the pool need not grow.
             for key, route in sorted(changes.items(), key=lambda change: change[1] is not None):
                 slot = await self._prepare_slot(key, route)
@@ -253,11 +251,8 @@ class HaProxy:
         """Apply a probe result. Results that arrive while the lock is held are batched."""
         self._pending_probe_results.setdefault(slot_number, {})[task_id] = speaks_http1
         async with self._lock:
-            pending, self._pending_probe_results, scope = (
-                self._pending_probe_results,
-                {},
-                ChangeScope(),
-            )
+            pending, self._pending_probe_results = self._pending_probe_results, {}
+            scope = ChangeScope()
             for number, results in pending.items():
                 self._store_slot(self._pool[number].with_probes(results), scope)
             if pending:
@@ -281,13 +276,8 @@ class HaProxy:
 
     async def _clear_stale_counts(self) -> None:
         requests, responses = await self._api.run(SHOW_TABLES)
-        rollout_services, autoscaled_services = (
-            self._desired.split_services,
-            self._desired.counted_services,
-        )
-        await self._api.run(
-            build_clear_commands(requests, responses, rollout_services, autoscaled_services)
-        )
+        rollouts, autoscaled = self._desired.split_services, self._desired.counted_services
+        await self._api.run(build_clear_commands(requests, responses, rollouts, autoscaled))
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""

@@ -35,7 +35,7 @@ class RuntimeApi:
         responses = output.split(_PROMPT)[1:-1]
         if len(responses) != len(commands):
             raise ConnectionError("HAProxy closed the connection")
-        # Each line of a payload is answered with a prompt of its own.
+        # Strip the `+` prompt that HAProxy prints for each line of a payload.
         return [re.sub(r"^(\s*\+ )+", "", response).strip() for response in responses]
 
     async def run_in_worker(self, pid: int, command: str) -> str:

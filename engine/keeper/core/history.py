@@ -1,4 +1,4 @@
-"""Use the repair history to compute the retry backoff and decide which faults to report."""
+"""Track repairs of the host's network state, to compute backoffs and decide what to report."""
 
 from __future__ import annotations
 

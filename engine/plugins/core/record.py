@@ -75,7 +75,7 @@ def normalize_name(name: str) -> str:
 class PluginPaths:
     """The directories and files of one plugin."""
 
-    home: Path
+    directory: Path
     content: Path
     rootfs: Path
     propagated_mount: Path

@@ -46,7 +46,7 @@ class PluginDestination:
         self._info = info
         self._exec_root = exec_root
         self._clock = clock
-        self._user = f"container {short_id(info.ContainerID)}"
+        self._consumer = f"container {short_id(info.ContainerID)}"
 
     def create_encoder(self, source: LogSource) -> LineEncoder:
         """Return an encoder that converts log lines to protobuf entries."""
@@ -54,7 +54,7 @@ class PluginDestination:
 
     def acquire(self) -> None:
         """Mark the plugin as in use, so that it cannot be disabled."""
-        self._plugins.acquire(self._name, self._user)
+        self._plugins.acquire(self._name, self._consumer)
 
     async def connect(self) -> LogConnection:
         """Stop the container's earlier streams, and start a new one. Errors: Unavailable."""
@@ -75,7 +75,7 @@ class PluginDestination:
         except (SkepError, OSError) as error:
             log.warning("log.not_stopped", container_id=self._info.ContainerID, reason=str(error))
         finally:
-            self._plugins.release(self._name, self._user)
+            self._plugins.release(self._name, self._consumer)
 
     async def _start_stream(self, plugin: Plugin) -> FifoConnection:
         plugin_dir, host_dir = await asyncio.to_thread(self._resolve_fifo_dirs, plugin)

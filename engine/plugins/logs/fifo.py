@@ -20,7 +20,7 @@ from skep.process.clock import Clock
 from skep.process.tasks import wait_first
 
 _READ_TIMEOUT_S = 30.0
-# A plugin may open the FIFO after it has answered `StartLogging`.
+# A plugin may open the FIFO after it has responded to `StartLogging`.
 _OPEN_POLL_S = 0.05
 _MAX_OPEN_POLLS = 100
 

@@ -3,6 +3,6 @@
 core/         protocol messages and response validation
 undo_log.py   calls plugins, and stores the call that reverses each change
 ipam.py       pools and addresses
-endpoints.py  endpoints and their interfaces
+calls.py      sends one call
 driver.py     the network driver, which `engine/networks` loads when a plugin is first used
 """

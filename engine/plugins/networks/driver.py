@@ -110,9 +110,8 @@ class RemoteDriver(PluginDriver):
         self._acquire(network_id, request.Name, request.Driver, name)
         if not name:
             return []
-        return await IpamClient(self._plugins, self._undo_log, name, network_id).request_pools(
-            request
-        )
+        ipam = IpamClient(self._plugins, self._undo_log, name, network_id)
+        return await ipam.request_pools(request)
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
         """Create a network in its plugin."""
@@ -125,8 +124,8 @@ class RemoteDriver(PluginDriver):
         try:
             await self._undo_log.settle(self._undo_log.release(network_id))
         finally:
-            for name, user in self._acquired.pop(network_id, ()):
-                self._plugins.release(name, user)
+            for name, consumer in self._acquired.pop(network_id, ()):
+                self._plugins.release(name, consumer)
 
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
@@ -235,14 +234,11 @@ class RemoteDriver(PluginDriver):
         return await ipam.assign_addresses(network, settings)
 
     def _acquire(self, network_id: str, network_name: str, driver: str, ipam_driver: str) -> None:
-        user = f"network {network_name} ({short_id(network_id)})"
+        consumer = f"network {network_name} ({short_id(network_id)})"
         for name in (driver, ipam_driver):
             if name and not self._env.drivers.is_built_in(name):
-                self._plugins.acquire(name, user)
-                self._acquired.setdefault(network_id, []).append((name, user))
-
-
-# Create endpoints in network driver plugins, and have the plugins publish their ports.
+                self._plugins.acquire(name, consumer)
+                self._acquired.setdefault(network_id, []).append((name, consumer))
 
 
 async def create_and_join(

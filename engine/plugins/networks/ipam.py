@@ -96,11 +96,13 @@ class IpamClient:
             settings = with_mac(settings)
             options[MAC_OPTION] = settings.MacAddress
         gateways = {4: "", 6: ""}
-        for version, wanted in ((4, static.IPv4Address or ""), (6, static.IPv6Address or "")):
-            pools = [pool for pool in network.pools if _can_serve(pool, version, wanted)]
+        for version, requested_ip in ((4, static.IPv4Address or ""), (6, static.IPv6Address or "")):
+            pools = [pool for pool in network.pools if _can_serve(pool, version, requested_ip)]
             for pool in pools:
                 try:
-                    address = await run_to_completion(self._request_address(pool, wanted, options))
+                    address = await run_to_completion(
+                        self._request_address(pool, requested_ip, options)
+                    )
                 except PluginRefused:  # the pool may be full
                     if pool is pools[-1]:
                         raise
@@ -147,9 +149,11 @@ class IpamClient:
         return replace(pool, subnet=replace(pool.subnet, gateway=gateway, auxiliary=auxiliary))
 
     async def _request_address(
-        self, pool: PoolRecord, wanted: str, options: Mapping[str, str]
+        self, pool: PoolRecord, requested_ip: str, options: Mapping[str, str]
     ) -> tuple[str, int]:
-        call = self._build_call("RequestAddress", PoolID=pool.id, Address=wanted, Options=options)
+        call = self._build_call(
+            "RequestAddress", PoolID=pool.id, Address=requested_ip, Options=options
+        )
         await self._undo_log.flush(call)
         response = await send(self._plugins, call, AddressResponse)
         with check_response(call):
@@ -160,7 +164,7 @@ class IpamClient:
             if _GATEWAY not in options.values() and self._undo_log.is_held(undo):
                 raise ValueError(f"the address {address} is in use")
             await self._record_undo(undo, call, Address=address)
-            return parse_address(response.Address, pool.subnet.subnet, wanted)
+            return parse_address(response.Address, pool.subnet.subnet, requested_ip)
 
     async def _record_undo(self, undo: PluginCall, call: PluginCall, **result: str) -> None:
         needs_replay = self._capabilities.RequiresRequestReplay
@@ -171,6 +175,6 @@ class IpamClient:
         return PluginCall(self._name, IPAM_DRIVER, method, fields)
 
 
-def _can_serve(pool: PoolRecord, version: int, wanted: str) -> bool:
+def _can_serve(pool: PoolRecord, version: int, requested_ip: str) -> bool:
     subnet = parse_cidr(pool.subnet.subnet)
-    return subnet.version == version and (not wanted or parse_ip(wanted) in subnet)
+    return subnet.version == version and (not requested_ip or parse_ip(requested_ip) in subnet)

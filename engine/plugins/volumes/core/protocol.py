@@ -32,7 +32,7 @@ class VolumeOptionsRequest(Struct, frozen=True):
 
 
 class VolumeMountRequest(Struct, frozen=True):
-    """The request of Mount and Unmount. `ID` identifies each user of a volume."""
+    """The request of Mount and Unmount. `ID` identifies each consumer of a volume."""
 
     Name: str
     ID: str

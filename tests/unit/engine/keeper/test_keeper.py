@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from engine.keeper.host_watch import HostWatch
-from engine.keeper.keeper import Keeper, Part
+from engine.keeper.keeper import Keeper, StateKind
 from engine.ports.network import Repairs
 from skep.api.errors import Internal
 from tests.fakes.clock import FakeClock
@@ -27,7 +27,7 @@ class Host:
 
     def delete_table(self) -> None:
         self.has_table = False
-        self.keeper.notify(Part.TABLES)
+        self.keeper.notify(StateKind.TABLES)
 
     async def repair(self) -> Repairs:
         self.checks += 1
@@ -63,7 +63,7 @@ class QuietWatch:
 async def host() -> AsyncIterator[Host]:
     """Yield a host whose keeper runs."""
     created = Host()
-    created.keeper.start({Part.TABLES: created.repair})
+    created.keeper.start({StateKind.TABLES: created.repair})
     yield created
     await created.keeper.close()
 

@@ -55,7 +55,7 @@ async def test_interrupted_upgrade_leaves_one_version(tmp_path, is_committed):
 async def test_unreadable_record_keeps_its_files_and_the_other_plugins(tmp_path):
     host = await start_plugin_host(tmp_path)
     damaged, good = host.env.disk.locate(await host.add("a:1")), await host.add("b:1")
-    (damaged.home / "plugin.json").write_text("{")
+    (damaged.directory / "plugin.json").write_text("{")
 
     assert host.env.disk.load() == [good]
     assert damaged.content.exists()
