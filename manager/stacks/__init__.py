@@ -1,19 +1,19 @@
 """Stacks: plan, deploy and roll back a group of services, networks, secrets and configs as one.
 
-    deploy.py        plan and start a deploy; rollback.py does the same for rollbacks
-    forecast.py      simulate task scheduling, and predict downtime
-    claims.py        pin volumes to nodes, and report risks to their data
-    apply.py         write a stack's spec, or an earlier snapshot, into a transaction
-    services.py      write a stack's services
-    contents.py      write a stack's secrets and configs
-    changeset.py     collect the changes, warnings and errors of those writes
-    phases.py        split the writes into the deploy's steps (core/phases.py, core/pulls.py)
-    transitions.py   start a revision; carry out the state machine's decisions
-    loop.py          run the state machine (core/machine.py) on the leader
-    core/hotfix.py   let a deploy supersede a deploy in progress
-    core/ended.py    distinguish a server that has exited from a completed command
-    task_output.py   read the last output of failed tasks; core/masking.py hides their secrets
-    status.py        list stacks, their progress and their history
+    deploy.py               plan and start a deploy; rollback.py does the same for rollbacks
+    forecast.py             simulate task scheduling, and predict downtime
+    claims.py               pin volumes to nodes, and report risks to their data
+    apply.py                write a stack's spec, or an earlier snapshot, into a transaction
+    services.py             write a stack's services
+    secrets_and_configs.py  write a stack's secrets and configs
+    changeset.py            collect the changes, warnings and errors of those writes
+    phases.py               split the writes into steps (core/phases.py, core/pulls.py)
+    transitions.py          start a revision; carry out the state machine's decisions
+    loop.py                 run the state machine (core/machine.py) on the leader
+    core/hotfix.py          let a deploy supersede a deploy in progress
+    core/exited_servers.py  distinguish a server that has exited from a completed command
+    task_output.py          read the last output of failed tasks; core/masking.py hides secrets
+    status.py               list stacks, their progress and their history
 
 Invariants:
 - A plan is a deploy in a transaction that is discarded, so both run the same checks.

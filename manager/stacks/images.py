@@ -44,7 +44,7 @@ class StackImages(Struct, frozen=True):
         for name, admission in self.admissions.items():
             service = changeset.tx.services.find(name=name)
             if admission.is_refused:
-                changeset.faults.append(f"service {name}: {admission.violation}")
+                changeset.errors.append(f"service {name}: {admission.violation}")
             elif service is not None and changeset.owns(service.spec.Labels):
                 changeset.warn("service", name, admission.record(changeset.tx, service.id))
 

@@ -18,7 +18,7 @@ Invariants:
   rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
-  leave a drained node (orchestrator/drain/), or when a leased secret expires (ending_leases.py).
+  leave a drained node (orchestrator/drain/), or when a lease expires (expiring_leases.py).
 - A replacement is scheduled and pulls its image, then waits in READY until the restart delay has
   elapsed and the old task has stopped. A healthy task is told to stop only once its replacement
   is READY (handover.py).

@@ -1,4 +1,4 @@
-"""Start and inspect the drain of a node, and plan its hazards and moves (see rehearsal.py)."""
+"""Start and inspect the drain of a node, and plan its hazards and moves (see simulation.py)."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The scheduler's node set: all nodes with their tasks, and a cache of node trees.
 
-A *node tree* holds the eligible nodes for a placement, grouped by spread labels (see layout.py).
+A *node tree* holds the eligible nodes for a placement, grouped by spread labels (node_tree.py).
 Before each use, a tree catches up with the nodes that have changed since its last use.
 """
 
