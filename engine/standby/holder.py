@@ -1,4 +1,4 @@
-"""The holder: a small process that keeps the resolvers' sockets open, and outlives the daemon.
+"""The holder: a small process that keeps containers' DNS sockets open while the daemon is down.
 
 It never reads DNS queries. When a query arrives, it pings the daemon. If the daemon has exited or
 does not respond, it runs the server (`server.py`) on the same sockets until a daemon responds.
@@ -77,7 +77,7 @@ class _Server:
                 self._restart_delay_s = min(2 * self._restart_delay_s or 1, _MAX_RESTART_DELAY_S)
 
     def dismiss(self) -> None:
-        """Stop the server because a daemon answers, and reset the back-off."""
+        """Stop the server because a daemon has taken over, and reset the back-off."""
         self.stop()
         self._restart_delay_s = self._restart_at_s = 0.0
 
@@ -121,9 +121,8 @@ class _Holder:
         next_ping_s = (
             self._last_pong_s + _GATEWAY_PING_INTERVAL_S if self._has_gateway() else _NEVER
         )
-        if (
-            now_s >= next_ping_s or self._wait(next_ping_s, for_query=True)
-        ) and self._pong_deadline_s == _NEVER:
+        should_ping = now_s >= next_ping_s or self._wait(next_ping_s, for_query=True)
+        if should_ping and self._pong_deadline_s == _NEVER:
             self._pong_deadline_s = time.monotonic() + _PONG_TIMEOUT_S
             self._send([messages.PING])
 

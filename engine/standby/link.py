@@ -1,4 +1,4 @@
-"""Start and connect to the holder, the process that keeps the resolvers' sockets open."""
+"""Start and connect to the holder, which keeps DNS sockets open across daemon restarts."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SEND_RETRY_S: Final = 0.01
 
 
 @dataclass(slots=True)
-class Inheritance:
+class InheritedState:
     """The state that a new daemon inherits from its predecessor through the holder.
 
     inodes:   the inode of each held namespace, by path.
@@ -40,13 +40,13 @@ class Inheritance:
     snapshot: StandbySnapshot = field(default_factory=StandbySnapshot)
 
 
-def adopt_holder(path: Path) -> tuple[socket.socket, Inheritance] | None:
+def adopt_holder(path: Path) -> tuple[socket.socket, InheritedState] | None:
     """Connect to the holder of an earlier daemon; return None if there is none. Blocks."""
-    inheritance = Inheritance()
+    inherited = InheritedState()
     try:
         with ExitStack() as undo:
             connection = undo.enter_context(_connect(path))
-            while _receive_state(connection, inheritance, undo):
+            while _receive_state(connection, inherited, undo):
                 pass
             undo.pop_all()
     except (OSError, msgspec.MsgspecError) as error:
@@ -55,7 +55,7 @@ def adopt_holder(path: Path) -> tuple[socket.socket, Inheritance] | None:
         unlink_holder_socket(path)
         return None
     connection.setblocking(False)  # noqa: FBT003  (it takes no keywords)
-    return connection, inheritance
+    return connection, inherited
 
 
 def start_holder(path: Path, cgroup: str) -> socket.socket:
@@ -111,23 +111,23 @@ async def send_message(
         messages.close_descriptors(copies)
 
 
-def _receive_state(connection: socket.socket, inheritance: Inheritance, undo: ExitStack) -> bool:
+def _receive_state(connection: socket.socket, inherited: InheritedState, undo: ExitStack) -> bool:
     """Receive a message; return False if it was the last."""
     words, descriptors = messages.receive(connection)
     try:
         match words:
             case [messages.HOLD, path, inode, *_]:
-                inheritance.inodes[path] = inode
+                inherited.inodes[path] = inode
                 # Accept an unmounted path: a daemon in a new mount namespace remounts it later.
                 if descriptors and (
                     messages.read_inode(path) == inode or not is_pinned(Path(path))
                 ):
-                    inheritance.sockets[path] = [
+                    inherited.sockets[path] = [
                         undo.enter_context(socket.socket(fileno=os.dup(descriptor)))
                         for descriptor in descriptors
                     ]
             case [messages.SNAPSHOT, *_]:
-                inheritance.snapshot = read_snapshot(descriptors[0])
+                inherited.snapshot = read_snapshot(descriptors[0])
             case [messages.ERROR, text, *_]:
                 log.warning("standby.failed", reason=text)
     finally:

@@ -48,9 +48,9 @@ async def _serve(snapshot_descriptor: int, namespaces: Sequence[str]) -> None:
         if (resolver := snapshot.resolvers.get(path)) is not None:
             sockets = [socket.socket(fileno=int(descriptor)) for descriptor in (udp, tcp)]
             await _start_resolver(servers, path, sockets, directory, resolver)
-    is_dismissed, loop = asyncio.Event(), asyncio.get_running_loop()
-    loop.add_reader(sys.stdin, is_dismissed.set)
-    await is_dismissed.wait()
+    stdin_closed, loop = asyncio.Event(), asyncio.get_running_loop()
+    loop.add_reader(sys.stdin, stdin_closed.set)
+    await stdin_closed.wait()
     loop.remove_reader(sys.stdin)
     await cancel(*watchers)
     await servers.drain(_DRAIN_TIMEOUT_S)

@@ -57,11 +57,9 @@ def adapt_to_api_version(system_info: SystemInfo, version: Version) -> SystemInf
         system_info = without_runtime_status(system_info)
     if version < _FIREWALL_SINCE:
         system_info = replace(system_info, FirewallBackend=UNSET)
-    return (
-        _with_deprecated_fields(system_info)
-        if version < _DEPRECATED_FIELDS_REMOVED_IN
-        else system_info
-    )
+    if version < _DEPRECATED_FIELDS_REMOVED_IN:
+        system_info = _with_deprecated_fields(system_info)
+    return system_info
 
 
 def _with_deprecated_fields(system_info: SystemInfo) -> SystemInfo:

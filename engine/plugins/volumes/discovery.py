@@ -1,4 +1,10 @@
-"""Maintain the records of plugin volumes, and discover volumes created outside this daemon."""
+"""Maintain the records of plugin volumes, and discover volumes created outside this daemon.
+
+A record reserves its name while the plugin is down, and keeps the plugin from being disabled. A
+record is *tentative* if its volume was only discovered, or is being created or removed. Only
+tentative records are ever dropped automatically: a plugin that has lost a volume may be restored
+from a backup.
+"""
 
 from __future__ import annotations
 
@@ -114,13 +120,6 @@ def _build_record(
     return VolumeRecord(
         name=name, created=created, driver=plugin.name, scope=scope, is_tentative=True
     )
-
-
-# Maintain the records of plugin volumes, and keep their plugins from being disabled.
-#
-# A record reserves its name while the plugin is down. A record is *tentative* if its volume was
-# only discovered, or is being created or removed. Only tentative records are ever dropped
-# automatically: a plugin that has lost a volume may be restored from a backup.
 
 
 class VolumePluginAway(Unavailable):

@@ -1,4 +1,7 @@
-"""The volume driver for plugin volumes."""
+"""The volume driver for plugin volumes.
+
+A volume's record is tentative while the plugin may or may not have it; see `discovery.py`.
+"""
 
 from __future__ import annotations
 
