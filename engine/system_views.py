@@ -1,4 +1,4 @@
-"""Limit events, counts and disk usage to a restricted user's scopes."""
+"""Limit events, counts and disk usage to the stacks that a restricted user may see."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from engine.images.access.views import restrict_images
 from engine.system.env import DiskUsage, SystemEnv, UsageKind, Version
 from engine.system.totals import sum_volumes
 from engine.usages import count_objects, measure_build_cache, measure_containers, measure_images
-from engine.volumes.inspect import usage as measure_volumes
+from engine.volumes.inspect import measure_volumes
 from skep.api.access.operation import Resource
 from skep.api.access.redactor import redact_owned
 from skep.api.access.rights import Rights
@@ -34,7 +34,7 @@ def may_watch(rights: Rights, event_type: str, owner: str) -> bool:
     return ("watch", kind) in rights.get_permissions(owner).rights
 
 
-def present_event(rights: Rights, event: EventMessage, owner: str) -> EventMessage | None:
+def redact_event(rights: Rights, event: EventMessage, owner: str) -> EventMessage | None:
     """Return the event redacted for the user, or None if it is not visible to them."""
     if not may_watch(rights, event.Type, owner):
         return None

@@ -15,7 +15,7 @@ from engine.images.env import ImagesEnv
 from engine.images.list import list_images
 from engine.system.env import DiskUsage, ObjectCounts, UsageKind, Version
 from engine.system.totals import sum_build_cache, sum_containers, sum_images, sum_volumes
-from engine.volumes.inspect import usage as volume_usage
+from engine.volumes.inspect import measure_volumes
 from skep.api.types.system import BuildCache
 from skep.process.times import to_api_time
 
@@ -27,15 +27,12 @@ def create_usage_providers(
 ) -> Mapping[UsageKind, Callable[[Version], Awaitable[DiskUsage]]]:
     """Return, for each object type, a function that computes its disk usage."""
 
-    async def containers(version: Version) -> DiskUsage:
-        return await measure_containers(env, version)
-
     async def volumes(_: Version) -> DiskUsage:
-        return sum_volumes(await volume_usage(env.volumes))
+        return sum_volumes(await measure_volumes(env.volumes))
 
     return {
         "image": partial(measure_images, env.images),
-        "container": containers,
+        "container": partial(measure_containers, env),
         "volume": volumes,
         "build-cache": lambda _: measure_build_cache(build),
     }
@@ -97,6 +94,5 @@ def sum_layer_sizes(env: ImagesEnv) -> tuple[int, int]:
         for chain_id in image.chain_ids
     }
     sizes = {layer.chain_id: layer.size for layer in env.store.layer_records()}
-    return sum(sizes.values()), sum(
-        size for chain_id, size in sizes.items() if chain_id in used_chain_ids
-    )
+    used_bytes = sum(size for chain_id, size in sizes.items() if chain_id in used_chain_ids)
+    return sum(sizes.values()), used_bytes

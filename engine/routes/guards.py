@@ -10,7 +10,7 @@ from engine.access.containers import ContainerGuard
 from engine.access.volumes import VolumeGuard
 from engine.events.bus import EventCheck
 from engine.images.access.views import check_removable
-from engine.system_views import present_event
+from engine.system_views import redact_event
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.http.principals import get_rights
 
@@ -33,7 +33,7 @@ def get_event_check(request: Request) -> EventCheck | Unrestricted:
     """Return the filter that selects the events visible to the user."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return UNRESTRICTED
-    return partial(present_event, rights)
+    return partial(redact_event, rights)
 
 
 def check_image_removal(request: Request, name: str) -> None:

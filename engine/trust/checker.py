@@ -1,4 +1,4 @@
-"""Check a local image against a policy, using a stored signature (proof) or its registry."""
+"""Check a local image against a policy, using a stored signature or its registry."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from engine.images.record import ImageRecord
 from engine.images.select_platform import is_id_or_digest
 from engine.settings import LiveSettings
 from engine.trust.core.local_rules import ImageNames, select_rule
-from engine.trust.core.proofs import StoredProof, select_proofs
-from engine.trust.prove import ProofFinder
+from engine.trust.core.proofs import StoredSignature, select_signatures
+from engine.trust.prove import SignatureFinder
 from skep.api.errors import SkepError
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
@@ -46,7 +46,7 @@ class ImageChecker:
         self._registry = registry
         self.verifier = Verifier(clock, settings.current.data_root / "sigstore")
         self._searches: dict[
-            tuple[_CacheKey, str, AuthConfig | None], asyncio.Task[StoredProof | str]
+            tuple[_CacheKey, str, AuthConfig | None], asyncio.Task[StoredSignature | str]
         ] = {}
         # Cache failures, so that in warn mode each new container does not wait for the registry.
         self._problems: TtlCache[tuple[_CacheKey, str], str] = TtlCache(_WARNING_TTL_S)
@@ -61,13 +61,15 @@ class ImageChecker:
     ) -> list[str]:
         """Implement `TrustEnforcer.check` for one policy."""
         names, rule = self._select_rule(images, policy, ref, image)
-        if not rule.mode.needs_signature or self._find_accepted_proof(images, image, names, rule):
+        if not rule.mode.needs_signature or self._find_accepted_signature(
+            images, image, names, rule
+        ):
             return []
         key = _build_key(image, names, rule), images.event_owner  # each owner gets an event
         problem = self._problems.get(key) if rule.mode is TrustMode.WARN else None
         if problem is None:
             outcome = await self._search(images, image, names, rule, auth)
-            if isinstance(outcome, StoredProof):
+            if isinstance(outcome, StoredSignature):
                 return []
             problem = outcome
             if rule.mode is TrustMode.REFUSE or self._problems.get(key) != problem:
@@ -115,9 +117,9 @@ class ImageChecker:
         names, rule = self._select_rule(images, policy, ref, image)
         if not rule.mode.needs_signature:
             return []
-        accepted = self._find_accepted_proof(images, image, names, rule)
+        accepted = self._find_accepted_signature(images, image, names, rule)
         outcome = accepted or await self._search(images, image, names, rule, auth)
-        if isinstance(outcome, StoredProof):
+        if isinstance(outcome, StoredSignature):
             return [f"Signed by: {outcome.signer}"]
         return [f"Warning: {self._describe_violation(policy, ref, names, rule, outcome)}"]
 
@@ -134,14 +136,14 @@ class ImageChecker:
         names = ImageNames(requested, tuple(map(parse_normalized, local)), namespaces)
         return names, select_rule(policy, names, self._settings.current.registry_mirrors)
 
-    def _find_accepted_proof(
+    def _find_accepted_signature(
         self, images: ImagesEnv, image: ImageRecord, names: ImageNames, rule: RuleMatch
-    ) -> StoredProof | None:
-        """Return a stored proof that was verified for one of the rule's signers."""
+    ) -> StoredSignature | None:
+        """Return a stored signature that was verified for one of the rule's signers."""
         now_ns = images.clock.now_ns()
-        for proof in select_proofs(images.store.find_signatures(image.id), names):
-            if rule.accepts(proof.fingerprint, proof.expires_ns, now_ns):
-                return proof
+        for signature in select_signatures(images.store.find_signatures(image.id), names):
+            if rule.accepts(signature.fingerprint, signature.expires_ns, now_ns):
+                return signature
         return None
 
     async def _search(
@@ -151,12 +153,12 @@ class ImageChecker:
         names: ImageNames,
         rule: RuleMatch,
         auth: AuthConfig | None,
-    ) -> StoredProof | str:
-        """Return a new proof, or the reason why there is none."""
+    ) -> StoredSignature | str:
+        """Return a new signature, or the reason why there is none."""
 
-        async def search() -> StoredProof | str:
+        async def search() -> StoredSignature | str:
             try:
-                return await ProofFinder(images, self.verifier).find(image, names, rule, auth)
+                return await SignatureFinder(images, self.verifier).find(image, names, rule, auth)
             except SkepError as error:
                 return error.message
             finally:

@@ -40,7 +40,7 @@ class TrustEnforcer:
         self._swarm_document = b""
         self._stored_document: bytes | None = b""
         self._checker = ImageChecker(settings, clock, registry)
-        self._standby: asyncio.Task[None] | None = None
+        self._warm_verifier: asyncio.Task[None] | None = None
 
     @property
     def is_enabled(self) -> bool:
@@ -60,17 +60,17 @@ class TrustEnforcer:
         is_keyless = False
         with suppress(Internal):  # an unreadable policy is reported by `check`
             is_keyless = any(policy.has_keyless_signer for policy in self._list_policies())
-        if is_keyless and self._standby is None:
+        if is_keyless and self._warm_verifier is None:
             keep_ready = self._checker.verifier.keep_ready()
-            self._standby = asyncio.create_task(keep_ready, name="trust.standby")
-        elif not is_keyless and self._standby is not None:
-            self._standby.cancel()
-            self._standby = None
+            self._warm_verifier = asyncio.create_task(keep_ready, name="trust.standby")
+        elif not is_keyless and self._warm_verifier is not None:
+            self._warm_verifier.cancel()
+            self._warm_verifier = None
 
     async def close(self) -> None:
         """Stop the process that verifies keyless signatures."""
-        if self._standby is not None:
-            await cancel(self._standby)
+        if self._warm_verifier is not None:
+            await cancel(self._warm_verifier)
 
     async def set_swarm_policy(self, document: bytes) -> None:
         """Apply and store the swarm's policy, in JSON; b"" removes it.
@@ -95,7 +95,7 @@ class TrustEnforcer:
     ) -> list[str]:
         """Admit the image that a client requested as `ref`; return warnings.
 
-        `images` is the client's view, so other scopes' names and proofs cannot affect the result.
+        `images` is the client's view, so other scopes' names and signatures have no effect.
         Errors:  UntrustedImage.
         """
         warnings = []
@@ -118,7 +118,7 @@ class TrustEnforcer:
     async def verify_pulled(
         self, images: ImagesEnv, ref: str, pulled: Sequence[ImageRecord], auth: AuthConfig | None
     ) -> list[str]:
-        """Store the proofs of pulled images, and return the verdicts as lines for the client.
+        """Store the signatures of pulled images, and return the verdicts as lines for the client.
 
         This is done at pull time because container create requests carry no registry credentials.
         """

@@ -12,7 +12,12 @@ from engine.core.images.platform import best_match
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources
-from engine.trust.core.proofs import StoredProof, decode_proofs, encode_proofs, select_proofs
+from engine.trust.core.proofs import (
+    StoredSignature,
+    decode_signatures,
+    encode_signatures,
+    select_signatures,
+)
 from skep.api.errors import Forbidden, SkepError
 from skep.api.references import Reference
 from skep.api.types.registry import AuthConfig
@@ -27,8 +32,8 @@ from skep.signatures.verifier import Verifier
 _TIMEOUT_S: Final = 30.0
 
 
-class ProofFinder:
-    """Re-verifies an image's stored proofs against new signers, or fetches a new proof."""
+class SignatureFinder:
+    """Re-verifies an image's stored signatures against new signers, or fetches a new signature."""
 
     def __init__(self, images: ImagesEnv, verifier: Verifier) -> None:
         self._images = images
@@ -36,8 +41,8 @@ class ProofFinder:
 
     async def find(
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None
-    ) -> StoredProof:
-        """Return a proof that the rule accepts. `auth` is for the requested name's registry.
+    ) -> StoredSignature:
+        """Return a signature that the rule accepts. `auth` is for the requested name's registry.
 
         Errors:  SkepError, with the failure of the first (most likely) source.
         """
@@ -53,7 +58,7 @@ class ProofFinder:
             raise  # the error already explains why the registry's signatures were rejected
         except SkepError as error:
             raise _add_rejection(error.message, rejections) from error
-        proof = StoredProof(
+        signature = StoredSignature(
             digest=digest,
             proof=msgspec.Raw(msgspec.json.encode(verified.proof)),
             signer=verified.signer,
@@ -62,18 +67,18 @@ class ProofFinder:
             namespace=self._images.namespace,
         )
         store = self._images.store
-        stored = decode_proofs(store.find_signatures(image.id))
-        await store.put_signatures(image.id, encode_proofs(proof, stored))
-        return proof
+        stored = decode_signatures(store.find_signatures(image.id))
+        await store.put_signatures(image.id, encode_signatures(signature, stored))
+        return signature
 
     async def _verify_stored(
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, rejections: list[SkepError]
     ) -> tuple[str, Verified] | None:
-        """Return the first stored proof that the rule accepts; add the others to `rejections`."""
-        for stored in select_proofs(self._images.store.find_signatures(image.id), names):
+        """Return the first stored signature that the rule accepts; add errors to `rejections`."""
+        for stored in select_signatures(self._images.store.find_signatures(image.id), names):
             try:
-                proof = msgspec.json.decode(stored.proof, type=Proof)
-                verified = await self._verifier.verify_proof(proof, stored.digest, rule.signers)
+                signature = msgspec.json.decode(stored.proof, type=Proof)
+                verified = await self._verifier.verify_proof(signature, stored.digest, rule.signers)
             except msgspec.MsgspecError:
                 continue
             except SkepError as error:
@@ -127,7 +132,7 @@ class ProofFinder:
 
 
 def _add_rejection(failure: str, rejections: Sequence[SkepError]) -> SkepError:
-    """Prefix a registry's error with the reason that the stored proof was rejected."""
+    """Prefix a registry's error with the reason that the stored signature was rejected."""
     prefix = f"{rejections[0].message}; cannot look for others: " if rejections else ""
     return Forbidden(prefix + failure)
 

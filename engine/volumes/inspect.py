@@ -44,7 +44,7 @@ async def _list_plugin_mountpoints(env: VolumesEnv) -> tuple[dict[str, str], lis
     return await discovery.list_mountpoints(env, plugins)
 
 
-async def usage(env: VolumesEnv) -> list[Volume]:
+async def measure_volumes(env: VolumesEnv) -> list[Volume]:
     """Return every local volume with its size in bytes and its reference count."""
     volumes: list[Volume] = []
     for record in env.store.list_local():

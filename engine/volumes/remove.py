@@ -83,12 +83,11 @@ async def prune(
     removed: list[str] = []
     reclaimed_bytes = 0
     for record in env.store.list_local():
-        is_anonymous = ANONYMOUS_LABEL in (record.labels or {})
-        if not (include_named or is_anonymous) or not passes_label_filters(
-            record.labels or {}, filters
-        ):
+        labels = record.labels or {}
+        is_anonymous = ANONYMOUS_LABEL in labels
+        if not (include_named or is_anonymous) or not passes_label_filters(labels, filters):
             continue
-        if env.store.references(record.name) or VOLUME_CLAIM.name in (record.labels or {}):
+        if env.store.references(record.name) or VOLUME_CLAIM.name in labels:
             continue
         size = await env.disk.usage(record.name)
         try:

@@ -143,9 +143,9 @@ class VolumeStore:
         """Record that a running container has mounted the volume."""
         self._active_mounts.setdefault(name, {})[container_id] = None
 
-    def remove_mount(self, name: str, container_id: str) -> bool:
-        """Record that a container has unmounted the volume; return whether it had mounted it."""
-        return _discard(self._active_mounts, name, container_id)
+    def remove_mount(self, name: str, container_id: str) -> None:
+        """Record that a container has unmounted the volume, if it had mounted it."""
+        _discard(self._active_mounts, name, container_id)
 
     def active_mounts(self, name: str) -> list[str]:
         """Return the ids of the running containers that use the volume."""
@@ -161,11 +161,8 @@ def _to_change(record: VolumeRecord) -> RecordChange:
     return RecordChange(_get_kind(record), record.name, msgspec.json.encode(record))
 
 
-def _discard(ids_by_volume: dict[str, dict[str, None]], name: str, container_id: str) -> bool:
-    container_ids = ids_by_volume.get(name)
-    if container_ids is None or container_id not in container_ids:
-        return False
-    del container_ids[container_id]
+def _discard(ids_by_volume: dict[str, dict[str, None]], name: str, container_id: str) -> None:
+    container_ids = ids_by_volume.get(name, {})
+    container_ids.pop(container_id, None)
     if not container_ids:
-        del ids_by_volume[name]
-    return True
+        ids_by_volume.pop(name, None)

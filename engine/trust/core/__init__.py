@@ -1,1 +1,1 @@
-"""The rule that applies to a local image, and the stored proofs of its signatures."""
+"""The rule that applies to a local image, and its stored signatures."""

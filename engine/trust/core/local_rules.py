@@ -29,7 +29,7 @@ _MODES: Final = tuple(TrustMode)
 class ImageNames(Struct, frozen=True):
     """The name that a client requested (None if it used the image id), and the local names.
 
-    namespaces:  the namespaces whose names are in `local`, and whose proofs apply to the client.
+    namespaces:  the image namespaces (one per access scope) that are visible to the client.
     """
 
     requested: Reference | None

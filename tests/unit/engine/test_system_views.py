@@ -3,11 +3,11 @@
 from functools import partial
 
 from engine.events.stream import read_batch
-from engine.system_views import present_event
+from engine.system_views import redact_event
 from tests.fakes.access import build_rights
 from tests.fakes.node_api import POLICY
 
-PRESENT_TO_VERA = partial(present_event, build_rights(POLICY, "unix:vera"))
+PRESENT_TO_VERA = partial(redact_event, build_rights(POLICY, "unix:vera"))
 
 
 async def run_containers(api):

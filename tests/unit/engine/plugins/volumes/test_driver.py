@@ -3,7 +3,7 @@
 import pytest
 
 from engine.volumes.create import create
-from engine.volumes.inspect import has_volume, inspect, usage
+from engine.volumes.inspect import has_volume, inspect, measure_volumes
 from engine.volumes.remove import prune, remove
 from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.filters import Filters
@@ -74,7 +74,7 @@ async def test_prune_and_disk_usage_leave_out_plugins(node, plugin):
     await create(node.env, driver="nas")
 
     assert (await prune(node.env, Filters({"all": ["1"]}))).VolumesDeleted == []
-    assert await usage(node.env) == []
+    assert await measure_volumes(node.env) == []
 
 
 async def test_only_force_forgets_a_volume_whose_plugin_is_away(node, plugin):
