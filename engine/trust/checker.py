@@ -13,8 +13,8 @@ from engine.images.record import ImageRecord
 from engine.images.select_platform import is_id_or_digest
 from engine.settings import LiveSettings
 from engine.trust.core.local_rules import ImageNames, select_rule
-from engine.trust.core.proofs import StoredSignature, select_signatures
-from engine.trust.prove import SignatureFinder
+from engine.trust.core.signatures import StoredSignature, select_signatures
+from engine.trust.signature_finder import SignatureFinder
 from skep.api.errors import SkepError
 from skep.api.references import Reference, parse_normalized
 from skep.api.types.registry import AuthConfig

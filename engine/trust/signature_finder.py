@@ -12,7 +12,7 @@ from engine.core.images.platform import best_match
 from engine.images.env import ImagesEnv
 from engine.images.record import ImageRecord
 from engine.trust.core.local_rules import ImageNames, list_sources
-from engine.trust.core.proofs import (
+from engine.trust.core.signatures import (
     StoredSignature,
     decode_signatures,
     encode_signatures,
