@@ -363,7 +363,7 @@ class RaftNode:
         install = await asyncio.to_thread(self._state_machine.load, chunks)
         install(snapshot.meta.index)
         self._applier.on_restored(snapshot.meta, decode_member_table(snapshot.encoded_member_table))
-        await self._snapshots.on_received(snapshot, sum(map(len, chunks)))
+        await self._snapshots.on_restored(snapshot, sum(map(len, chunks)))
 
     def _capture_state(self) -> tuple[SnapshotMeta, MemberTable, Iterator[bytes]]:
         return (
