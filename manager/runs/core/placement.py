@@ -71,14 +71,14 @@ def choose_location(tx: Transaction, service: Service, suffix: str) -> TaskLocat
 
 def _locate_claimed_data(tx: Transaction, service: Service, slot: int) -> TaskLocation | None:
     """Locate a slot's claimed volumes, if any. Errors: Conflict if they are on several nodes."""
-    volume_user = get_service_consumer(tx, service)
-    pinning = Pin() if volume_user is None else find_pin(tx, volume_user.in_slot(slot))
-    if not pinning.claims:
+    consumer = get_service_consumer(tx, service)
+    pin = Pin() if consumer is None else find_pin(tx, consumer.in_slot(slot))
+    if not pin.claims:
         return None
-    if pinning.node_id == NO_NODE:
-        raise Conflict(f"service {service.spec.Name} {explain_split(tx, pinning.claims)}")
-    volumes = dict.fromkeys(volume for claim in pinning.claims for volume in claim.volumes)
-    return TaskLocation(slot, pinning.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
+    if pin.node_id == NO_NODE:
+        raise Conflict(f"service {service.spec.Name} {explain_split(tx, pin.claims)}")
+    volumes = dict.fromkeys(volume for claim in pin.claims for volume in claim.volumes)
+    return TaskLocation(slot, pin.node_id, {CLAIMED_VOLUMES_LABEL: ",".join(volumes)})
 
 
 def _locate_unclaimed_data(
