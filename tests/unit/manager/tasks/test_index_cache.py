@@ -17,7 +17,7 @@ from tests.support.waiting import until
 async def test_only_frequent_reports_build_the_index_in_parts(
     monkeypatch: pytest.MonkeyPatch, frequent_s: float, is_built: bool
 ) -> None:
-    monkeypatch.setattr(index_cache, "_FREQUENT_S", frequent_s)
+    monkeypatch.setattr(index_cache, "_FREQUENT_REPORT_INTERVAL_S", frequent_s)
     async with small_cluster() as cluster:
         cache, store = TaskIndexCache(), cluster.store
         await store.batch(lambda tx, n=n: tx.tasks.create(Task(id=f"t{n}")) for n in range(4000))
