@@ -136,17 +136,17 @@ class PullMonitor:
 
     async def watch(self, activity: RegistryActivity, set_notice: Callable[[str], None]) -> Never:
         """Show a notice in the task's status while the registry is unresponsive; clear on exit."""
-        key, answer_count, silent_checks = object(), activity.answer_count, 0
+        key, progress_count, silent_checks = object(), activity.progress_count, 0
         try:
             while True:
                 await self._clock.sleep(_CHECK_INTERVAL_S)
-                if activity.answer_count != answer_count:
-                    answer_count, silent_checks = activity.answer_count, 0
+                if activity.progress_count != progress_count:
+                    progress_count, silent_checks = activity.progress_count, 0
                     if self._stalled_hosts.pop(key, None):
                         set_notice("")
-                elif activity.awaited_hosts:
+                elif activity.pending_hosts:
                     silent_checks += 1
-                    host = activity.awaited_hosts[0]
+                    host = activity.pending_hosts[0]
                     if silent_checks >= _MAX_SILENT_CHECKS and self._stalled_hosts.get(key) != host:
                         self._stalled_hosts[key] = host
                         set_notice(f"{PULL_STALLED_PREFIX} {host} does not answer")

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
 
 import msgspec
 from msgspec.structs import replace
@@ -16,7 +15,7 @@ from engine.core.images.platform import best_match
 from engine.core.images.push_plan import encode_manifest
 from engine.ports.storage import StagedArchive
 from skep.api.errors import InvalidArgument
-from skep.api.go_json import Normalizer, build_normalizer
+from skep.api.go_json import convert_like_go
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.images import LoadManifestItem
 from skep.registry.core.digest import digest_of, layout_blob_path
@@ -110,16 +109,11 @@ def plan_archive(
     raise InvalidArgument("invalid archive: does not contain a manifest.json or an index.json")
 
 
-@cache
-def _get_json_normalizer() -> Normalizer:
-    return build_normalizer(list[LoadManifestItem])
-
-
 def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
     document = staging.read("manifest.json", MAX_MANIFEST_BYTES)
     try:
-        items = msgspec.convert(
-            _get_json_normalizer()(msgspec.json.decode(document)), list[LoadManifestItem]
+        items: list[LoadManifestItem] = convert_like_go(
+            msgspec.json.decode(document), list[LoadManifestItem]
         )
     except (msgspec.MsgspecError, RecursionError) as error:
         raise _InvalidDockerManifest(f"invalid manifest.json: {error}") from error

@@ -24,7 +24,7 @@ from skep.api.types.registry import AuthConfig
 from skep.registry.core.errors import NoCredentials, PullDenied, RegistryUnauthorized
 from skep.registry.core.manifest import MAX_MANIFEST_BYTES, ImageIndex, Manifest, parse_manifest
 from skep.signatures.core.errors import NotSigned
-from skep.signatures.core.raw_signature import Proof, Verified
+from skep.signatures.core.raw_signature import RawSignature, VerifiedSignature
 from skep.signatures.core.rules import RuleMatch
 from skep.signatures.repository import RegistryRepository
 from skep.signatures.verifier import Verifier
@@ -73,12 +73,14 @@ class SignatureFinder:
 
     async def _verify_stored(
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, rejections: list[SkepError]
-    ) -> tuple[str, Verified] | None:
+    ) -> tuple[str, VerifiedSignature] | None:
         """Return the first stored signature that the rule accepts; add errors to `rejections`."""
         for stored in select_signatures(self._images.store.find_signatures(image.id), names):
             try:
-                signature = msgspec.json.decode(stored.proof, type=Proof)
-                verified = await self._verifier.verify_proof(signature, stored.digest, rule.signers)
+                signature = msgspec.json.decode(stored.proof, type=RawSignature)
+                verified = await self._verifier.verify_stored(
+                    signature, stored.digest, rule.signers
+                )
             except msgspec.MsgspecError:
                 continue
             except SkepError as error:
@@ -89,7 +91,7 @@ class SignatureFinder:
 
     async def _fetch(
         self, image: ImageRecord, names: ImageNames, rule: RuleMatch, auth: AuthConfig | None
-    ) -> tuple[str, Verified]:
+    ) -> tuple[str, VerifiedSignature]:
         errors: list[SkepError] = []
         for source in list_sources(names):
             is_requested = names.requested is not None and source.domain == names.requested.domain

@@ -58,12 +58,10 @@ _SYNTAX_ERROR_CONTEXTS = {
 }
 
 
-def build_normalizer(target_type: Any) -> Normalizer:
+@cache
+def get_normalizer(target_type: Any) -> Normalizer:
     """Return the function that normalizes decoded JSON for conversion to `target_type`."""
     return _NormalizerFactory().for_type(type_info(target_type))
-
-
-_get_cached_normalizer = cache(build_normalizer)
 
 
 def decode_like_go(text: str, target_type: Any) -> Any:
@@ -74,11 +72,14 @@ def decode_like_go(text: str, target_type: Any) -> Any:
     raw = text.encode(errors="replace")
     check_value_count(raw)
     try:
-        return msgspec.convert(
-            _get_cached_normalizer(target_type)(msgspec.json.decode(raw)), target_type
-        )
+        return convert_like_go(msgspec.json.decode(raw), target_type)
     except RecursionError as error:
         raise msgspec.DecodeError("exceeded max depth") from error
+
+
+def convert_like_go(value: Any, target_type: Any) -> Any:
+    """Normalize decoded JSON, and convert it. Errors: msgspec.MsgspecError, DuplicateKey."""
+    return msgspec.convert(get_normalizer(target_type)(value), target_type)
 
 
 class _NormalizerFactory:

@@ -178,5 +178,3 @@ def _iter_field_names(kind: Type, seen: set[type]) -> Iterator[str]:
         case UnionType():
             for part in kind.types:
                 yield from _iter_field_names(part, seen)
-        case _:
-            pass

@@ -74,9 +74,7 @@ def compute_min_version(value: Any, additions: Additions) -> int:
                     version = max(version, added.get(name, 1), nested)
             return version
         case dict():
-            return max(
-                (compute_min_version(child, additions) for child in value.values()), default=1
-            )
+            return compute_min_version([*value.values()], additions)
         case list() | tuple():
             return max((compute_min_version(child, additions) for child in value), default=1)
         case _:

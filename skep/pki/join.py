@@ -44,7 +44,8 @@ def derive_join_credentials(token: JoinToken, root_pem: bytes) -> Credentials:
     ca = _build_ca_certificate(ca_key)
     key = new_key()
     certificate = (
-        _new_certificate_builder(_build_subject("joining node"), ca.subject, key.public_key())
+        create_builder(_build_subject("joining node"), key.public_key(), _NOT_BEFORE, _NOT_AFTER)
+        .issuer_name(ca.subject)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .add_extension(
@@ -70,17 +71,12 @@ def _build_ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     name = _build_subject(identifier.digest.hex())
     return (
-        _new_certificate_builder(name, name, key.public_key())
+        create_builder(name, key.public_key(), _NOT_BEFORE, _NOT_AFTER)
+        .issuer_name(name)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(identifier, critical=False)
         .sign(key, hashes.SHA256())
     )
-
-
-def _new_certificate_builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey
-) -> x509.CertificateBuilder:
-    return create_builder(subject, key, _NOT_BEFORE, _NOT_AFTER).issuer_name(issuer)
 
 
 def _build_subject(common_name: str) -> x509.Name:

@@ -1,4 +1,4 @@
-"""Files in memory, for libraries that accept only a path. They keep private keys off the disk."""
+"""In-memory files (memfd), which keep private keys off the disk if a library needs a path."""
 
 from __future__ import annotations
 

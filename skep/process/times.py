@@ -46,9 +46,8 @@ def from_api_time(text: str) -> int:
     if match is None or text == ZERO_TIME:
         return 0
     date_time, fraction, zone = match.groups()
-    return _parse_seconds(date_time + ("+00:00" if zone == "Z" else zone)) * SECOND_NS + int(
-        (fraction or "").ljust(9, "0")
-    )
+    seconds = _parse_seconds(date_time + ("+00:00" if zone == "Z" else zone))
+    return seconds * SECOND_NS + int((fraction or "").ljust(9, "0"))
 
 
 @lru_cache(maxsize=1024)

@@ -241,7 +241,7 @@ class HttpRegistry:
 
     async def close(self) -> None:
         """Implement `Registry.close`."""
-        await self._requests.close()
+        await self._requests.session.close()
 
 
 def _is_resumed(response: aiohttp.ClientResponse, offset: int) -> bool:

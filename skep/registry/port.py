@@ -1,4 +1,4 @@
-"""Image registries (OCI distribution specification)."""
+"""The `Registry` interface to image registries (OCI distribution specification), and its types."""
 
 from __future__ import annotations
 
@@ -52,10 +52,10 @@ class FetchedManifest(Struct, frozen=True):
 
 
 class FetchedPage(Struct, frozen=True):
-    """A response's body, and its Link header."""
+    """A response's body, and its Link header, which names the next page."""
 
     body: bytes
-    link: str
+    link: str = ""
 
 
 class AuthProvider(Protocol):

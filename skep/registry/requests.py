@@ -32,8 +32,9 @@ from skep.registry.core.errors import (
     push_error,
     registry_error,
 )
+from skep.registry.credentials import has_credentials
 from skep.registry.hosts import RegistryHosts
-from skep.registry.port import DelegatedAuth, LiveRegistrySettings
+from skep.registry.port import LiveRegistrySettings
 from skep.registry.retry import with_retry_after
 from skep.registry.session import RegistrySession, read_body_prefix, translate_errors
 
@@ -74,10 +75,6 @@ class RegistryRequests:
         self.hosts = RegistryHosts(settings, self.session.addresses)
         self.authorizer = Authorizer(self.session)
         self._challenges: TtlCache[RegistryEndpoint, list[str]] = TtlCache(_CHALLENGES_TTL_S)
-
-    async def close(self) -> None:
-        """Close all connections."""
-        await self.session.close()
 
     @asynccontextmanager
     async def get(
@@ -197,10 +194,8 @@ class RegistryRequests:
         Some registries do not use the specification's JSON error format. Such an error is
         attributed to the registry if a ping of `/v2/` reaches the registry.
         """
-        if (
-            response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
-        ):  # an outage, regardless of the sender
-            return
+        if response.status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            return  # an outage, regardless of the sender
         received = OutboundResponse(response.status, response.headers, body)
         is_from_registry = response.status not in _SUCCESS_STATUSES and (
             has_error_code(body)
@@ -258,8 +253,7 @@ class RegistryRequests:
         request already carries credentials.
         """
         cached = self.authorizer.cached_header(endpoint, scope, auth)
-        is_delegated = isinstance(auth, DelegatedAuth)
-        if cached or auth is None or not (is_delegated or auth.username or auth.identitytoken):
+        if cached or not has_credentials(auth):
             return cached
         challenges = self._challenges.get(endpoint)
         if challenges is None:

@@ -92,7 +92,7 @@ class RegistrySession:
             loop = asyncio.get_running_loop()
             name = urlsplit(f"//{host}").hostname
             try:
-                with track_pending_io(host, is_answered=False):
+                with track_pending_io(host, is_progress=False):
                     async with asyncio.timeout(_LOOKUP_TIMEOUT_S):
                         infos = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
             except (OSError, UnicodeError):
@@ -176,12 +176,12 @@ async def read_body_prefix(response: aiohttp.ClientResponse, limit: int) -> byte
 class RegistryActivity:
     """Tracks the pending network I/O and the progress of one operation.
 
-    awaited_hosts:  the host of each pending request or read, oldest first.
-    answer_count:   the number of responses and chunks received so far.
+    pending_hosts:  the host of each pending request or read, oldest first.
+    progress_count: the number of responses and chunks received so far.
     """
 
-    awaited_hosts: list[str] = field(default_factory=list)
-    answer_count: int = 0
+    pending_hosts: list[str] = field(default_factory=list)
+    progress_count: int = 0
 
     def create_context(self) -> Context:
         """Return a `contextvars` context in which requests are recorded in this object."""
@@ -194,17 +194,17 @@ _activity: ContextVar[RegistryActivity | None] = ContextVar("registry_activity",
 
 
 @contextmanager
-def track_pending_io(host: str, *, is_answered: bool = True) -> Iterator[None]:
-    """Record the block as pending I/O on `host`. If `is_answered`, success counts as progress."""
+def track_pending_io(host: str, *, is_progress: bool = True) -> Iterator[None]:
+    """Record the block as pending I/O on `host`. If `is_progress`, success counts as progress."""
     if (activity := _activity.get()) is None:
         yield
         return
-    activity.awaited_hosts.append(host)
+    activity.pending_hosts.append(host)
     try:
         yield
-        activity.answer_count += is_answered
+        activity.progress_count += is_progress
     finally:
-        activity.awaited_hosts.remove(host)
+        activity.pending_hosts.remove(host)
 
 
 async def track_chunks(host: str, chunks: AsyncIterable[bytes]) -> AsyncIterator[bytes]:

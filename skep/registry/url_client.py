@@ -58,10 +58,8 @@ class UrlClient:
         for _ in range(_MAX_REDIRECTS + 1):
             request_url, request_headers = exact_url(target), dict(headers)
             if authorization and _may_send_credentials(exact_url(url), request_url):
-                request_url, request_headers["Authorization"] = (
-                    request_url.with_user(None),
-                    authorization,
-                )
+                request_url = request_url.with_user(None)
+                request_headers["Authorization"] = authorization
             tls = await self._get_tls_context() if request_url.scheme == "https" else None
             response = await session.request("GET", request_url, tls=tls, headers=request_headers)
             if response.status not in _REDIRECT_STATUSES or "Location" not in response.headers:

@@ -27,6 +27,7 @@ from skep.registry.core.manifest import (
     ImageIndex,
     Manifest,
 )
+from skep.registry.port import FetchedPage
 from skep.signatures.core import artifacts
 from skep.signatures.core.artifacts import (
     MAX_LIST_BYTES,
@@ -35,8 +36,8 @@ from skep.signatures.core.artifacts import (
     MAX_SIGNATURES,
 )
 from skep.signatures.core.errors import SignatureRejected, VerificationUnavailable
-from skep.signatures.core.raw_signature import Proof, SignatureFormat, describe_layer
-from skep.signatures.repository import Document, Repository
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat, describe_layer
+from skep.signatures.repository import Repository
 
 _MAX_PARALLEL_REQUESTS = 8
 _LISTING_TIMEOUT_FRACTION = 0.25
@@ -58,10 +59,10 @@ class SignatureSearch:
         self._tag = artifacts.format_referrers_tag(digest)
         self._slots = asyncio.Semaphore(_MAX_PARALLEL_REQUESTS)
         self._seen_referrers: set[str] = set()
-        self._proofs: list[Proof] = []
+        self._signatures: list[RawSignature] = []
         self._has_update = asyncio.Event()
-        self._others: list[Descriptor] = []
-        self._needs_more_proofs = asyncio.Event()
+        self._deferred_referrers: list[Descriptor] = []
+        self._needs_more_signatures = asyncio.Event()
         self._is_done = False
 
     async def run(self, timeout_s: float) -> None:
@@ -87,14 +88,14 @@ class SignatureSearch:
         self._is_done = True
         self._has_update.set()
 
-    async def take_proofs(self) -> list[Proof]:
+    async def take_signatures(self) -> list[RawSignature]:
         """Wait for new signatures and return them; return [] once `run` has ended."""
-        while not self._proofs and not self._is_done:
-            self._needs_more_proofs.set()  # the caller asks for more only after rejecting all
+        while not self._signatures and not self._is_done:
+            self._needs_more_signatures.set()  # the caller asks for more only after rejecting all
             self._has_update.clear()
             await self._has_update.wait()
-        proofs, self._proofs = self._proofs, []
-        return proofs
+        signatures, self._signatures = self._signatures, []
+        return signatures
 
     async def _search_signature_tag(self) -> None:
         with self._record_problems("cosign's signature tag"):
@@ -137,14 +138,14 @@ class SignatureSearch:
         referrers = self._limit(artifacts.order_referrers(listed), "referrers")
         unseen = [item for item in referrers if item.digest not in self._seen_referrers]
         self._seen_referrers.update(item.digest for item in unseen)
-        self._others += filter(artifacts.is_other_artifact, unseen)
+        self._deferred_referrers += filter(artifacts.is_other_artifact, unseen)
         await _run_all(*map(self._fetch_referrer, filterfalse(artifacts.is_other_artifact, unseen)))
 
     async def _fetch_deferred_referrers(self) -> None:
         """Fetch referrers of other artifact types, since some clients mislabel signatures."""
-        if self._others:
-            await self._needs_more_proofs.wait()
-            deferred, self._others = self._others, []
+        if self._deferred_referrers:
+            await self._needs_more_signatures.wait()
+            deferred, self._deferred_referrers = self._deferred_referrers, []
             await _run_all(*map(self._fetch_referrer, deferred))
 
     async def _fetch_referrer(self, referrer: Descriptor) -> None:
@@ -163,15 +164,15 @@ class SignatureSearch:
         annotations_size = sum(len(name) + len(value) for name, value in annotations.items())
         artifacts.check_size(layer.size + annotations_size, MAX_SIGNATURE_BYTES)
         content = await self._read_content("blobs", layer, "*/*")
-        proof = Proof(format=signature_format, content=content, annotations=annotations)
-        self._proofs.append(proof)
-        self._needs_more_proofs.clear()
+        signature = RawSignature(format=signature_format, content=content, annotations=annotations)
+        self._signatures.append(signature)
+        self._needs_more_signatures.clear()
         self._has_update.set()
         return True
 
-    async def _read_content(self, folder: str, descriptor: Descriptor, accept: str) -> bytes:
+    async def _read_content(self, kind: str, descriptor: Descriptor, accept: str) -> bytes:
         artifacts.check_size(descriptor.size, MAX_SIGNATURE_BYTES)
-        document = await self._read(f"{folder}/{descriptor.digest}", accept, MAX_SIGNATURE_BYTES)
+        document = await self._read(f"{kind}/{descriptor.digest}", accept, MAX_SIGNATURE_BYTES)
         if document is None:
             raise SignatureRejected("it is listed, but the registry does not have it")
         artifacts.check_content(document.body, descriptor)
@@ -179,7 +180,7 @@ class SignatureSearch:
 
     async def _read(
         self, path: str, accept: str, max_bytes: int = MAX_LIST_BYTES
-    ) -> Document | None:
+    ) -> FetchedPage | None:
         async with self._slots:
             document = await self._repository.read(path, accept=accept, max_bytes=max_bytes)
         if document is not None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Protocol
 
 from skep.api.references import Reference
 from skep.api.types.registry import AuthConfig
-from skep.registry.port import Registry
+from skep.registry.port import FetchedPage, Registry
 
 _ABSENT: Final = frozenset({HTTPStatus.NOT_FOUND})
 # Registries without the referrers API send any of these.
@@ -18,17 +18,10 @@ _NO_REFERRERS: Final = _ABSENT | {
 }
 
 
-class Document(NamedTuple):
-    """A response of the registry; `link` is its Link header, which names the next page."""
-
-    body: bytes
-    link: str = ""
-
-
 class Repository(Protocol):
     """One repository of a registry."""
 
-    async def read(self, path: str, *, accept: str, max_bytes: int) -> Document | None:
+    async def read(self, path: str, *, accept: str, max_bytes: int) -> FetchedPage | None:
         """Get a path below `/v2/NAME/`; return None if the registry does not have it.
 
         An oversized body may be truncated anywhere after `max_bytes` + 1 bytes. The caller must
@@ -45,10 +38,9 @@ class RegistryRepository:
         self._repository = image.bare()
         self._auth = auth
 
-    async def read(self, path: str, *, accept: str, max_bytes: int) -> Document | None:
+    async def read(self, path: str, *, accept: str, max_bytes: int) -> FetchedPage | None:
         """Implement `Repository.read`."""
         absent = _NO_REFERRERS if path.startswith("referrers/") else _ABSENT
-        page = await self._registry.read_page(
+        return await self._registry.read_page(
             self._repository, path, self._auth, accept=accept, max_bytes=max_bytes, absent=absent
         )
-        return None if page is None else Document(page.body, link=page.link)

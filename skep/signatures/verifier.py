@@ -11,7 +11,7 @@ from skep.process.clock import Clock
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
 from skep.signatures.core.evaluation import KeylessCandidate, evaluate_signatures
 from skep.signatures.core.policy import validate_policy
-from skep.signatures.core.raw_signature import Proof, Verified
+from skep.signatures.core.raw_signature import RawSignature, VerifiedSignature
 from skep.signatures.discovery import SignatureSearch
 from skep.signatures.keyless.process import SigstoreRunner, check_installed
 from skep.signatures.repository import Repository
@@ -39,7 +39,7 @@ class Verifier:
 
     async def verify_image(
         self, repository: Repository, digest: str, signers: Sequence[Signer]
-    ) -> Verified:
+    ) -> VerifiedSignature:
         """Download and verify the signatures of a manifest or an index, until one is accepted.
 
         Errors:  NotSigned; VerificationUnavailable; the errors of `repository`.
@@ -49,9 +49,9 @@ class Verifier:
         failure = None
         async with asyncio.TaskGroup() as group:
             download = group.create_task(search.run(self._search_timeout_s))
-            while proofs := await search.take_proofs():
+            while signatures := await search.take_signatures():
                 try:
-                    verified = await self._verify(proofs, digest, signers)
+                    verified = await self._verify(signatures, digest, signers)
                 except NotSigned as error:
                     reasons += error.reasons
                 except VerificationUnavailable as error:
@@ -62,22 +62,26 @@ class Verifier:
         # Sort the reasons, which arrive in any order, so that the message is deterministic.
         raise failure or search.failure or NotSigned([*sorted(search.reasons), *sorted(reasons)])
 
-    async def verify_proof(self, proof: Proof, digest: str, signers: Sequence[Signer]) -> Verified:
+    async def verify_stored(
+        self, raw: RawSignature, digest: str, signers: Sequence[Signer]
+    ) -> VerifiedSignature:
         """Verify a stored signature. Errors: NotSigned; VerificationUnavailable."""
-        return await self._verify([proof], digest, signers)
+        return await self._verify([raw], digest, signers)
 
     async def _verify(
-        self, proofs: Sequence[Proof], digest: str, signers: Sequence[Signer]
-    ) -> Verified:
+        self, signatures: Sequence[RawSignature], digest: str, signers: Sequence[Signer]
+    ) -> VerifiedSignature:
         now_ns = self._clock.now_ns()
-        evaluation = await asyncio.to_thread(evaluate_signatures, proofs, digest, signers, now_ns)
+        evaluation = await asyncio.to_thread(
+            evaluate_signatures, signatures, digest, signers, now_ns
+        )
         return evaluation.verified or await self._verify_keyless(
             evaluation.candidates, evaluation.reasons
         )
 
     async def _verify_keyless(
         self, candidates: Sequence[KeylessCandidate], other_reasons: Sequence[str]
-    ) -> Verified:
+    ) -> VerifiedSignature:
         failure = None
         reasons = []
         for instance in dict.fromkeys(candidate.instance for candidate in candidates):

@@ -92,9 +92,9 @@ class VaultClient:
         """Revoke a token with all its leases. Errors: VaultDenied if it is already invalid."""
         await self.write(token, "auth/token/revoke-self", {})
 
-    async def renew_lease(self, token: str, lease_id: str, increment_s: int = 0) -> VaultResponse:
-        """Renew a lease, by default for its original TTL. Vault may grant a shorter TTL."""
-        body = {"lease_id": lease_id, "increment": increment_s}
+    async def renew_lease(self, token: str, lease_id: str) -> VaultResponse:
+        """Renew a lease for its original TTL. Vault may grant a shorter TTL."""
+        body = {"lease_id": lease_id, "increment": 0}
         response = await self.write(token, "sys/leases/renew", body)
         if not response.lease_id:
             raise VaultUnavailable("the response to a renewal names no lease")

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, utils
 from skep.api.types.trust import CosignSigner, NotationSigner, Signer
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import OCI_INDEX, OCI_MANIFEST
-from skep.signatures.core.raw_signature import Proof, SignatureFormat
-from skep.signatures.repository import Document
+from skep.registry.port import FetchedPage
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat
 from tests.support.signing import SUBJECT, public_pem
 
 IMAGE = digest_of(b"image")
@@ -64,7 +64,7 @@ def sign_for_tag(key, digest=IMAGE, *, kind="cosign container image signature", 
     }
     payload = to_json({"critical": critical, "optional": annotations})
     signature = {"dev.cosignproject.cosign/signature": b64(sign(key, payload))}
-    return Proof(format=SignatureFormat.COSIGN_TAG, content=payload, annotations=signature)
+    return RawSignature(format=SignatureFormat.COSIGN_TAG, content=payload, annotations=signature)
 
 
 def sign_bundle(key, digest=IMAGE, *, kind="https://sigstore.dev/cosign/sign/v1", annotations=None):
@@ -79,7 +79,7 @@ def sign_bundle(key, digest=IMAGE, *, kind="https://sigstore.dev/cosign/sign/v1"
         "verificationMaterial": {"publicKey": {}},
         "dsseEnvelope": {"payload": b64(payload), "payloadType": IN_TOTO, "signatures": signatures},
     }
-    return Proof(format=SignatureFormat.COSIGN_BUNDLE, content=to_json(bundle))
+    return RawSignature(format=SignatureFormat.COSIGN_BUNDLE, content=to_json(bundle))
 
 
 def sign_jws(certificate, digest=IMAGE, headers=None):
@@ -93,7 +93,7 @@ def sign_jws(certificate, digest=IMAGE, headers=None):
     signature = _sign_raw(certificate.key, ".".join(parts.values()).encode())
     chain = [b64(link.der) for link in certificate.chain]
     content = to_json({**parts, "signature": encode(signature), "header": {"x5c": chain}})
-    return Proof(format=SignatureFormat.NOTATION_JWS, content=content)
+    return RawSignature(format=SignatureFormat.NOTATION_JWS, content=content)
 
 
 def sign_cose(certificate, digest=IMAGE, headers=None):
@@ -105,7 +105,7 @@ def sign_cose(certificate, digest=IMAGE, headers=None):
     signature = _sign_raw(certificate.key, cbor2.dumps(["Signature1", protected, b"", payload]))
     parts = [protected, {33: [link.der for link in certificate.chain]}, payload, signature]
     content = cbor2.dumps(cbor2.CBORTag(18, parts))
-    return Proof(format=SignatureFormat.NOTATION_COSE, content=content)
+    return RawSignature(format=SignatureFormat.NOTATION_COSE, content=content)
 
 
 def _build_headers(changes):
@@ -173,11 +173,11 @@ class FakeRepository:
         self.referrers = push_signatures(self, proofs)
 
     def push_blob(self, _name, content):
-        self.documents[f"blobs/{digest_of(content)}"] = Document(content)
+        self.documents[f"blobs/{digest_of(content)}"] = FetchedPage(content)
         return digest_of(content)
 
     def push_manifest(self, _name, reference, content, _media_type):
-        self.documents[f"manifests/{reference}"] = Document(content)
+        self.documents[f"manifests/{reference}"] = FetchedPage(content)
 
     async def read(self, path, *, accept, max_bytes):
         self.requests.append(path)

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from functools import cache
 
 import msgspec
 from msgspec import Struct, field
 
 from skep.api.errors import InvalidArgument
-from skep.api.go_json import Normalizer, build_normalizer
+from skep.api.go_json import convert_like_go
 from skep.api.types.containers import ContainerConfig
 from skep.registry.core.digest import is_canonical
 from skep.registry.core.manifest import OciPlatform
@@ -68,9 +67,7 @@ def parse_image_config(document: bytes) -> ImageConfigFile:
     if len(document) > MAX_CONFIG_BYTES:
         raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
     try:
-        config = msgspec.convert(
-            _get_json_normalizer()(msgspec.json.decode(document)), ImageConfigFile
-        )
+        config: ImageConfigFile = convert_like_go(msgspec.json.decode(document), ImageConfigFile)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image configuration: {error}") from error
     if config.os not in {"", "linux"}:
@@ -86,11 +83,6 @@ def parse_image_config(document: bytes) -> ImageConfigFile:
 def encode_config(config: ImageConfigFile) -> bytes:
     """Encode a configuration deterministically, so that equal content has the same digest."""
     return msgspec.json.encode(config, order="sorted")
-
-
-@cache
-def _get_json_normalizer() -> Normalizer:
-    return build_normalizer(ImageConfigFile)
 
 
 def chain_id(parent: str | None, diff_id: str) -> str:

@@ -18,7 +18,7 @@ from manager.state.replicated_store import ReplicatedStore
 from skep.api.labels.table.vault import VAULT_MODE
 from skep.process.clock import Clock
 from skep.vault.client import VaultClient
-from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_stored
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_from_kv_store
 from skep.vault.core.responses import VaultResponse, explain_login_error, explain_read_error
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import UnusableValue, check_version, read_fields, split_query
@@ -67,7 +67,7 @@ def to_read_result(response: VaultResponse, epoch_s: float) -> VaultReadResult:
     reread_s = find_rotation_delay_s(response, epoch_s)
     if reread_s is None and (lifetime_s := find_lifetime_s(response, (), epoch_s) or 0) > 0:
         reread_s = max(lifetime_s * _REREAD_LIFETIME_FRACTION, _MIN_REREAD_S)
-    return VaultReadResult(read_fields(response), is_stored(response), reread_s or math.inf)
+    return VaultReadResult(read_fields(response), is_from_kv_store(response), reread_s or math.inf)
 
 
 @dataclass(slots=True, repr=False)

@@ -17,7 +17,7 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.go_json import build_normalizer, describe_json_error
+from skep.api.go_json import describe_json_error, get_normalizer
 from skep.api.http.hijack import get_connection
 from skep.api.http.principals import Header, get_annotations
 from skep.api.http.rendering import find_redactor
@@ -92,13 +92,13 @@ def find_json_body(endpoint: Endpoint) -> tuple[type[Any], bool] | None:
     )
 
 
-def build_json_decoder(kind: type[Any], *, has_ports: bool = False) -> Callable[[bytes], Any]:
+def build_json_decoder(kind: Any, *, has_ports: bool = False) -> Callable[[bytes], Any]:
     """Return a function that decodes a JSON request body into `kind`. Errors: InvalidArgument."""
 
     @cache
     def build_decoders() -> tuple[msgspec.json.Decoder[Any], Callable[[Any], Any], KeyScanner]:
         """Build the decoders lazily: building them for all types would slow down startup."""
-        return msgspec.json.Decoder(kind), build_normalizer(kind), KeyScanner(kind)
+        return msgspec.json.Decoder(kind), get_normalizer(kind), KeyScanner(kind)
 
     def decode(raw: bytes) -> Any:
         check_value_count(strip_ports(raw) if has_ports else raw)

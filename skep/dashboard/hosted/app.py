@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 
 import structlog
 from starlette.requests import ClientDisconnect, Request
@@ -21,7 +21,6 @@ from skep.dashboard.core.operations import resolve_call, resolve_stream
 from skep.dashboard.core.responses import (
     SECURITY_HEADERS,
     DashboardResponse,
-    Header,
     render_error,
     render_redirect,
 )
@@ -140,10 +139,11 @@ def _open_stream(
         connection.accepts_input = is_exec = call.operation.transfer is Transfer.HIJACK
         await api.serve(call, EXEC_START_BODY if is_exec else b"", connection)
 
+    response_headers = [*SECURITY_HEADERS, ("Sec-WebSocket-Protocol", SUBPROTOCOL)]
     return WebSocketResponse(
         lambda socket: StreamConnection(socket).run(call_api),
         check_handshake(request),
-        header_lines=_format_headers([*SECURITY_HEADERS, ("Sec-WebSocket-Protocol", SUBPROTOCOL)]),
+        header_lines="".join(f"{name}: {value}\r\n" for name, value in response_headers),
     )
 
 
@@ -151,7 +151,3 @@ def _get_target(request: Request) -> tuple[str, str]:
     """Return the path and the query, both still encoded."""
     scope = request.scope
     return scope["raw_path"].decode("latin-1"), scope["query_string"].decode("latin-1")
-
-
-def _format_headers(headers: Iterable[Header]) -> str:
-    return "".join(f"{name}: {value}\r\n" for name, value in headers)

@@ -7,10 +7,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from skep.api.outbound.core.proxies import DEFAULT_PORTS
 from skep.api.references import DEFAULT_DOMAIN
 
 _DOCKER_HUB_HOST = "registry-1.docker.io"
-_DEFAULT_PORTS = {"http": 80, "https": 443}
 _LOOPBACK = ("127.0.0.0/8", "::1/128")
 
 
@@ -104,4 +104,4 @@ def is_cidr(entry: str) -> bool:
 
 def _parse_origin(url: str) -> tuple[str, str | None, int | None]:
     parts = urlsplit(url)
-    return parts.scheme, parts.hostname, parts.port or _DEFAULT_PORTS.get(parts.scheme)
+    return parts.scheme, parts.hostname, parts.port or DEFAULT_PORTS.get(parts.scheme)

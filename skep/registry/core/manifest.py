@@ -5,14 +5,13 @@ Source:  OCI image spec 1.1 (manifest.md, image-index.md), Docker image manifest
 
 from __future__ import annotations
 
-from functools import cache
 from typing import Any
 
 import msgspec
 from msgspec import Struct, field
 
 from skep.api.errors import InvalidArgument
-from skep.api.go_json import Normalizer, build_normalizer
+from skep.api.go_json import convert_like_go
 from skep.api.json_keys import fold_key
 from skep.api.references import is_digest
 
@@ -133,11 +132,8 @@ def parse_manifest(document: bytes) -> Manifest | ImageIndex:
         )
     if not is_index and "layers" not in keys:
         raw["layers"] = []
-    document_type: type[ImageIndex | Manifest] = ImageIndex if is_index else Manifest
     try:
-        manifest: Manifest | ImageIndex = msgspec.convert(
-            _get_json_normalizer(document_type)(raw), document_type
-        )
+        manifest: Manifest | ImageIndex = convert_like_go(raw, ImageIndex if is_index else Manifest)
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image manifest: {error}") from error
     media_types = (OCI_INDEX, DOCKER_LIST, "") if is_index else (OCI_MANIFEST, DOCKER_MANIFEST, "")
@@ -158,11 +154,6 @@ def _decode(document: bytes) -> dict[str, Any]:
         return msgspec.json.decode(document, type=dict[str, Any])
     except (msgspec.MsgspecError, RecursionError) as error:
         raise InvalidArgument(f"malformed image manifest: {error}") from error
-
-
-@cache
-def _get_json_normalizer(document_type: type) -> Normalizer:
-    return build_normalizer(document_type)
 
 
 def _check_descriptors(descriptors: list[Descriptor]) -> None:

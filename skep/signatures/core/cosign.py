@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from skep.registry.core.digest import algorithm_of
 from skep.signatures.core.decoding import decode_base64, decode_json
 from skep.signatures.core.errors import SignatureRejected
-from skep.signatures.core.raw_signature import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat
 
 SIGNATURE_ANNOTATION = "dev.cosignproject.cosign/signature"
 SIGNATURE_PREDICATE = "https://sigstore.dev/cosign/sign/v1"
@@ -70,14 +70,14 @@ class _InTotoStatement(Struct, rename="camel"):
     subject: list[_StatementSubject]
 
 
-def parse_cosign_signature(proof: Proof, digest: str) -> CosignSignature:
+def parse_cosign_signature(raw: RawSignature, digest: str) -> CosignSignature:
     """Parse a signature, and check that it claims to sign the image `digest`.
 
     Errors:  SignatureRejected.
     """
-    if proof.format is SignatureFormat.COSIGN_BUNDLE:
-        return _parse_bundle(proof.content, digest)
-    return _parse_simple_signing(proof, digest)
+    if raw.format is SignatureFormat.COSIGN_BUNDLE:
+        return _parse_bundle(raw.content, digest)
+    return _parse_simple_signing(raw, digest)
 
 
 def check_predicate_type(predicate_type: str) -> None:
@@ -86,16 +86,16 @@ def check_predicate_type(predicate_type: str) -> None:
         raise SignatureRejected(f"it is an attestation ({predicate_type}), not a signature")
 
 
-def _parse_simple_signing(proof: Proof, digest: str) -> CosignSignature:
-    payload = decode_json(proof.content, _SimpleSigningPayload, "payload")
+def _parse_simple_signing(raw: RawSignature, digest: str) -> CosignSignature:
+    payload = decode_json(raw.content, _SimpleSigningPayload, "payload")
     if payload.critical.type != _SIMPLE_SIGNING_TYPE:
         raise SignatureRejected(f"its type is {payload.critical.type!r}, not an image signature")
     if payload.critical.image.digest != digest:
         raise SignatureRejected(f"it signs another image, {payload.critical.image.digest}")
     return CosignSignature(
-        payload=proof.content,
-        message=proof.content,
-        signature=decode_base64(proof.annotations.get(SIGNATURE_ANNOTATION, ""), "signature"),
+        payload=raw.content,
+        message=raw.content,
+        signature=decode_base64(raw.annotations.get(SIGNATURE_ANNOTATION, ""), "signature"),
         annotations=payload.optional or {},
     )
 

@@ -14,7 +14,7 @@ from skep.signatures.core.errors import SignatureRejected, make_printable
 from skep.signatures.core.keyless import BundleCheck, match_identity, prepare_bundle_check
 from skep.signatures.core.keys import fingerprint_key, is_signed_by, load_public_key
 from skep.signatures.core.notation.signature import verify_notation_signature
-from skep.signatures.core.raw_signature import Proof, SignatureFormat, Verified
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat, VerifiedSignature
 
 _NOTATION_FORMATS = (SignatureFormat.NOTATION_JWS, SignatureFormat.NOTATION_COSE)
 _LATEST_NS = 2**63 - 1  # certificates may last until the year 9999
@@ -25,68 +25,68 @@ class KeylessCandidate(Struct, frozen=True, kw_only=True):
 
     instance: SigstoreInstance
     check: BundleCheck
-    result: Verified
+    result: VerifiedSignature
 
 
 class SignatureEvaluation(Struct, kw_only=True):
     """The first accepted signature; or the keyless candidates, and why the others were rejected."""
 
-    verified: Verified | None = None
+    verified: VerifiedSignature | None = None
     candidates: list[KeylessCandidate] = field(default_factory=list)
     reasons: list[str] = field(default_factory=list)
 
 
 def evaluate_signatures(
-    proofs: Sequence[Proof], digest: str, signers: Sequence[Signer], now_ns: int
+    signatures: Sequence[RawSignature], digest: str, signers: Sequence[Signer], now_ns: int
 ) -> SignatureEvaluation:
     """Search for a signature of the image `digest` by any of the signers, which must be valid."""
     now = datetime.fromtimestamp(now_ns / 1e9, UTC)
     evaluation = SignatureEvaluation()
-    for proof in proofs:
-        is_notation = proof.format in _NOTATION_FORMATS
+    for raw in signatures:
+        is_notation = raw.format in _NOTATION_FORMATS
         eligible = [signer for signer in signers if bool(signer.Notation) == is_notation]
         reasons = []
         for signer in eligible:
             try:
-                result = _verify(proof, digest, signer, now)
+                result = _verify(raw, digest, signer, now)
             except SignatureRejected as rejection:
                 reasons.append(str(rejection))
                 continue
-            if isinstance(result, Verified):
+            if isinstance(result, VerifiedSignature):
                 return SignatureEvaluation(verified=result)
             evaluation.candidates.append(result)
         if len(reasons) == len(eligible):
             reason = ", and ".join(dict.fromkeys(reasons)) or "no trusted signer uses this format"
-            evaluation.reasons.append(f"{proof.describe()}: {reason}")
+            evaluation.reasons.append(f"{raw.describe()}: {reason}")
     return evaluation
 
 
 def _verify(
-    proof: Proof, digest: str, signer: Signer, now: datetime
-) -> Verified | KeylessCandidate:
+    raw: RawSignature, digest: str, signer: Signer, now: datetime
+) -> VerifiedSignature | KeylessCandidate:
     if signer.Notation:
-        claims = verify_notation_signature(proof, digest, signer.Notation, now)
+        claims = verify_notation_signature(raw, digest, signer.Notation, now)
         _check_annotations(claims.annotations, signer)
         expires_ns = min(int(claims.expires.timestamp()) * SECOND_NS, _LATEST_NS)
-        return Verified(
+        return VerifiedSignature(
             signer=signer.Name,
             identity=make_printable(claims.subject),
-            proof=proof,
+            proof=raw,
             expires_ns=expires_ns,
         )
-    signature = parse_cosign_signature(proof, digest)
+    signature = parse_cosign_signature(raw, digest)
     if signer.Keyless:
-        check = prepare_bundle_check(proof, signature)
+        check = prepare_bundle_check(raw, signature)
         identity = make_printable(match_identity(signer.Keyless, check.certificate))
         _check_annotations(signature.annotations, signer)
-        result = Verified(signer=signer.Name, identity=identity, proof=proof)
+        result = VerifiedSignature(signer=signer.Name, identity=identity, proof=raw)
         return KeylessCandidate(instance=signer.Keyless.Sigstore, check=check, result=result)
     assert signer.Cosign is not None
     key = load_public_key(signer.Cosign.PublicKey)
     if not is_signed_by(key, signature.signature, signature.message):
         raise SignatureRejected("it was not made with a trusted key")
     _check_annotations(signature.annotations, signer)
-    return Verified(signer=signer.Name, identity=fingerprint_key(key), proof=proof)
+    return VerifiedSignature(signer=signer.Name, identity=fingerprint_key(key), proof=raw)
 
 
 def _check_annotations(annotations: Mapping[str, object], signer: Signer) -> None:

@@ -22,7 +22,7 @@ from skep.signatures.core.cosign import CosignSignature
 from skep.signatures.core.decoding import decode_certificate, decode_json, find_extension
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.pem import read_der_blocks
-from skep.signatures.core.raw_signature import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat
 
 _CERTIFICATE_ANNOTATION = "dev.sigstore.cosign/certificate"
 _LOG_ENTRY_ANNOTATION = "dev.sigstore.cosign/bundle"
@@ -94,11 +94,11 @@ class _InclusionPromise(Struct, rename="pascal"):
     payload: _PromisedEntry
 
 
-def prepare_bundle_check(proof: Proof, signature: CosignSignature) -> BundleCheck:
+def prepare_bundle_check(raw: RawSignature, signature: CosignSignature) -> BundleCheck:
     """Build the verification request for the `sigstore` library. Errors: SignatureRejected."""
-    is_dsse = proof.format is SignatureFormat.COSIGN_BUNDLE
-    certificate = _read_bundle_certificate(proof) if is_dsse else _read_tag_certificate(proof)
-    bundle = proof.content if is_dsse else _convert_to_bundle(proof, signature, certificate)
+    is_dsse = raw.format is SignatureFormat.COSIGN_BUNDLE
+    certificate = _read_bundle_certificate(raw) if is_dsse else _read_tag_certificate(raw)
+    bundle = raw.content if is_dsse else _convert_to_bundle(raw, signature, certificate)
     return BundleCheck(
         bundle=bundle, certificate=certificate, payload=signature.payload, is_dsse=is_dsse
     )
@@ -139,16 +139,16 @@ def _read_issuer(certificate: x509.Certificate) -> str:
         raise SignatureRejected("malformed issuer in the certificate") from error
 
 
-def _read_bundle_certificate(proof: Proof) -> bytes:
-    material = decode_json(proof.content, _CertifiedBundle, "bundle").verification_material
+def _read_bundle_certificate(raw: RawSignature) -> bytes:
+    material = decode_json(raw.content, _CertifiedBundle, "bundle").verification_material
     certificate = material.certificate or next(iter(material.chain.certificates), None)
     if certificate is None:
         raise SignatureRejected(_NO_CERTIFICATE)
     return certificate.raw_bytes
 
 
-def _read_tag_certificate(proof: Proof) -> bytes:
-    if not (text := proof.annotations.get(_CERTIFICATE_ANNOTATION)):
+def _read_tag_certificate(raw: RawSignature) -> bytes:
+    if not (text := raw.annotations.get(_CERTIFICATE_ANNOTATION)):
         raise SignatureRejected(_NO_CERTIFICATE)
     try:
         return read_der_blocks(text, "CERTIFICATE")[0]
@@ -156,15 +156,15 @@ def _read_tag_certificate(proof: Proof) -> bytes:
         raise SignatureRejected("malformed certificate") from error
 
 
-def _convert_to_bundle(proof: Proof, signature: CosignSignature, certificate: bytes) -> bytes:
+def _convert_to_bundle(raw: RawSignature, signature: CosignSignature, certificate: bytes) -> bytes:
     """Convert a tag-format signature to a bundle, the only input that the library accepts.
 
     This format has the log's signed promise of inclusion, but no proof of inclusion. The library's
     parser requires a proof, so the bundle has a placeholder that would never verify.
     """
-    if _LOG_ENTRY_ANNOTATION not in proof.annotations:
+    if _LOG_ENTRY_ANNOTATION not in raw.annotations:
         raise SignatureRejected("it has no entry in a transparency log")
-    promise = decode_json(proof.annotations[_LOG_ENTRY_ANNOTATION], _InclusionPromise, "log entry")
+    promise = decode_json(raw.annotations[_LOG_ENTRY_ANNOTATION], _InclusionPromise, "log entry")
     try:
         log_id = bytes.fromhex(promise.payload.log_id)
     except ValueError as error:

@@ -18,8 +18,8 @@ class SignatureFormat(StrEnum):
     NOTATION_COSE = "Notation COSE"
 
 
-class Proof(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Everything needed to verify one signature without the registry; untrusted until then.
+class RawSignature(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An unverified signature, with everything needed to verify it without the registry.
 
     `content` is the layer's blob. Only cosign's tag format needs the layer's `annotations`.
     """
@@ -33,16 +33,17 @@ class Proof(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return describe_layer(self.format, digest_of(self.content))
 
 
-class Verified(Struct, frozen=True, kw_only=True):
+class VerifiedSignature(Struct, frozen=True, kw_only=True):
     """An accepted signature.
 
     `signer` is the signer's name; `identity` is the key's fingerprint or the certificate's subject.
+    `proof` is the signature itself, which a node stores in order to verify it again offline.
     `expires_ns` is the time at which the signature, a certificate or a revocation list expires.
     """
 
     signer: str
     identity: str
-    proof: Proof
+    proof: RawSignature
     expires_ns: int | None = None
 
 

@@ -68,7 +68,8 @@ def find_rule(policy: TrustPolicy, image: Reference, mirrors: Iterable[str] = ()
     for the Docker Hub repository applies, unless another rule matches that host.
     """
     pattern = _find_pattern(policy, normalize_repository(image))
-    if not pattern and normalize_host(image.domain) in _list_mirror_hosts(mirrors):
+    mirror_hosts = (normalize_host(urlsplit(url).netloc) for url in mirrors)
+    if not pattern and normalize_host(image.domain) in mirror_hosts:
         pattern = _find_pattern(policy, normalize_repository(Reference(DEFAULT_DOMAIN, image.path)))
     return get_rule(policy, pattern or CATCH_ALL)
 
@@ -105,15 +106,11 @@ def _split_port(domain: str) -> tuple[str, str]:
     return (host, port) if host and port.isdecimal() else (domain, "")
 
 
-def _list_mirror_hosts(mirrors: Iterable[str]) -> list[str]:
-    return [normalize_host(urlsplit(url).netloc) for url in mirrors]
-
-
 def _find_pattern(policy: TrustPolicy, repository: str) -> str:
     """Return the most specific pattern that matches, other than the catch-all; "" if none does."""
     patterns = (pattern for rule in policy.Rules for pattern in rule.Repositories)
     matching = (pattern for pattern in patterns if _matches(pattern, repository))
-    return max(matching, key=_rank, default="")
+    return max(matching, key=_get_specificity, default="")
 
 
 def _matches(pattern: str, repository: str) -> bool:
@@ -125,5 +122,5 @@ def _matches(pattern: str, repository: str) -> bool:
     return repository == pattern
 
 
-def _rank(pattern: str) -> tuple[bool, bool, int]:
+def _get_specificity(pattern: str) -> tuple[bool, bool, int]:
     return not pattern.endswith("*"), not pattern.startswith(SUBDOMAIN_PREFIX), len(pattern)

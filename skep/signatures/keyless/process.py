@@ -21,7 +21,7 @@ import structlog
 from skep.api.errors import Unsupported
 from skep.api.types.trust import SigstoreInstance
 from skep.process.clock import Clock
-from skep.process.commands import start_child
+from skep.process.commands import kill_child, start_child
 from skep.signatures.core.errors import VerificationUnavailable
 from skep.signatures.core.keyless import BundleCheck, SigstoreRequest, SigstoreResponse
 
@@ -50,7 +50,7 @@ class SigstoreRunner:
         self._cache_dir = cache_dir
         self._child: Process | None = None
         self._child_lock = asyncio.Lock()
-        self._calls = 0
+        self._active_calls = 0
 
     async def keep_running(self) -> None:
         """Start the child process in advance, and keep it running until cancelled."""
@@ -102,12 +102,12 @@ class SigstoreRunner:
 
     @asynccontextmanager
     async def _keep_child(self) -> AsyncIterator[None]:
-        self._calls += 1
+        self._active_calls += 1
         try:
             yield
         finally:
-            self._calls -= 1
-            if not self._calls:
+            self._active_calls -= 1
+            if not self._active_calls:
                 await self._stop_child()
 
     async def _start_child(self) -> Process:
@@ -119,9 +119,7 @@ class SigstoreRunner:
     async def _stop_child(self) -> None:
         child, self._child = self._child, None
         if child is not None:
-            with suppress(ProcessLookupError):
-                child.kill()
-            await child.wait()
+            await kill_child(child)
 
 
 async def _start_worker() -> Process:

@@ -34,7 +34,7 @@ _CHUNK_BYTES = 64 << 10
 
 class _CachedRoot(Struct, frozen=True, kw_only=True):
     text: str
-    asked_s: float
+    asked_s: float  # when the repository was last queried, successfully or not
     expires_s: float
 
 

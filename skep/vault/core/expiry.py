@@ -43,7 +43,7 @@ _MAX_ROTATION_POLL_S: Final = 60.0
 _ROTATION_BACKOFF_FACTOR: Final = 0.25
 
 
-def is_stored(response: VaultResponse) -> bool:
+def is_from_kv_store(response: VaultResponse) -> bool:
     """Return whether the response comes from a key-value store, whose field names are arbitrary."""
     if response.mount_type:
         return response.mount_type in _KV_MOUNT_TYPES
@@ -55,7 +55,7 @@ def find_rotation_delay_s(response: VaultResponse, epoch_s: float) -> float | No
     """Return the seconds until a static role's password is rotated; None for other responses."""
     data = response.data or {}
     countdown_s = _parse_seconds(data.get("ttl"))
-    if "last_vault_rotation" not in data or countdown_s is None or is_stored(response):
+    if "last_vault_rotation" not in data or countdown_s is None or is_from_kv_store(response):
         return None
     last_rotation_s = _parse_time(data["last_vault_rotation"])
     period_s = _parse_seconds(data.get("rotation_period"))
@@ -74,7 +74,7 @@ def find_lifetime_s(
     The result is not positive if the credentials have expired.
     values:  the data of the secrets that were rendered from the response.
     """
-    data = {} if is_stored(response) else response.data or {}
+    data = {} if is_from_kv_store(response) else response.data or {}
     texts = [*values, *(value.encode() for value in data.values() if isinstance(value, str))]
     expiries_s = [*_iter_expiries(b"\n".join(texts)[:_MAX_SEARCHED_BYTES])]
     durations_s: list[float] = []
@@ -82,9 +82,8 @@ def find_lifetime_s(
         expiries_s += filter(None, (_parse_time(data.get(name)) for name in _TIME_FIELDS))
         durations_s += filter(None, (_parse_seconds(data.get(name)) for name in _DURATION_FIELDS))
     lifetimes_s = [time_s - epoch_s for time_s in expiries_s]
-    if (
-        durations_s or response.lease_id
-    ):  # unlike timestamps, durations are right even if the clocks disagree
+    if durations_s or response.lease_id:
+        # Ignore past timestamps: unlike them, durations are right even if the clocks disagree.
         lifetimes_s = [lifetime_s for lifetime_s in lifetimes_s if lifetime_s > 0]
     return min([*durations_s, *lifetimes_s], default=None)
 

@@ -48,7 +48,7 @@ _TOKEN_PATH: Final = re.compile(r"(?:^|/)auth/token/(?:lookup|renew|revoke)-self
 
 
 class Mode(StrEnum):
-    """The leader copies a synced secret; a node fetches a leased secret for each task."""
+    """How a secret is fetched: `synced` by the leader, or `leased` by a node for each task."""
 
     SYNCED = "synced"
     LEASED = "leased"
@@ -98,7 +98,8 @@ def uses_newer_settings(spec: SecretSpec) -> bool:
 
 def collect_labels(spec: SecretSpec) -> dict[str, str]:
     """Return a secret's `skep.vault.*` labels, including its driver's options as labels."""
-    return {**_convert_options(spec), **_select_labels(spec)}
+    labels = {key: value for key, value in spec.Labels.items() if key.startswith(PREFIX)}
+    return _convert_options(spec) | labels
 
 
 def validate_labels(spec: SecretSpec) -> dict[str, str]:
@@ -181,10 +182,6 @@ def expand_placeholders(labels: Mapping[str, str], expand: Callable[[str], str])
 
 def _has_driver(spec: SecretSpec) -> bool:
     return spec.Driver is not None and spec.Driver.Name == DRIVER
-
-
-def _select_labels(spec: SecretSpec) -> dict[str, str]:
-    return {key: value for key, value in spec.Labels.items() if key.startswith(PREFIX)}
 
 
 def _convert_options(spec: SecretSpec) -> dict[str, str]:

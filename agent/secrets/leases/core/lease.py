@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from agent.secrets.leases.core.requests import LeaseRequest
 from skep.api.types.tasks import CREDENTIALS_EXPIRED
 from skep.process.backoff import Backoff
-from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_stored
+from skep.vault.core.expiry import find_lifetime_s, find_rotation_delay_s, is_from_kv_store
 from skep.vault.core.responses import VaultResponse
 from skep.vault.core.settings import VaultSettings
 from skep.vault.core.values import UnusableValue, check_version, read_fields, render_value
@@ -179,7 +179,7 @@ def _start_value_term(
     if lifetime_s > 0:
         term = start_term(lifetime_s, now_s, random, is_renewable=False)
         return replace(term, due_s=max(term.due_s, now_s + _MIN_REREAD_S))
-    if not is_stored(response):
+    if not is_from_kv_store(response):
         raise UnusableValue(f"the value from {request.path} has expired by this node's clock")
     return Term(0, now_s, now_s + _EXPIRED_REREAD_S)  # poll until a new value is stored
 

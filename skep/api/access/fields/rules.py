@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Any, Final
 
-from msgspec import NODEFAULT, Struct
+from msgspec import Struct
 from msgspec.structs import fields
 
 from skep.api.access.rights import Requirement
 from skep.api.types.access import Entitlement
+from skep.api.wire_version import get_field_default
 
 FieldRule = Entitlement | Callable[[Any, str], Iterable[Requirement]] | None
 """The entitlement that a field requires, a function that computes its requirements from its value
@@ -56,7 +57,4 @@ def _get_defaults(spec_type: type[Any]) -> dict[str, object]:
             else field.default
             for field in dataclasses.fields(spec_type)
         }
-    return {
-        field.name: field.default if field.default_factory is NODEFAULT else field.default_factory()
-        for field in fields(spec_type)
-    }
+    return {field.name: get_field_default(field) for field in fields(spec_type)}

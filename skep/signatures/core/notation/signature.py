@@ -32,7 +32,7 @@ from skep.signatures.core.notation.envelopes import (
     parse_jws,
 )
 from skep.signatures.core.notation.identities import is_trusted_subject
-from skep.signatures.core.raw_signature import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat
 
 _PAYLOAD_TYPE = "application/vnd.cncf.notary.payload.v1+json"
 _SCHEME = "notary.x509"
@@ -62,11 +62,11 @@ class _NotationPayload(Struct, rename="camel"):
 
 
 def verify_notation_signature(
-    proof: Proof, digest: str, signer: NotationSigner, now: datetime
+    raw: RawSignature, digest: str, signer: NotationSigner, now: datetime
 ) -> NotationClaims:
     """Verify that the signer has signed the image `digest`. Errors: SignatureRejected."""
-    is_jws = proof.format is SignatureFormat.NOTATION_JWS
-    envelope = parse_jws(proof.content) if is_jws else parse_cose(proof.content)
+    is_jws = raw.format is SignatureFormat.NOTATION_JWS
+    envelope = parse_jws(raw.content) if is_jws else parse_cose(raw.content)
     _check_headers(envelope.headers)
     target = decode_json(envelope.payload, _NotationPayload, "payload").target_artifact
     if target.digest != digest:

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 from skep.api.errors import Unavailable
 from skep.process.clock import SystemClock
 from skep.registry.core.digest import digest_of
+from skep.registry.port import FetchedPage
 from skep.signatures.core.artifacts import MAX_PAGES, MAX_SIGNATURE_BYTES, MAX_SIGNATURES
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
-from skep.signatures.core.raw_signature import Proof
-from skep.signatures.repository import Document
+from skep.signatures.core.raw_signature import RawSignature
 from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import (
     IMAGE,
@@ -64,14 +64,14 @@ async def test_image_without_signatures_is_not_signed():
 @both_formats
 async def test_stored_proof_verifies_without_the_registry_but_only_for_its_image(make):
     verified = await verify(FakeRepository(make(KEY)))
-    proof = msgspec.json.decode(msgspec.json.encode(verified.proof), type=Proof)
+    proof = msgspec.json.decode(msgspec.json.encode(verified.proof), type=RawSignature)
     verifier = Verifier(SystemClock(), NO_CACHE)
 
-    assert await verifier.verify_proof(proof, IMAGE, SIGNERS) == verified
+    assert await verifier.verify_stored(proof, IMAGE, SIGNERS) == verified
     with pytest.raises(NotSigned, match="signs another image"):
-        await verifier.verify_proof(proof, OTHER_IMAGE, SIGNERS)
+        await verifier.verify_stored(proof, OTHER_IMAGE, SIGNERS)
     with pytest.raises(NotSigned, match="not made with a trusted key"):
-        await verifier.verify_proof(proof, IMAGE, [key_signer(new_key())])
+        await verifier.verify_stored(proof, IMAGE, [key_signer(new_key())])
 
 
 async def test_three_lists_are_requested_at_once():
@@ -90,8 +90,8 @@ async def test_referrers_are_found_on_later_pages_whatever_their_listed_type():
     repository = FakeRepository(sign_bundle(KEY))
     index = build_index([{**repository.referrers[0], "artifactType": "text/plain"}])
     del repository.documents[REFERRERS_TAG]
-    repository.documents[REFERRERS] = Document(build_index([]), next_page("last=a"))
-    repository.documents[f"{REFERRERS}?last=a"] = Document(index)
+    repository.documents[REFERRERS] = FetchedPage(build_index([]), next_page("last=a"))
+    repository.documents[f"{REFERRERS}?last=a"] = FetchedPage(index)
 
     assert (await verify(repository)).signer == "release"
 
@@ -137,12 +137,12 @@ async def test_referrer_in_both_lists_is_read_once():
 
 
 @both_formats
-@pytest.mark.parametrize("fault", [None, Document(b"other"), Unavailable("down")])
+@pytest.mark.parametrize("fault", [None, FetchedPage(b"other"), Unavailable("down")])
 async def test_unreadable_signature_hides_no_good_one(make, fault):
     bad, good = make(KEY, OTHER_IMAGE), make(KEY)
     repository = FakeRepository(bad, good, bad)
     repository.documents[blob_path(bad)] = fault
-    repository.documents[REFERRERS] = Document(b"<html>")
+    repository.documents[REFERRERS] = FetchedPage(b"<html>")
 
     assert (await verify(repository)).proof == good
 
@@ -150,7 +150,7 @@ async def test_unreadable_signature_hides_no_good_one(make, fault):
 async def test_endless_pages_are_cut_off():
     repository = FakeRepository()
     for path in (REFERRERS, f"{REFERRERS}?again"):
-        repository.documents[path] = Document(build_index([]), next_page("again"))
+        repository.documents[path] = FetchedPage(build_index([]), next_page("again"))
 
     error = await refusal(repository)
 
@@ -178,7 +178,7 @@ async def test_other_artifacts_do_not_crowd_out_a_signature():
         {"digest": digest_of(b"%d" % number), "size": 1, "artifactType": "application/spdx+json"}
         for number in range(300)
     ]
-    repository.documents[REFERRERS] = Document(build_index(sboms))
+    repository.documents[REFERRERS] = FetchedPage(build_index(sboms))
 
     assert (await verify(repository)).signer == "release"
 
@@ -206,7 +206,7 @@ async def test_huge_signature_is_not_downloaded(make):
 async def test_documents_that_are_too_large_or_wrong_are_rejected(path, content, reason):
     proof = sign_bundle(new_key())
     repository = FakeRepository(proof)
-    repository.documents[blob_path(proof) if path == "blob" else path] = Document(content)
+    repository.documents[blob_path(proof) if path == "blob" else path] = FetchedPage(content)
 
     assert reason in (await refusal(repository)).message
 
@@ -225,7 +225,7 @@ def test_malformed_manifest_gives_a_verdict_and_never_an_exception(path, positio
     stranger = new_key()
     repository = FakeRepository(sign_for_tag(stranger), sign_bundle(stranger))
     body = repository.documents[path].body
-    repository.documents[path] = Document(body[:position] + damage + body[position + 1 :])
+    repository.documents[path] = FetchedPage(body[:position] + damage + body[position + 1 :])
 
     assert asyncio.run(refusal(repository)).reasons
 
@@ -244,7 +244,7 @@ async def test_other_artifacts_are_read_only_without_an_accepted_signature(make)
     paths = {f"manifests/{sbom['digest']}" for sbom in sboms}
     accepted, rejected = FakeRepository(make(KEY)), FakeRepository(make(new_key()))
     for repository in (accepted, rejected):
-        repository.documents[REFERRERS] = Document(build_index(sboms))
+        repository.documents[REFERRERS] = FetchedPage(build_index(sboms))
 
     await verify(accepted)
     await refusal(rejected)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from functools import cache
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -20,7 +19,7 @@ from skep.api.access.credentials import hide_tokens
 from skep.api.access.operation import AccessLevel, Operation
 from skep.api.access.principal import SERVICE_PREFIX, Principal, PrincipalKind
 from skep.api.errors import InvalidArgument
-from skep.api.go_json import build_normalizer, describe_json_error
+from skep.api.go_json import describe_json_error, get_normalizer
 from skep.api.json_keys import check_value_count, strip_ports
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.containers import (
@@ -100,8 +99,6 @@ _CREDENTIAL_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     SwarmSpec: ("CAConfig.SigningCAKey",),
 }
 
-_get_normalizer = cache(build_normalizer)
-
 
 class AuthorizationRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A client's request and, in the second call, its response. Certificates are in PEM."""
@@ -175,7 +172,7 @@ def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
         return raw
     check_value_count(strip_ports(raw) if has_ports(operation) else raw)
     try:
-        document = _get_normalizer(body_type)(msgspec.json.decode(raw))
+        document = get_normalizer(body_type)(msgspec.json.decode(raw))
         for path in _CREDENTIAL_FIELDS.get(body_type, ()):
             _remove_field(document, path)
         return msgspec.json.encode(document)

@@ -13,7 +13,7 @@ from skep.signatures.core.decoding import decode_base64
 from skep.signatures.core.errors import SignatureRejected
 from skep.signatures.core.evaluation import evaluate_signatures
 from skep.signatures.core.keys import is_signed_by
-from skep.signatures.core.raw_signature import Proof, SignatureFormat
+from skep.signatures.core.raw_signature import RawSignature, SignatureFormat
 from tests.fakes.signatures import (
     IMAGE,
     OTHER_IMAGE,
@@ -158,12 +158,12 @@ def damaged_proofs(draw):
 
 
 @settings(max_examples=scaled(500))
-@given(damaged_proofs() | st.builds(Proof, content=st.binary()))
-@example(Proof(format=SignatureFormat.COSIGN_BUNDLE, content=b'{"a":' * 20_000))
-@example(Proof(format=SignatureFormat.COSIGN_TAG, content=b'{"critical":{"type":"\xff"}}'))
-@example(Proof(format=SignatureFormat.NOTATION_COSE, content=b"\xd2" + b"\x81" * 100_000))
-@example(Proof(format=SignatureFormat.NOTATION_COSE, content=b"\xd2\x9b" + b"\x7f" * 8))
-@example(Proof(format=SignatureFormat.NOTATION_COSE, content=b"\xd2\xc1\x1b" + b"\x7f" * 8))
+@given(damaged_proofs() | st.builds(RawSignature, content=st.binary()))
+@example(RawSignature(format=SignatureFormat.COSIGN_BUNDLE, content=b'{"a":' * 20_000))
+@example(RawSignature(format=SignatureFormat.COSIGN_TAG, content=b'{"critical":{"type":"\xff"}}'))
+@example(RawSignature(format=SignatureFormat.NOTATION_COSE, content=b"\xd2" + b"\x81" * 100_000))
+@example(RawSignature(format=SignatureFormat.NOTATION_COSE, content=b"\xd2\x9b" + b"\x7f" * 8))
+@example(RawSignature(format=SignatureFormat.NOTATION_COSE, content=b"\xd2\xc1\x1b" + b"\x7f" * 8))
 @pytest.mark.filterwarnings("ignore")  # cryptography warns about odd certificates
 def test_malformed_signature_gives_a_reason_and_never_an_exception(proof):
     evaluation = evaluate(proof, signers=SIGNERS)

@@ -18,7 +18,7 @@ from skep.api.types.trust import SigstoreInstance
 from skep.process.clock import SystemClock
 from skep.process.tasks import cancel
 from skep.signatures.core.errors import NotSigned, VerificationUnavailable
-from skep.signatures.core.raw_signature import SignatureFormat, Verified
+from skep.signatures.core.raw_signature import SignatureFormat, VerifiedSignature
 from skep.signatures.keyless.process import check_installed
 from skep.signatures.verifier import Verifier
 from tests.fakes.signatures import (
@@ -186,26 +186,26 @@ async def test_ready_child_gives_each_concurrent_request_its_own_verdict(ready):
     proofs = [SIGSTORE.sign(BUNDLE), PrivateSigstore().sign(BUNDLE)] * 3
 
     results = await asyncio.gather(
-        *(verifier.verify_proof(proof, IMAGE, [SIGNER]) for proof in proofs),
+        *(verifier.verify_stored(proof, IMAGE, [SIGNER]) for proof in proofs),
         return_exceptions=True,
     )
 
-    assert [*map(type, results)] == [Verified, NotSigned] * 3
+    assert [*map(type, results)] == [VerifiedSignature, NotSigned] * 3
     assert find_sigstore_pids(os.getpid()) == [pid]
 
 
 async def test_verdict_of_a_cancelled_request_does_not_answer_the_next_one(ready):
     verifier, pid = ready
-    await verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])
+    await verifier.verify_stored(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])
     os.kill(pid, signal.SIGSTOP)
-    valid = asyncio.create_task(verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER]))
+    valid = asyncio.create_task(verifier.verify_stored(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER]))
     await asyncio.to_thread(wait_for_unread_input, pid)
     await cancel(valid)
     with suppress(ProcessLookupError):
         os.kill(pid, signal.SIGCONT)
 
     with pytest.raises(NotSigned):
-        await verifier.verify_proof(PrivateSigstore().sign(BUNDLE), IMAGE, [SIGNER])
+        await verifier.verify_stored(PrivateSigstore().sign(BUNDLE), IMAGE, [SIGNER])
 
 
 async def test_killed_child_is_replaced(ready):
@@ -213,7 +213,7 @@ async def test_killed_child_is_replaced(ready):
     os.kill(pid, signal.SIGKILL)
     await asyncio.to_thread(wait_until, lambda: not Path(f"/proc/{pid}").exists(), "its end")
 
-    verified = await verifier.verify_proof(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])
+    verified = await verifier.verify_stored(SIGSTORE.sign(BUNDLE), IMAGE, [SIGNER])
 
     assert verified.identity == IDENTITY
 
