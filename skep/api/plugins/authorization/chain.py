@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -50,6 +50,8 @@ TIMEOUT_S: Final = 10.0
 # A plugin may call the daemon while it decides, and each such call needs a slot too.
 _MAX_CONCURRENT_CALLS: Final = 256
 
+_Plugins = Mapping[str, PluginClient]
+
 _decode_decision = build_json_decoder(AuthorizationResponse)
 
 
@@ -67,27 +69,44 @@ class PluginFailed(SkepError):
         super().__init__(f"plugin {plugin} failed with error: {method}: {reason}")
 
 
-class PluginChain:
-    """An ASGI application that calls the plugins in order, before and after `app`."""
+class PluginGate:
+    """ASGI middleware that calls the configured plugins in order, before and after `app`.
+
+    It must run before the forwarders, so that plugins see all requests.
+    get_names: returns the plugins' names, which a reload of the settings may change.
+    """
 
     def __init__(
         self,
         app: ASGIApp,
-        names: Sequence[str],
+        get_names: Callable[[], tuple[str, ...]],
         access: AccessControl,
         users: AccessSource,
-        directories: PluginDirectories,
+        directories: PluginDirectories | None = None,
     ) -> None:
         self._app = app
+        self._get_names = get_names
         self._access = access
         self._users = users
-        self._plugins = {
-            name: PluginClient(name, "authz", directories, TIMEOUT_S, _MAX_CONCURRENT_CALLS)
-            for name in names
-        }
+        self._directories = directories
+        self._names: tuple[str, ...] = ()
+        self._plugins: _Plugins = {}
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request. Errors: DeniedByPlugin, PluginFailed, and those of `read_json`."""
+        if (names := self._get_names()) != self._names:
+            directories = self._directories or PluginDirectories()
+            self._names = names
+            self._plugins = {
+                name: PluginClient(name, "authz", directories, TIMEOUT_S, _MAX_CONCURRENT_CALLS)
+                for name in names
+            }
+        if not names:
+            return self._app(scope, receive, send)
+        # A request keeps its plugins, even if the settings are reloaded before its response.
+        return self._serve(self._plugins, scope, receive, send)
+
+    async def _serve(self, plugins: _Plugins, scope: Scope, receive: Receive, send: Send) -> None:
         match = find_operation(scope["method"], scope["path"])
         operation = None if match is None else match[0]
         body = b""
@@ -96,11 +115,11 @@ class PluginChain:
             body = await read_json(Request(scope, receive), has_ports=has_ports(operation))
             receive = replay_body(body, receive)
         request = await self._build_request(scope, operation, body)
-        await self._authorize(scope, _REQUEST_METHOD, request)
+        await self._authorize(plugins, scope, _REQUEST_METHOD, request)
 
         async def authorize_response() -> None:
             await self._authorize(
-                scope, _RESPONSE_METHOD, _add_response(request, operation, response)
+                plugins, scope, _RESPONSE_METHOD, _add_response(request, operation, response)
             )
 
         response = HeldResponse(send, authorize_response)
@@ -109,9 +128,8 @@ class PluginChain:
         except SkepError as error:
             if not response.is_stream:
                 with suppress(SkepError):  # notify the plugins, but ignore their decision
-                    await self._call(
-                        _RESPONSE_METHOD, replace(request, ResponseStatusCode=error.http)
-                    )
+                    failed = replace(request, ResponseStatusCode=error.http)
+                    await _call_plugins(plugins, _RESPONSE_METHOD, failed)
             raise
         if not response.is_stream:
             await authorize_response()
@@ -147,59 +165,26 @@ class PluginChain:
         except Unauthenticated:
             return ""
 
-    async def _authorize(self, scope: Scope, method: str, request: AuthorizationRequest) -> None:
+    async def _authorize(
+        self, plugins: _Plugins, scope: Scope, method: str, request: AuthorizationRequest
+    ) -> None:
         """Check that all plugins allow the request; otherwise record the refusal and raise it."""
         try:
-            await self._call(method, request)
+            await _call_plugins(plugins, method, request)
         except SkepError as error:
             principal = get_principal(scope)
             await self._access.record_refusal(principal, scope["method"], scope["path"], error)
             raise
 
-    async def _call(self, method: str, request: AuthorizationRequest) -> None:
-        for name, plugin in self._plugins.items():
-            try:
-                decision: AuthorizationResponse = await plugin.call(
-                    method, request, _decode_decision
-                )
-            except PluginError as error:
-                raise PluginFailed(name, method, error.message) from error
-            if not decision.Allow:
-                raise DeniedByPlugin(name, sanitize_line(decision.Msg))
 
-
-class PluginGate:
-    """ASGI middleware that applies the configured plugins, if there are any.
-
-    It must run before the forwarders, so that plugins see all requests.
-    get_names: returns the plugins' names, which a reload of the settings may change.
-    """
-
-    def __init__(
-        self,
-        app: ASGIApp,
-        get_names: Callable[[], tuple[str, ...]],
-        access: AccessControl,
-        users: AccessSource,
-        directories: PluginDirectories | None = None,
-    ) -> None:
-        self._app = app
-        self._get_names = get_names
-        self._access = access
-        self._users = users
-        self._directories = directories
-        self._names: tuple[str, ...] = ()
-        self._chain = app
-
-    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
-        """Serve one request. Errors: those of `PluginChain`."""
-        if (names := self._get_names()) != self._names:
-            self._chain, self._names = self._create_chain(names) if names else self._app, names
-        return self._chain(scope, receive, send)
-
-    def _create_chain(self, names: tuple[str, ...]) -> ASGIApp:
-        directories = self._directories or PluginDirectories()
-        return PluginChain(self._app, names, self._access, self._users, directories)
+async def _call_plugins(plugins: _Plugins, method: str, request: AuthorizationRequest) -> None:
+    for name, plugin in plugins.items():
+        try:
+            decision: AuthorizationResponse = await plugin.call(method, request, _decode_decision)
+        except PluginError as error:
+            raise PluginFailed(name, method, error.message) from error
+        if not decision.Allow:
+            raise DeniedByPlugin(name, sanitize_line(decision.Msg))
 
 
 def _add_response(
