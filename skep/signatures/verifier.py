@@ -99,7 +99,7 @@ class Verifier:
 
 
 def validate_installed_policy(policy: TrustPolicy) -> TrustPolicy:
-    """Return a normalized policy.
+    """Validate and normalize a policy, and check that this installation can enforce it.
 
     Errors:  InvalidArgument; Unsupported if a signer needs a library that is not installed.
     """

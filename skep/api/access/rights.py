@@ -112,11 +112,6 @@ class Rights:
         self._anywhere = cluster.rights.union(*{p.rights for p in by_scope.values()})
         self._stacks: dict[Right, frozenset[str]] = {}
 
-    @property
-    def has_grant(self) -> bool:
-        """Whether the user has any right."""
-        return bool(self._anywhere)
-
     def get_scope(self, stack: str) -> AccessScope | None:
         """Return the scope of a stack, whose limits apply to the stack's objects."""
         return self.scopes.by_stack.get(stack)

@@ -3,6 +3,7 @@
 import pytest
 
 from skep.api.access.grants import GrantIndex
+from skep.api.access.review import list_rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.types.access import AccessRole, Entitlement, RoleRule
 from tests.fakes.access_source import build_policy
@@ -31,7 +32,7 @@ def test_grants_to_the_user_and_its_groups_add_up():
 
 
 def test_user_does_not_get_the_grants_of_a_group_with_the_same_name():
-    assert not rights_of("@ann admin *").has_grant
+    assert list_rights(rights_of("@ann admin *")) == {}
 
 
 def test_entitlement_holds_only_in_its_scope():
@@ -56,7 +57,7 @@ def test_role_with_all_rights_is_not_the_administrator():
 
 @pytest.mark.parametrize("grant", ["ann owner shop", "ann admin gone"])
 def test_grant_of_an_unknown_role_or_scope_gives_nothing(grant):
-    assert not rights_of(grant).has_grant
+    assert list_rights(rights_of(grant)) == {}
 
 
 def test_update_includes_control():

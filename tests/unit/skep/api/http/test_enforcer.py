@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from skep.api.access.control import AccessControl
 from skep.api.access.principal import SYSTEM, Principal, PrincipalKind
 from skep.api.access.request import OwnedObject
+from skep.api.access.review import list_rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import PermissionDenied, Unauthenticated
 from skep.api.http.enforcer import PolicyEnforcer
@@ -64,7 +65,7 @@ async def test_no_policy_restricts_local_root(principal):
 async def test_client_that_was_admitted_to_log_in_reaches_only_public_operations(policy):
     process, guest = Process(policy), Principal(PrincipalKind.UNAUTHENTICATED)
 
-    assert not (await process.request(guest, "/_ping")).rights.has_grant
+    assert list_rights((await process.request(guest, "/_ping")).rights) == {}
     with pytest.raises(Unauthenticated):
         await process.request(guest, "/version")
 
