@@ -60,12 +60,8 @@ def handle_leader_message(state: RaftState, message: Message) -> None:
         case MessageKind.HEARTBEAT:
             state.log.commit_to(message.commit)
             state.send(
-                Message(
-                    kind=MessageKind.HEARTBEAT_REPLY,
-                    to=message.sender,
-                    sender=state.id,
-                    term=state.term,
-                    context=message.context,
+                state.build_message(
+                    MessageKind.HEARTBEAT_REPLY, message.sender, context=message.context
                 )
             )
         case _:
@@ -155,11 +151,9 @@ def _handle_append(state: RaftState, message: Message) -> None:
     # Entries with a higher term than the leader's entry cannot match, so the hint skips them all.
     hint = log.find_conflict_by_term(min(message.index, log.last_index()), message.log_term)
     state.send_after_append(
-        Message(
-            kind=MessageKind.APPEND_REPLY,
-            to=message.sender,
-            sender=state.id,
-            term=state.term,
+        state.build_message(
+            MessageKind.APPEND_REPLY,
+            message.sender,
             index=message.index,
             reject=True,
             reject_hint=hint.index,
@@ -169,12 +163,4 @@ def _handle_append(state: RaftState, message: Message) -> None:
 
 
 def _acknowledge(state: RaftState, leader: int, index: int) -> None:
-    state.send_after_append(
-        Message(
-            kind=MessageKind.APPEND_REPLY,
-            to=leader,
-            sender=state.id,
-            term=state.term,
-            index=index,
-        )
-    )
+    state.send_after_append(state.build_message(MessageKind.APPEND_REPLY, leader, index=index))

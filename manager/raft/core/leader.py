@@ -185,4 +185,4 @@ def _on_heartbeat_reply(state: RaftState, message: Message) -> None:
 def _send_timeout_now(state: RaftState, to: int) -> None:
     # Members will vote for the successor within this leader's lease, so the lease ends here.
     state.has_transferred_leadership = True
-    state.send(Message(kind=MessageKind.TIMEOUT_NOW, to=to, sender=state.id, term=state.term))
+    state.send(state.build_message(MessageKind.TIMEOUT_NOW, to))

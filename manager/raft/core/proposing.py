@@ -11,7 +11,6 @@ from manager.raft.core.messages import (
     ConfChange,
     Entry,
     EntryKind,
-    Message,
     MessageKind,
     decode_conf_change,
     entries_size,
@@ -76,15 +75,7 @@ def append(state: RaftState, proposals: list[Entry]) -> bool:
             state.pending_conf_index = entry.index
     last = state.log.append(entries)
     # The leader acknowledges its own entries only once they are persisted.
-    state.send_after_append(
-        Message(
-            kind=MessageKind.APPEND_REPLY,
-            to=state.id,
-            sender=state.id,
-            term=state.term,
-            index=last,
-        )
-    )
+    state.send_after_append(state.build_message(MessageKind.APPEND_REPLY, state.id, index=last))
     return True
 
 

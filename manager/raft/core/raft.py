@@ -133,15 +133,8 @@ class Raft:
         if state.role is RaftRole.LEADER:
             leader.transfer_leadership(state, to)
         elif state.leader != NONE:
-            state.send(
-                Message(
-                    kind=MessageKind.TRANSFER_LEADER,
-                    to=state.leader,
-                    sender=state.id,
-                    term=state.term,
-                    vote=to,  # this kind of message carries the transferee in `vote`
-                )
-            )
+            # This kind of message carries the transferee in `vote`.
+            state.send(state.build_message(MessageKind.TRANSFER_LEADER, state.leader, vote=to))
 
     def forget_leader(self) -> None:
         """Make a follower forget its leader, so that it may grant pre-votes immediately."""

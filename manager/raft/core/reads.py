@@ -80,12 +80,7 @@ def _respond(state: RaftState, request: Message, index: int) -> None:
         state.read_states.append(ReadState(index=index, context=request.context))
         return
     state.send(
-        Message(
-            kind=MessageKind.READ_INDEX_REPLY,
-            to=request.sender,
-            sender=state.id,
-            term=state.term,
-            index=index,
-            context=request.context,
+        state.build_message(
+            MessageKind.READ_INDEX_REPLY, request.sender, index=index, context=request.context
         )
     )

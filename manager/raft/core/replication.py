@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from manager.raft.core.errors import SnapshotUnavailable
 from manager.raft.core.members import all_members
-from manager.raft.core.messages import Entry, Message, MessageKind, entries_size
+from manager.raft.core.messages import Entry, MessageKind, entries_size
 from manager.raft.core.progress import Progress
 from manager.raft.core.state import RaftState
 from manager.raft.core.status import ProgressState
@@ -39,11 +39,9 @@ def send_append(state: RaftState, to: int, *, send_if_empty: bool = True) -> boo
         # It still finds the match index, and its reply starts the replication.
         entries, peer.is_append_flow_paused = [], True
     state.send(
-        Message(
-            kind=MessageKind.APPEND,
-            to=to,
-            sender=state.id,
-            term=state.term,
+        state.build_message(
+            MessageKind.APPEND,
+            to,
             log_term=prev_term,
             index=prev_index,
             entries=tuple(entries),
@@ -73,16 +71,7 @@ def send_heartbeat(state: RaftState, to: int, context: bytes) -> None:
     # The member's log may differ beyond `match`, so do not report more than that as committed.
     peer = state.tracker.peers[to]
     commit = min(peer.match, state.log.committed)
-    state.send(
-        Message(
-            kind=MessageKind.HEARTBEAT,
-            to=to,
-            sender=state.id,
-            term=state.term,
-            commit=commit,
-            context=context,
-        )
-    )
+    state.send(state.build_message(MessageKind.HEARTBEAT, to, commit=commit, context=context))
     peer.record_sent_commit(commit)
 
 
@@ -122,13 +111,5 @@ def _send_snapshot(state: RaftState, to: int, peer: Progress) -> bool:
         # The member would ignore a snapshot from before it was added: wait for a later one.
         return False
     peer.become_snapshot(snapshot.meta.index)
-    state.send(
-        Message(
-            kind=MessageKind.SNAPSHOT,
-            to=to,
-            sender=state.id,
-            term=state.term,
-            snapshot=snapshot,
-        )
-    )
+    state.send(state.build_message(MessageKind.SNAPSHOT, to, snapshot=snapshot))
     return True

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from manager.raft.core.config import MemberConfig
 from manager.raft.core.log import RaftLog
 from manager.raft.core.members import Configuration
-from manager.raft.core.messages import NONE, Entry, HardState, Message
+from manager.raft.core.messages import NONE, Entry, HardState, Message, MessageKind
 from manager.raft.core.read_queue import ReadQueue
 from manager.raft.core.ready import ReadState
 from manager.raft.core.status import RaftRole, SoftState
@@ -78,6 +80,10 @@ class RaftState:
     def hard_state(self) -> HardState:
         """Return the state that must be stored."""
         return HardState(term=self.term, vote=self.vote, commit=self.log.committed)
+
+    def build_message(self, kind: MessageKind, to: int, **fields: Any) -> Message:
+        """Return a message from this member, in its current term."""
+        return Message(kind=kind, to=to, sender=self.id, term=self.term, **fields)
 
     def send(self, message: Message) -> None:
         """Send a message that does not depend on the current state being stored."""

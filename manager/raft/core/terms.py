@@ -52,22 +52,11 @@ def _handle_stale_message(state: RaftState, message: Message) -> None:
                 # Reply to a stale leader. Otherwise it may never learn of the newer term: vote
                 # requests are ignored within a lease, and pre-votes raise no term.
                 state.send_after_append(
-                    Message(
-                        kind=MessageKind.APPEND_REPLY,
-                        to=message.sender,
-                        sender=state.id,
-                        term=state.term,
-                    )
+                    state.build_message(MessageKind.APPEND_REPLY, message.sender)
                 )
         case MessageKind.PRE_VOTE:
             state.send_after_append(
-                Message(
-                    kind=MessageKind.PRE_VOTE_REPLY,
-                    to=message.sender,
-                    sender=state.id,
-                    term=state.term,
-                    reject=True,
-                )
+                state.build_message(MessageKind.PRE_VOTE_REPLY, message.sender, reject=True)
             )
         case MessageKind.STORAGE_APPEND_REPLY:
             # Entries of an older term may have been replaced since, but a snapshot contains
