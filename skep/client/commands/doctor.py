@@ -32,7 +32,7 @@ from skep.client.core.diagnosis import (
 )
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
-from skep.client.output.terminal import colored, print_lines, print_warning, print_warnings
+from skep.client.output.terminal import colored, print_warning, print_warnings
 
 P = ParamSpec("P")
 
@@ -69,11 +69,8 @@ def _run_network_doctor(args: argparse.Namespace) -> int:
 
 
 def _print_problems(args: argparse.Namespace, problems: Sequence[str], ok_message: str) -> int:
-    if args.quiet:
-        print_lines(problems)
-    else:
-        lines = [colored(problem, "red") for problem in problems] or [colored(ok_message, "green")]
-        print_object(args, DoctorReport(problems), lines)
+    lines = [colored(problem, "red") for problem in problems] or [colored(ok_message, "green")]
+    print_object(args, DoctorReport(problems), problems if args.quiet else lines)
     return ExitCode.FAILED if problems else ExitCode.OK
 
 

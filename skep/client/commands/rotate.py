@@ -33,7 +33,7 @@ from skep.client.connection.node import is_withheld
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines, print_warning, print_warnings
+from skep.client.output.terminal import print_warning, print_warnings
 from skep.client.waiting import add_timeout_flag, wait
 
 _MAX_DATA_BYTES = 1000 * 1024
@@ -138,10 +138,7 @@ def _print_and_wait(
     """Print the services that receive the new version, and wait for their updates."""
     lines = [f"{args.name} {outcome}; it goes to {', '.join(result.Services) or 'no service'}."]
     lines += _describe_jobs(result)
-    if args.quiet:
-        print_lines(result.Services)
-    else:
-        print_object(args, result, lines)
+    print_object(args, result, result.Services if args.quiet else lines)
     print_warnings(result.Warnings)
     return watch_rotation(api, args, kind, result)
 
@@ -156,10 +153,7 @@ def _print_plan(args: argparse.Namespace, plan: RotationPlan) -> None:
     outcome = "already has this content, as" if plan.Unchanged else "would get"
     lines = [f"{args.name} {outcome} version {plan.Version}."]
     lines += [*map(_format_update, plan.Updates)] or ["No service would be updated."]
-    if args.quiet:
-        print_lines(update.Service for update in plan.Updates)
-    else:
-        print_object(args, plan, lines)
+    print_object(args, plan, [update.Service for update in plan.Updates] if args.quiet else lines)
     print_warnings(plan.Warnings)
 
 
