@@ -7,10 +7,9 @@ import sys
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from skep.client.compose.core.report import Location
+from skep.client.compose.core.report import ComposeError, Location
 from skep.client.compose.core.text import decode_text
 from skep.client.compose.core.yaml_nodes import Node, parse_yaml
-from skep.client.compose.errors import ComposeError
 
 STDIN: Final = "-"
 MAX_FILE_BYTES: Final = 2 << 20

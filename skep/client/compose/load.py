@@ -30,7 +30,14 @@ from skep.client.compose.core.label_blocks import apply_label_blocks
 from skep.client.compose.core.merge import remove_duplicates
 from skep.client.compose.core.namespace import Namespace
 from skep.client.compose.core.private_values import PrivateValues
-from skep.client.compose.core.report import ComposeRequired, Dialect, InvalidValue, Location, Report
+from skep.client.compose.core.report import (
+    ComposeError,
+    ComposeRequired,
+    Dialect,
+    InvalidValue,
+    Location,
+    Report,
+)
 from skep.client.compose.core.stack_spec import (
     convert_stack,
     iterate_file_references,
@@ -38,7 +45,6 @@ from skep.client.compose.core.stack_spec import (
 )
 from skep.client.compose.core.support import is_written_for_swarm, report_unsupported
 from skep.client.compose.core.values import Scope, Section, Value
-from skep.client.compose.errors import ComposeError
 from skep.client.compose.files import STDIN, Files
 from skep.client.compose.local_trees import is_missing_or_empty, read_tree
 from skep.client.compose.project import Project

@@ -8,10 +8,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from skep.client.compose.core.merge import merge_as_compose, merge_as_docker
-from skep.client.compose.core.report import CHARACTERS_PER_VALUE, InvalidValue, Location, Report
+from skep.client.compose.core.report import (
+    CHARACTERS_PER_VALUE,
+    ComposeError,
+    InvalidValue,
+    Location,
+    Report,
+)
 from skep.client.compose.core.schema import OBJECT_KINDS, read_document
 from skep.client.compose.core.values import Dictionary, Scope, Section, Value
-from skep.client.compose.errors import ComposeError
 from skep.client.compose.files import Files
 from skep.client.compose.variables import find_dotenv, load_variables, resolve_environment
 

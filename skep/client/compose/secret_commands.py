@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from skep.api.types.stacks import StackSpec
 from skep.client.compose.core.env_secrets import SecretCommand
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.files import MAX_FILE_BYTES
 
 TIMEOUT_S: Final = 300.0

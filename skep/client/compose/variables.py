@@ -10,9 +10,8 @@ from skep.client.compose.core.env_files import parse_dotenv, parse_raw
 from skep.client.compose.core.env_secrets import split_secrets
 from skep.client.compose.core.interpolation import overlay
 from skep.client.compose.core.merge import merge_as_compose
-from skep.client.compose.core.report import CHARACTERS_PER_VALUE, Location, Report
+from skep.client.compose.core.report import CHARACTERS_PER_VALUE, ComposeError, Location, Report
 from skep.client.compose.core.values import Dictionary, Section
-from skep.client.compose.errors import ComposeError
 from skep.client.compose.files import Files
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import yaml
 
 from skep.api.types.stacks import StackSpec
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import load_stack
 from tests.integration.compose.corpus import DIRECTORY, SHELL
 from tests.support.docker_plugins import CONFIGS, needs_plugins

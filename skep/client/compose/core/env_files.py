@@ -8,8 +8,7 @@ from typing import Final
 
 from skep.api.env_files import InvalidLine, iter_assignments
 from skep.client.compose.core.interpolation import interpolate, overlay
-from skep.client.compose.core.report import InvalidValue, Location, Report
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError, InvalidValue, Location, Report
 
 # A value for which the two formats differ: quotes, a variable, a comment, or surrounding space.
 _AMBIGUOUS_VALUE: Final = re.compile(r"""^["'\s]|\$[\w{$]| #|\s$""")

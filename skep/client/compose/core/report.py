@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
+from skep.api.errors import InvalidArgument
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.client.compose.core.private_values import PrivateValues
-from skep.client.compose.errors import ComposeError
 
 MAX_VALUES: Final = 200_000
 CHARACTERS_PER_VALUE: Final = 100  # a long string counts as several values
@@ -29,6 +29,10 @@ class Dialect(StrEnum):
 
     STACK = auto()  # docker stack deploy
     COMPOSE = auto()  # docker compose
+
+
+class ComposeError(InvalidArgument):
+    """The files are invalid. The message has one line for each problem: `FILE:LINE: KEY: text`."""
 
 
 class ComposeRequired(Exception):

@@ -5,8 +5,7 @@ from __future__ import annotations
 import codecs
 from typing import Final
 
-from skep.client.compose.core.report import Location
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError, Location
 
 # Check UTF-32 first: its little-endian BOM starts with the UTF-16 BOM.
 _ENCODINGS_BY_MARK: Final = (

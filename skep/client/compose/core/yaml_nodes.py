@@ -15,10 +15,10 @@ import yaml
 from skep.client.compose.core.report import (
     CHARACTERS_PER_VALUE,
     MAX_VALUES,
+    ComposeError,
     Location,
     make_size_limit_error,
 )
-from skep.client.compose.errors import ComposeError
 
 MAX_DEPTH: Final = 50
 RESET: Final = "!reset"

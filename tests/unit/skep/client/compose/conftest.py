@@ -11,7 +11,7 @@ import pytest
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackDefaults, StackSettings
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import LoadedStack, load_stack
 
 

@@ -7,8 +7,8 @@ from pathlib import Path, PurePosixPath, PureWindowsPath
 
 import pytest
 
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.core.values import Scope
-from skep.client.compose.errors import ComposeError
 from skep.client.compose.load import load_stack
 from tests.unit.skep.client.compose.conftest import Folder, compose_file, get_container, stack_file
 

@@ -11,8 +11,8 @@ from manager.state.core.names import check_dns_name, check_file_name
 from skep.api.container_templates import SAMPLE_CONTEXT, build_expander, expand_container
 from skep.api.templates.limits import Budget
 from skep.api.types.stacks import StackDefaults, StackSettings
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.core.service_spec import START_PERIOD_NS, escape_literal_braces
-from skep.client.compose.errors import ComposeError
 from skep.client.compose.load import LoadedStack, load_stack
 from tests.unit.skep.client.compose.conftest import Folder, get_container, get_service, stack_file
 

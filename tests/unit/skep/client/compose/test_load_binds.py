@@ -9,7 +9,7 @@ import pytest
 from msgspec import UNSET
 
 from skep.api.types.containers import BindOptions, Mount
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import LoadedStack
 from tests.unit.skep.client.compose.conftest import Folder, get_container, stack_file
 

@@ -8,7 +8,7 @@ import pytest
 
 from skep.api.types.stacks import FieldChange, StackChange
 from skep.client.compose.core.private_values import HIDDEN, hide_values
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.secret_commands import run_secret_commands
 from tests.unit.skep.client.compose.conftest import (
     compose_file,

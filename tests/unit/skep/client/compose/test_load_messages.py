@@ -12,7 +12,7 @@ import yaml
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from skep.client.compose.errors import ComposeError
+from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import load_stack
 from tests.integration.compose.corpus import DIRECTORY
 from tests.support.examples import scaled
