@@ -90,14 +90,8 @@ async def force_new_cluster(
     entries: list[Entry] = []
     for conf_change in _plan_single_member_changes(stored, local_member):
         index += 1
-        entries.append(
-            Entry(
-                term=term,
-                index=index,
-                kind=EntryKind.CONF_CHANGE,
-                data=encode_conf_change(conf_change),
-            )
-        )
+        data = encode_conf_change(conf_change)
+        entries.append(Entry(term=term, index=index, kind=EntryKind.CONF_CHANGE, data=data))
     hard_state = HardState(term=term, vote=stored.raft_id, commit=index)
     await storage.write(WriteBatch(entries, hard_state))
     log.warning("raft.new_cluster_forced", raft_id=stored.raft_id, term=term, index=index)

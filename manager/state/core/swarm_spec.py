@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TypeVar
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from skep.api.types.swarm import (
     CAConfig,
@@ -70,15 +70,6 @@ def _merge_fields(update: _T, current: _T) -> _T:
 
     Optional numbers, which may be set to 0, have None as their default.
     """
-    changes = {
-        field.name: value
-        for field in msgspec.structs.fields(type(update))
-        if (value := getattr(update, field.name)) != _default_of(field)
-    }
+    defaults = asdict(type(update)())
+    changes = {name: value for name, value in asdict(update).items() if value != defaults[name]}
     return replace(current, **changes)
-
-
-def _default_of(field: msgspec.structs.FieldInfo) -> object:
-    if field.default_factory is not msgspec.NODEFAULT:
-        return field.default_factory()
-    return field.default

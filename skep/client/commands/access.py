@@ -88,13 +88,18 @@ def _add_grant_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _add_new_grant_arguments(parser: argparse.ArgumentParser) -> None:
     _add_grant_arguments(parser)
+    add_entitlement_flag(parser, f"also give an entitlement (repeatable): {', '.join(Entitlement)}")
+
+
+def add_entitlement_flag(parser: argparse.ArgumentParser, help_text: str) -> None:
+    """Add the repeatable --entitlement flag."""
     parser.add_argument(
         "--entitlement",
         action="append",
         default=[],
         choices=[entitlement.value for entitlement in Entitlement],
         metavar="NAME",
-        help=f"also give an entitlement (repeatable): {', '.join(Entitlement)}",
+        help=help_text,
     )
 
 

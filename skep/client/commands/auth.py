@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterator
 
-from skep.api.types.access import AccessDecision, Entitlement, WhoAmI
+from skep.api.types.access import AccessDecision, WhoAmI
 from skep.client.command import Command
-from skep.client.commands.access import GRANT_HEADINGS, format_grant
+from skep.client.commands.access import GRANT_HEADINGS, add_entitlement_flag, format_grant
 from skep.client.connection.api_client import connect
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_table, print_object
@@ -55,14 +55,7 @@ def _add_can_i_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("verb", metavar="VERB", help="such as list, logs, update or exec")
     parser.add_argument("kind", metavar="KIND", help="such as service, container or secret")
     parser.add_argument("--stack", default="", help="check in this stack (default: any stack)")
-    parser.add_argument(
-        "--entitlement",
-        action="append",
-        default=[],
-        choices=[entitlement.value for entitlement in Entitlement],
-        metavar="NAME",
-        help="also check an entitlement (repeatable)",
-    )
+    add_entitlement_flag(parser, "also check an entitlement (repeatable)")
     parser.add_argument(
         "--as",
         dest="user",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
 from msgspec import Struct
 
@@ -20,17 +20,15 @@ def describe_changes(before: ServiceSpec, after: ServiceSpec) -> list[str]:
 def _flatten_spec(spec: ServiceSpec) -> Mapping[str, object]:
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
     return {
-        **dict(_iter_fields(container, "Env", "Secrets", "Configs")),
+        **_to_dict(container, "Env", "Secrets", "Configs"),
         **{f"env {variable.partition('=')[0]}": variable for variable in container.Env},
         **{f"secret {secret.SecretName}": secret for secret in container.Secrets},
         **{f"config {config.ConfigName}": config for config in container.Configs},
-        **dict(_iter_fields(spec.TaskTemplate, "ContainerSpec")),
+        **_to_dict(spec.TaskTemplate, "ContainerSpec"),
         **{f"label {key}": value for key, value in select_task_labels(spec.Labels).items()},
         "EndpointSpec": spec.EndpointSpec,
     }
 
 
-def _iter_fields(struct: Struct, *omitted: str) -> Iterator[tuple[str, object]]:
-    for name in struct.__struct_fields__:
-        if name not in omitted:
-            yield name, getattr(struct, name)
+def _to_dict(struct: Struct, *omitted: str) -> dict[str, object]:
+    return {name: getattr(struct, name) for name in struct.__struct_fields__ if name not in omitted}
