@@ -186,4 +186,4 @@ class FakeRepository:
             raise document
         if callable(document):
             document = await document()
-        return document and document._replace(body=document.body[: max_bytes + 1])
+        return document and FetchedPage(document.body[: max_bytes + 1], document.link)

@@ -84,7 +84,7 @@ containers.VolumeOptions NoCopy Labels Subpath DriverConfig: engine/core/runtime
 containers.VolumeDriverConfig Name Options: engine/core/runtime/mount_parser
 containers.TmpfsOptions SizeBytes Mode Options: engine/core/runtime/mount_parser
 containers.ImageOptions Subpath: engine/core/runtime/mount_parser
-update.ContainerUpdateRequest RestartPolicy: engine/core/containers/update
+containers.ContainerUpdateRequest RestartPolicy: engine/core/containers/update
 exec.ExecCreateRequest User Privileged Tty Env WorkingDir: engine/containers/exec_create
 exec.ExecCreateRequest ConsoleSize AttachStdin AttachStdout: engine/containers/exec_start
 exec.ExecCreateRequest AttachStderr DetachKeys: engine/containers/exec_start
