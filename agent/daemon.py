@@ -188,7 +188,6 @@ def _create_app(swarm: swarm_wiring.SwarmWiring, engine: Engine, audit: NodeAudi
     app = Api(AccessControl(enforcer, audit.recorder))
     app.state.audit = audit
     app.state.enforcer = enforcer
-    app.state.access_replica = swarm.access
     return app
 
 

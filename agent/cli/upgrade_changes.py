@@ -125,30 +125,22 @@ def check_behavior_changes(info: CompatibilityInfo) -> Iterator[UpgradeFinding]:
             f"The compatibility level is {info.level}. These changes wait for "
             f"`skep compatibility set {NEWEST_LEVEL}`:"
         )
-        yield from (_describe_change(change, info.services or ()) for change in deferred)
+        yield from (_describe_change(change, info) for change in deferred)
     if len(deferred) < len(newer):
         yield UpgradeFinding(f"These changes since {info.level} apply with the upgrade:")
-        yield from (
-            _describe_change(change, info.services or ())
-            for change in newer
-            if change not in deferred
-        )
+        yield from (_describe_change(change, info) for change in newer if change not in deferred)
     if info.lists_corrections:
         yield UpgradeFinding("These corrections since 0.3.0 apply with the upgrade:")
-        yield from (
-            _describe_change(change, info.services or ())
-            for change in CORRECTIONS
-            if info.is_in_swarm or not change.needs_swarm
-        )
+        corrections = (fix for fix in CORRECTIONS if info.is_in_swarm or not fix.needs_swarm)
+        yield from (_describe_change(change, info) for change in corrections)
     if newer and info.is_in_swarm and info.services is None:
         yield UpgradeFinding("Run this on a manager with a quorum to see the affected services.")
 
 
-def _describe_change(change: BehaviorChange, services: Sequence[Service]) -> UpgradeFinding:
+def _describe_change(change: BehaviorChange, info: CompatibilityInfo) -> UpgradeFinding:
     is_affected = _PREDICATE_BY_CHANGE.get(change)
-    names = sorted(
-        service.Spec.Name for service in services if is_affected and is_affected(service.Spec)
-    )
+    specs = (service.Spec for service in info.services or ())
+    names = sorted(spec.Name for spec in specs if is_affected and is_affected(spec))
     omitted = len(names) - _MAX_LISTED_SERVICES
     others = f" and {omitted} more" if omitted > 0 else ""
     suffix = f" Affected: {', '.join(names[:_MAX_LISTED_SERVICES])}{others}." if names else ""

@@ -59,12 +59,7 @@ class Assignments:
         )
 
     def _items(self) -> dict[AssignmentKey, Assignment]:
-        by_kind: tuple[Mapping[str, Assignment], ...] = (
-            self.tasks,
-            self.secrets,
-            self.configs,
-            self.networks,
-        )
+        by_kind = self.tasks, self.secrets, self.configs, self.networks
         return {(type(item), item.ID): item for items in by_kind for item in items.values()}
 
 

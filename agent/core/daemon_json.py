@@ -56,7 +56,7 @@ def describe_type_error(error: msgspec.ValidationError, options: dict[str, Any])
         and reason.startswith("Expected `str`")
     ):
         name = next(name for name, value in values.items() if not isinstance(value, str))
-        return f"{key}: {name}: expected text: write {_quote(values[name])}"
+        return f'{key}: {name}: expected text: write "{msgspec.json.encode(values[name]).decode()}"'
     return f"{key}: {f'{inner_path[1:]}: ' if inner_path else ''}{reason[0].lower()}{reason[1:]}"
 
 
@@ -87,7 +87,3 @@ def _drop_nulls(value: Any) -> Any:
     if isinstance(value, dict):
         return {key: _drop_nulls(item) for key, item in value.items() if item is not None}
     return [_drop_nulls(item) for item in value] if isinstance(value, list) else value
-
-
-def _quote(value: object) -> str:
-    return f'"{msgspec.json.encode(value).decode()}"'

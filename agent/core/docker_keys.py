@@ -171,11 +171,8 @@ def _check_value(key: str, unsupported: UnsupportedKey, value: Any) -> list[str]
                 raise InvalidArgument(
                     f"{key}: {format_value(item)} is not supported: {unsupported.rejection_reason}"
                 )
-    return (
-        [f"{key} changes nothing: {unsupported.explanation}"]
-        if unsupported.explanation and values
-        else []
-    )
+    explanation = unsupported.explanation
+    return [f"{key} changes nothing: {explanation}"] if explanation and values else []
 
 
 def format_value(value: object) -> str:

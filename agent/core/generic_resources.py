@@ -34,17 +34,13 @@ def parse_generic_resources(entries: Iterable[str]) -> tuple[GenericResource, ..
         key = (kind, "" if is_discrete else value)
         if key in resources:
             raise InvalidArgument(f"could not parse GenericResource: '{item}' is specified twice")
-        resources[key] = (
-            _discrete_resource(kind, int(value)) if is_discrete else _named_resource(kind, value)
-        )
+        resources[key] = _build_resource(kind, int(value) if is_discrete else value)
     return tuple(resources.values())
 
 
-def _discrete_resource(kind: str, count: int) -> GenericResource:
-    if count < 0:
-        raise InvalidArgument(f"could not parse GenericResource: '{kind}={count}' is negative")
-    return GenericResource(DiscreteResourceSpec=DiscreteGenericResource(Kind=kind, Value=count))
-
-
-def _named_resource(kind: str, name: str) -> GenericResource:
-    return GenericResource(NamedResourceSpec=NamedGenericResource(Kind=kind, Value=name))
+def _build_resource(kind: str, value: int | str) -> GenericResource:
+    if isinstance(value, str):
+        return GenericResource(NamedResourceSpec=NamedGenericResource(Kind=kind, Value=value))
+    if value < 0:
+        raise InvalidArgument(f"could not parse GenericResource: '{kind}={value}' is negative")
+    return GenericResource(DiscreteResourceSpec=DiscreteGenericResource(Kind=kind, Value=value))

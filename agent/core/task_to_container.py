@@ -319,10 +319,6 @@ def _build_networking_config(
 def _build_ipam_config(addresses: list[str]) -> EndpointIPAMConfig | None:
     """Return the addresses that the managers allocated, without their prefix lengths."""
     ips = [address.partition("/")[0] for address in addresses]
-    ipv4 = [ip for ip in ips if ":" not in ip]
-    ipv6 = [ip for ip in ips if ":" in ip]
-    if not ips:
-        return None
-    return EndpointIPAMConfig(
-        IPv4Address=ipv4[0] if ipv4 else UNSET, IPv6Address=ipv6[0] if ipv6 else UNSET
-    )
+    ipv4 = next((ip for ip in ips if ":" not in ip), UNSET)
+    ipv6 = next((ip for ip in ips if ":" in ip), UNSET)
+    return EndpointIPAMConfig(IPv4Address=ipv4, IPv6Address=ipv6) if ips else None

@@ -141,13 +141,9 @@ def _find_largest_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
         usage_by_consumer[consumer] += file_count if disk.lacks_inodes else size_bytes
         is_complete &= file_count < _MAX_FILES_PER_DIRECTORY
     space = disk.space
-    used_bytes, used_inodes = (
-        space.total_bytes - space.free_bytes,
-        space.total_inodes - space.free_inodes,
-    )
-    return find_largest(
-        usage_by_consumer, used_inodes if disk.lacks_inodes else used_bytes, is_complete=is_complete
-    )
+    used_bytes = space.total_bytes - space.free_bytes
+    used = space.total_inodes - space.free_inodes if disk.lacks_inodes else used_bytes
+    return find_largest(usage_by_consumer, used, is_complete=is_complete)
 
 
 def _measure_tree(root: Path, device: int) -> tuple[int, int]:

@@ -174,21 +174,14 @@ def _update_node(skep_api: DaemonClient, saved_node: Json) -> str:
 
 def _ensure_ingress(skep_api: DaemonClient, saved_network: Json) -> str:
     """Create the ingress network if the swarm has none; otherwise report how the two differ."""
-    existing = next(
-        (network for network in skep_api.get("/networks") if network.get("Ingress")), None
-    )
-    if existing is None:
-        skep_api.post("/networks/create", {**build_overlay_request(saved_network), "Ingress": True})
+    request = build_overlay_request(saved_network)
+    existing = [network for network in skep_api.get("/networks") if network.get("Ingress")]
+    if not existing:
+        skep_api.post("/networks/create", {**request, "Ingress": True})
         return "created"
-    lost_settings = find_lost_settings(
-        {**build_overlay_request(saved_network), "Name": ""}, existing
-    )
-    hint = (
-        f", without {', '.join(lost_settings)}; remove it and repeat this to get them"
-        if lost_settings
-        else ""
-    )
-    return f"the swarm has its own{hint}"
+    if lost := ", ".join(find_lost_settings({**request, "Name": ""}, existing[0])):
+        return f"the swarm has its own, without {lost}; remove it and repeat this to get them"
+    return "the swarm has its own"
 
 
 def _create_network(skep_api: DaemonClient, network: Json) -> str:

@@ -67,11 +67,8 @@ class NodeMetricsApp(Struct, frozen=True):
     async def _fetch_json(self, target: bytes) -> tuple[int, bytes, bytes]:
         """Return the status, media type and body of the local manager's response."""
         if not is_control_available(self.membership.status):
-            return (
-                _UNAVAILABLE,
-                _TEXT_PLAIN,
-                b"this node is not a running manager: query a manager\n",
-            )
+            message = b"this node is not a running manager: query a manager\n"
+            return _UNAVAILABLE, _TEXT_PLAIN, message
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
                 response = await fetch(self.manager, ManagerRequest(b"GET", target))

@@ -221,7 +221,8 @@ class NodeCertificates:
     async def _renewal_loop(self, managers: ManagerAddresses) -> None:
         failures = 0
         while True:
-            await self._wait_until_due()
+            while not self._is_renewal_due():
+                await self._wait_for_poll()
             self._renewal_requested.clear()
             try:
                 await self._renew(managers)
@@ -236,10 +237,6 @@ class NodeCertificates:
                 log.info("certificate.renewed", node_id=self.node_id, role=self.role)
                 # With clock skew, the new certificate may already be due; avoid a busy loop.
                 await self._wait_for_poll()
-
-    async def _wait_until_due(self) -> None:
-        while not self._is_renewal_due():
-            await self._wait_for_poll()
 
     async def _wait_for_poll(self) -> None:
         """Wait for one poll interval, or until a renewal is requested."""

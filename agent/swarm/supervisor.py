@@ -88,11 +88,7 @@ class Supervisor:
             self._set_status(ManagerPhase.STARTING, self.status.error)
             started_ns = self._clock.now_ns()
             was_ready, error = await self._run_once(arguments, first_ready)
-            if (
-                first_ready is not None
-                and first_ready.done()
-                and first_ready.exception() is not None
-            ):
+            if first_ready is not None and first_ready.done() and first_ready.exception():
                 return
             if was_ready:
                 arguments = replace(arguments, init=b"", join=(), force_new_cluster=False)

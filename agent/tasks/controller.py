@@ -212,11 +212,7 @@ class TaskController:
             labels.get(PORT_TIMEOUT_LABEL, _DEFAULT_PORT_TIMEOUT if ports else "")
         )
         if PORT_TIMEOUT_LABEL in labels:
-            ports |= {
-                port_config.TargetPort
-                for port_config in self._task.Ports
-                if port_config.Protocol in ("", "tcp")
-            }
+            ports |= {p.TargetPort for p in self._task.Ports if p.Protocol in ("", "tcp")}
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 

@@ -62,11 +62,8 @@ class LogPublisher:
                         sender.cancel()
                     continue
                 new_sender = asyncio.create_task(self._send(dispatcher, session_id, subscription))
-                active = [
-                    sender
-                    for sender in senders.get(subscription.subscription_id, [])
-                    if not sender.done()
-                ]
+                previous = senders.get(subscription.subscription_id, [])
+                active = [sender for sender in previous if not sender.done()]
                 senders[subscription.subscription_id] = [*active, new_sender]
         finally:
             remaining = [sender for group in senders.values() for sender in group]

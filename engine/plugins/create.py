@@ -27,7 +27,7 @@ from skep.process.tasks import run_to_completion
 from skep.registry.core.manifest import DOCKER_MANIFEST, Descriptor, Manifest
 
 _LAYER_MEDIA_TYPE: Final = "application/vnd.docker.image.rootfs.diff.tar.gzip"
-_ROOTFS: Final = "/rootfs/"
+_ROOTFS_PREFIX: Final = "/rootfs/"
 
 
 async def create(env: PluginsEnv, name: str, archive: AsyncIterator[bytes]) -> PluginRecord:
@@ -85,7 +85,7 @@ def _split_archive(path: Path, layer_fd: int) -> bytes:
             content = archive.extractfile(member) if member.isfile() else None
             if name == "/config.json" and content and member.size <= MAX_CONFIG_BYTES:
                 document = content.read()
-            elif name.startswith(_ROOTFS):
+            elif name.startswith(_ROOTFS_PREFIX):
                 has_rootfs = True
                 layer.addfile(_move_to_root(member), content)
     if not document or not has_rootfs:
@@ -94,9 +94,9 @@ def _split_archive(path: Path, layer_fd: int) -> bytes:
 
 
 def _move_to_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    member.name = clean_target(member.name).removeprefix(_ROOTFS)
+    member.name = clean_target(member.name).removeprefix(_ROOTFS_PREFIX)
     if member.islnk():
-        member.linkname = clean_target(member.linkname).removeprefix(_ROOTFS)
+        member.linkname = clean_target(member.linkname).removeprefix(_ROOTFS_PREFIX)
     if member.isfile():  # a sparse file is written in full
         member.type = tarfile.REGTYPE
     headers = member.pax_headers.items()

@@ -50,10 +50,5 @@ def get_last_start_time(inventory: Inventory, volume: str) -> str:
 
     A copy of the volume is stale if one of them has started since the copy was made.
     """
-    return max(
-        (
-            container["State"].get("StartedAt", "")
-            for container in inventory.containers_using(volume)
-        ),
-        default="",
-    )
+    states = (container["State"] for container in inventory.containers_using(volume))
+    return max((state.get("StartedAt", "") for state in states), default="")

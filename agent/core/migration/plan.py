@@ -227,21 +227,16 @@ def _plan_groups(
             )
             for container in group
         }
-        blockers = [
-            get_name(container)
-            for container in group
-            if reasons[get_name(container)] and is_running(container)
-        ]
+        blockers = [name for name in map(get_name, filter(is_running, group)) if reasons[name]]
         group_reason = f"it works together with {blockers[0]}" if blockers else ""
         migratable = []
         for container in group:
-            if reason := reasons[get_name(container)] or group_reason:
-                notes.append(f"container {get_name(container)} stays: {reason}")
+            name = get_name(container)
+            if reason := reasons[name] or group_reason:
+                notes.append(f"container {name} stays: {reason}")
             else:
-                notes += [
-                    f"container {get_name(container)}: {line}"
-                    for line in list_differences(container, source)
-                ]
+                differences = list_differences(container, source)
+                notes += [f"container {name}: {line}" for line in differences]
                 migratable.append(container)
         if migratable:
             groups.append(tuple(migratable))

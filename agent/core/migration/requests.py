@@ -123,11 +123,8 @@ def _choose_network_mode(container: Json, inventory: Inventory) -> str:
     """Return the primary network; the container may have been disconnected from the original."""
     mode = inventory.resolve_network_name(container["HostConfig"].get("NetworkMode") or "default")
     endpoints = get_endpoints(container)
-    return (
-        mode
-        if ("bridge" if mode == "default" else mode) in endpoints
-        else next(iter(endpoints), mode)
-    )
+    is_connected = ("bridge" if mode == "default" else mode) in endpoints
+    return mode if is_connected else next(iter(endpoints), mode)
 
 
 def _build_explicit_mounts(container: Json) -> dict[str, Any]:
