@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import cache
 from typing import Any, TypeVar
 
 from msgspec import Struct
@@ -25,26 +24,10 @@ def without_newer_fields(
     """
     warnings = []
     for path, since in added.items():
-        if version >= since or _is_unset(request, names := _split_path(path)):
-            continue
-        if (changed := _reset(request, names)) != request:
+        if version < since and (changed := _reset(request, path.split("."))) != request:
             request = changed
             warnings.append(f"{path} is ignored: it needs API v{format_version(since)} or newer")
     return request, warnings
-
-
-def _is_unset(value: Any, path: Sequence[str]) -> bool:
-    """Return whether a path ends at an empty value, without looking into lists and maps."""
-    for name in path:
-        value = getattr(value, name, value)
-        if not value:
-            return True
-    return False
-
-
-@cache
-def _split_path(path: str) -> Sequence[str]:
-    return path.split(".")
 
 
 def _reset(value: Any, path: Sequence[str]) -> Any:
