@@ -15,7 +15,7 @@ ON_A_WORKER = 503, {"message": "This node is not a swarm manager."}
 
 @pytest.fixture(autouse=True)
 def _keep_the_order_of_requests(monkeypatch):
-    monkeypatch.setattr(status, "_SLOW_ANSWER_S", 60)
+    monkeypatch.setattr(status, "_SLOW_RESPONSE_S", 60)
 
 
 def test_worker_names_the_peers_that_it_cannot_reach(capsys):
@@ -50,7 +50,7 @@ def test_manager_without_a_leader_adds_its_broken_paths(capsys):
 
 
 def test_manager_that_hangs_is_named(scripted_daemon: ScriptedDaemon, monkeypatch, capsys):
-    monkeypatch.setattr(status, "_SLOW_ANSWER_S", 0)
+    monkeypatch.setattr(status, "_SLOW_RESPONSE_S", 0)
     monkeypatch.setattr(status, "_HANGING_MANAGER_S", 0)
     released = threading.Event()
     scripted_daemon.responses = {
