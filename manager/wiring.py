@@ -32,7 +32,7 @@ from manager.overload.monitor import LoadMonitor
 from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
-from manager.relay.cut_off import CutOffExplainer
+from manager.relay.cut_off import PartitionExplainer
 from manager.routing.env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware
@@ -353,7 +353,7 @@ def _create_app(core: _Core, env: AppEnv, tunnels: Tunnels, access: ManagerAcces
     )
     forwarders = [
         Middleware(TunnelForwarder, tunnels, core.store.view, access.control),
-        Middleware(CutOffExplainer, manager_env),
+        Middleware(PartitionExplainer, manager_env),
         *list_leader_middleware(core.consensus, core.client, core.store, core.load),
     ]
     app = create_manager_app(env, access.control, forwarders)

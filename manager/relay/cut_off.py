@@ -32,7 +32,7 @@ class CutOffFromLeader(Unavailable):
         super().__init__(rpc_text("Unknown", explanation))
 
 
-class CutOffExplainer:
+class PartitionExplainer:
     """ASGI middleware that replaces NoLeader with CutOffFromLeader if a leader exists."""
 
     def __init__(self, app: ASGIApp, env: ManagerEnv) -> None:
@@ -44,14 +44,14 @@ class CutOffExplainer:
         try:
             await self._app(scope, receive, send)
         except NoLeader as error:
-            if explanation := await explain_cut_off(self._env):
+            if explanation := await explain_partition(self._env):
                 # The access check has not run, so hide names and addresses from remote clients.
                 is_local = get_principal(scope).kind is PrincipalKind.UNIX_USER
                 raise CutOffFromLeader(explanation if is_local else _REDACTED_MESSAGE) from error
             raise
 
 
-async def explain_cut_off(env: ManagerEnv) -> str:
+async def explain_partition(env: ManagerEnv) -> str:
     """Describe the partition if a peer follows a leader that is unreachable; else return ""."""
     local = env.statuses.local_status()
     peers = {

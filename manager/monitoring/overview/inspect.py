@@ -13,7 +13,7 @@ from manager.autoscale.status import list_autoscalers
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.relay.cut_off import explain_cut_off
+from manager.relay.cut_off import explain_partition
 from manager.routing.env import ManagerEnv
 from manager.secrets.findings import iter_secret_checks
 from manager.state.queries.scopes import get_access_policy
@@ -39,7 +39,7 @@ async def inspect_cluster(
 
     async def explain_missing_leader() -> str:
         with _record_failure("the other managers", failures):
-            return await explain_cut_off(manager)
+            return await explain_partition(manager)
         return ""
 
     # Both calls wait for unresponsive managers. If the user has already waited for a leader, run

@@ -38,13 +38,13 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
 
     Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
     """
-    if has_file(path):
+    if has_database(path):
         raise LogDamaged(f"the raft log {path} exists already: it is not overwritten")
     try:
         for leftover in (path, *_sidecar_paths(path)):
             leftover.unlink(missing_ok=True)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        create_mark(_mark_path(path))
+        create_mark(_marker_path(path))
         path.touch(mode=0o600)
         with open_database(path, "rw", WRITE_PRAGMAS) as connection:
             migrate(connection, MIGRATIONS)
@@ -58,7 +58,7 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
         ) from error
 
 
-def has_file(path: Path) -> bool:
+def has_database(path: Path) -> bool:
     """Return whether there is a log, intact or damaged; ignore an interrupted creation."""
     if not path.exists():
         return False
@@ -81,18 +81,18 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
     with _translate_errors(path):
         if not path.exists():
             raise CorruptRecord("is missing")
-        if not _mark_path(path).exists():
-            raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
-        mark = CommitMark(_mark_path(path))
+        if not _marker_path(path).exists():
+            raise CorruptRecord(f"lacks its companion {_marker_path(path)}")
+        marker = CommitMark(_marker_path(path))
         try:
-            state, stored = _verify(path, codec, mark)
-            return _open(path, codec, mark, state), stored
+            state, stored = _verify(path, codec, marker)
+            return _open(path, codec, marker, state), stored
         except BaseException:
-            mark.close()
+            marker.close()
             raise
 
 
-def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
+def _verify(path: Path, codec: RecordCodec, marker: CommitMark) -> tuple[StateRecord, StoredLog]:
     """Return the file's verified content, without even checkpointing the WAL."""
     with open_database(path, "ro") as connection:
         if corruption := find_corruption(connection):
@@ -103,12 +103,12 @@ def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateReco
         if version > len(MIGRATIONS):
             raise NewerSchema(version, len(MIGRATIONS))
         state, stored = _read(connection, codec)
-    if state.sequence < mark.read():
+    if state.sequence < marker.read():
         raise CorruptRecord("has lost records that were acknowledged")
     return state, stored
 
 
-def _open(path: Path, codec: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
+def _open(path: Path, codec: RecordCodec, marker: CommitMark, state: StateRecord) -> RaftFile:
     """Open the file for writing, migrate it, and delete the chunks of an interrupted snapshot."""
     writer = open_database(path, "rw", WRITE_PRAGMAS)
     try:
@@ -116,8 +116,8 @@ def _open(path: Path, codec: RecordCodec, mark: CommitMark, state: StateRecord) 
         with writer.begin():
             for table in (SNAPSHOT, CHUNK):
                 writer.execute(delete(table).where(table.c.handle != state.snapshot))
-        mark.write(state.sequence)
-        return RaftFile(writer, open_database(path, "rw", WRITE_PRAGMAS), codec, mark, state)
+        marker.write(state.sequence)
+        return RaftFile(writer, open_database(path, "rw", WRITE_PRAGMAS), codec, marker, state)
     except BaseException:
         writer.close()
         raise
@@ -197,7 +197,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
     except MarkLocked as error:
         raise LogDamaged(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
-        raise _build_damage_error(path, f"has a damaged companion {_mark_path(path)}") from error
+        raise _build_damage_error(path, f"has a damaged companion {_marker_path(path)}") from error
     except NewerSchema as error:
         raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
     except DecryptionFailed as error:
@@ -223,7 +223,7 @@ def _build_damage_error(path: Path, reason: str) -> LogDamaged:
     )
 
 
-def _mark_path(path: Path) -> Path:
+def _marker_path(path: Path) -> Path:
     return path.with_name(f"{path.name}-mark")
 
 

@@ -28,7 +28,7 @@ from manager.raft.storage.interface import (
     WriteBatch,
 )
 from manager.raft.storage.record_codec import CorruptRecord, RecordCodec
-from manager.raft.storage.recovery import create_file, has_file, open_file
+from manager.raft.storage.recovery import create_file, has_database, open_file
 from manager.raft.storage.serial_executor import SerialExecutor
 from skep.process.sqlite import describe_error
 from skep.process.tasks import finish_in_thread
@@ -172,7 +172,7 @@ async def has_log(path: Path) -> bool:
 
     Use this only when creating a member: for an existing member, a missing log is an error.
     """
-    return await asyncio.to_thread(has_file, path)
+    return await asyncio.to_thread(has_database, path)
 
 
 async def open_log(path: Path, cipher: Cipher) -> tuple[SqliteRaftStorage, StoredLog]:

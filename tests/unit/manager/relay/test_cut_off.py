@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.prometheus import PrometheusMetrics
-from manager.relay.cut_off import explain_cut_off
+from manager.relay.cut_off import explain_partition
 from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.fakes.clock import FakeClock
@@ -49,4 +49,4 @@ async def test_explanation(
             clock=FakeClock(),
         )
 
-        assert await explain_cut_off(env) == expected
+        assert await explain_partition(env) == expected
