@@ -34,7 +34,7 @@ from skep.process.tasks import finish_in_thread
 T = TypeVar("T")
 
 OVERLAY_DIRECTORY = "overlay"
-"""The sibling directory with the namespaces of overlay networks."""
+"""The directory for the namespaces of overlay networks, next to the one for containers."""
 
 _NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 _MAX_THREADS = 8
@@ -48,8 +48,9 @@ class KernelLinks:
     """Implements `Links`.
 
     Each network namespace is bind-mounted at `directory`/KEY, and user namespaces in the sibling
-    directory `userns`. `filters_loopback` means that the firewall blocks containers from
-    127.0.0.0/8. Only then is `route_localnet` enabled, which ports published on 127.0.0.1 need.
+    directory `userns`. `filters_loopback` means that the firewall prevents containers from
+    reaching 127.0.0.0/8. Only then is it safe to enable `route_localnet`, which is required for
+    ports that are published on 127.0.0.1.
     """
 
     def __init__(self, directory: Path, *, filters_loopback: bool = True) -> None:
@@ -74,7 +75,7 @@ class KernelLinks:
     async def open_namespace(
         self, key: str, links: Sequence[LinkSpec], owner: UserNamespace | None = None
     ) -> None:
-        """Create a namespace with loopback up and these links. Errors: Internal."""
+        """Create a namespace with the given links, and set its loopback up. Errors: Internal."""
         await self._run(lambda: self._open(key, links, owner))
 
     async def close_namespace(self, key: str, host_names: Sequence[str]) -> None:
@@ -99,7 +100,7 @@ class KernelLinks:
             await self.route_by_source(key, routes)
 
     async def remove_link(self, key: str, link: LinkSpec) -> None:
-        """Remove one link from an open namespace, if it exists. Errors: Internal."""
+        """Remove a link from a namespace, if the link exists. Errors: Internal."""
         if link.kind == "veth" and not link.bridge_namespace:
             await self.delete_host_link(link.host_name)
         elif link.kind == "moved":
@@ -147,7 +148,7 @@ class KernelLinks:
         return await self._run(self._bridges.restore)
 
     async def list_attached_links(self) -> dict[str, str]:
-        """Return the bridge of each host port by port name, omitting ports that are down."""
+        """Map each bridge port on the host to its bridge, by name; omit ports that are down."""
         return await self._run(lambda: host_links.list_attached_links(self._host))
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
@@ -180,7 +181,7 @@ class KernelLinks:
         return _IPV6_SYSCTL_DIRECTORY.is_dir()
 
     async def is_forwarding(self, version: int) -> bool:
-        """Return whether IP forwarding is on for an IP version; True if the kernel lacks it."""
+        """Return whether forwarding is enabled for an IP version; True if its sysctl is missing."""
         return await self._run(lambda: read_sysctl(_FORWARDING_SYSCTLS[version]) != "0")
 
     async def list_virtual_uplinks(self) -> set[str]:
