@@ -70,7 +70,7 @@ async def create(
     `files` maps container paths to host files, which are mounted read-only and hidden from inspect.
     `secret_env` maps secret environment variables to the host files that hold their values, and
     `secret_env_files` maps additional variables to the env files that define them.
-    An image for another platform causes a warning, unless `platform` requests that platform.
+    If `platform` is not set, an image that does not match the host's platform causes a warning.
     With `shallow_read_only`, submounts of read-only binds stay writable.
     `is_task` marks a service's container; see `redirect_docker_socket`.
     `owner` is the stack that owns the container and its new volumes. It defaults to the stack
@@ -80,7 +80,7 @@ async def create(
     is therefore an interrupted create, which the daemon rolls back at its next startup.
 
     Errors:  InvalidArgument, NoSuchImage, NameInUse, UntrustedImage, Internal; NotFound if the
-             image exists, but not for the platform: clients then pull it.
+             image exists only for other platforms, which prompts clients to pull it.
     """
     if admission is not UNRESTRICTED:
         env = dataclasses.replace(env, images=admission.select_images(owner or ""))
@@ -185,7 +185,7 @@ async def _create_volume(
     )
     # Never roll back a plugin's named volume: it may be pre-existing, or in use on another node.
     may_roll_back = volume.is_local or mount.anonymous
-    # Check the owner, because another scope may have created the volume concurrently.
+    # Check the owner, because a client in another access scope may have created the volume first.
     if is_new and may_roll_back and volume.owner == record.stack:
         rollback.push_async_callback(_roll_back_volume, env, mount.volume)
     acquire(env.volumes, mount.volume, record.id)
@@ -209,7 +209,10 @@ async def _check_image_mounts(env: ContainersEnv, mounts: list[MountRecord]) -> 
 
 
 async def _prepare_bind_sources(env: ContainersEnv, mounts: list[MountRecord]) -> list[str]:
-    """Reject or create missing sources of bind mounts; return warnings."""
+    """Create the missing source directories of bind mounts, and return any warnings.
+
+    A missing source is an error unless the mount has `make_source` set.
+    """
     binds = [mount for mount in mounts if mount.kind == "bind"]
     data_root = str(env.settings.current.data_root)
     hints = {mount.source: data_root_hint(mount.source, data_root) for mount in binds}

@@ -20,10 +20,10 @@ from skep.api.types.exec import ExecCreateRequest
 
 
 async def exec_create(env: ContainersEnv, ref: str, request: ExecCreateRequest) -> str:
-    """Return the id of a new exec instance; nothing runs before it is started.
+    """Create an exec instance without starting it, and return its id.
 
-    Errors:  NoSuchContainer, InvalidArgument (no command, variables, detach keys, user),
-             NotRunning, Conflict (paused, restarting).
+    Errors:  NoSuchContainer, NotRunning; Conflict if the container is paused or restarting;
+             InvalidArgument for an empty command or an invalid environment, detach keys or user.
     """
     if not request.Cmd:
         raise InvalidArgument("No exec command specified")
@@ -84,8 +84,9 @@ async def prepare_process(
 ) -> ExecSpec:
     """Write an exec's process.json to its directory, and return the spec for the monitor.
 
-    Names of users and groups are looked up in the container's current files.
-    Errors:  InvalidArgument (user, working directory), NotRunning if the container just exited.
+    User and group names are resolved using the container's current /etc/passwd and /etc/group.
+    Errors:  InvalidArgument for an invalid user or working directory;
+             NotRunning if the container has just exited.
     """
     if env.live.get_or_create(record.id).monitored is None:
         raise NotRunning(record.id)
