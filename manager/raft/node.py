@@ -40,7 +40,7 @@ _LINK_SAMPLE_S = 0.25
 
 
 class RaftNode:
-    """The local Raft member. All other methods require `run` to be running."""
+    """The local Raft member. Its other methods may be called only while `run` is active."""
 
     def __init__(
         self,
@@ -179,11 +179,11 @@ class RaftNode:
             self._proposals.abandon()
 
     async def wait_started(self) -> None:
-        """Return once the stored state is restored and this member participates."""
+        """Wait until the stored state is restored and this member takes part in the cluster."""
         await self._started.wait()
 
     async def wait_replayed(self) -> None:
-        """Return once the entries that are known to be committed are applied. Needs no leader."""
+        """Wait until all entries known to be committed are applied. No leader is required."""
         await self._barriers.wait_applied(self.status().commit_index)
 
     def store_commit_index(self) -> None:
@@ -212,11 +212,13 @@ class RaftNode:
         return await outcome
 
     async def read_barrier(self) -> None:
-        """Return when everything committed before the call is applied here.
+        """Wait until everything committed before the call has been applied locally.
 
-        Errors:  NoLeader, after `read_timeout_s`; Overloaded, much later, if there is a leader.
+        Errors:  NoLeader if there is no leader within `read_timeout_s`; Overloaded, after a much
+                 longer timeout, if there is a leader but the read does not complete.
         """
-        # Only a ready leader knows of every entry that earlier terms have committed.
+        # A leader is ready once it has applied an entry of its own term. Only then is it sure to
+        # know of every entry committed in earlier terms.
         if not (self._leadership.state.is_ready_leader and self._raft.is_caught_up_sole_voter()):
             await self._barriers.wait(self._clock.now_s())
 
@@ -344,7 +346,7 @@ class RaftNode:
             self._barriers.tick(now_s)
 
     def _update_timing(self) -> None:
-        """Scale the timers to the leader's round-trip time, or else to the slowest peer's."""
+        """Scale the timers to the RTT of the link to the leader, or else of the slowest link."""
         leader_link = self._links.get(self.leader_id)
         links = [leader_link] if leader_link else self._links.values()
         round_trips_s = [link.round_trip_s for link in links]

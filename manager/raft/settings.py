@@ -21,7 +21,7 @@ _MAX_AUTOMATIC_TIMEOUT_S = 10.0
 class RaftTiming:
     """One member's timers, in ticks of the Raft core. Members may safely use different values.
 
-    extension_s:  extra time, beyond the default, that may pass before an election starts.
+    extension_s:  how much the maximum election timeout exceeds its default.
     """
 
     election_ticks: int
@@ -33,14 +33,15 @@ class RaftTiming:
 class ConsensusSettings:
     """Raft tuning parameters, with production defaults.
 
-    tick_s:             the length of a tick. A follower campaigns after one to two times
-                        election_ticks, or after a few heartbeats if the connection broke.
-                        `compute_timing` extends both timers, and the two timeouts below.
+    tick_s:             the length of a tick. A follower starts an election after a random timeout
+                        between election_ticks and twice that, or after a few heartbeat intervals
+                        if its connection to the leader broke. `compute_timing` may extend
+                        election_ticks, heartbeat_ticks, read_timeout_s and outcome_timeout_s.
     read_timeout_s:     how long a read waits for the leader; it retries after read_retry_s.
     outcome_timeout_s:  how long a proposal waits for its outcome after leadership was lost.
     snapshot_entries, snapshot_bytes:  take a snapshot after applying this many entries or bytes.
-    small_snapshot_bytes:  a snapshot above this size is replaced only after the log has grown by
-                        the snapshot's size.
+    small_snapshot_bytes:  if the current snapshot is larger than this, the next one is taken only
+                        after the log has grown by the size of the current snapshot.
     trailing_entries, trailing_bytes:  how much log to keep after compaction, for slow followers.
     promote_lag:        a learner is promoted to voter once it lags by at most this many entries,
                         and by at most promote_lag_bytes.

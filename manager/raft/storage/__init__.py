@@ -1,9 +1,9 @@
 """The Raft log on disk (raft.db), and the keys that encrypt it.
 
 interface       `RaftStorage`, which the Raft driver uses
-sqlite_storage  its implementation: runs the calls of `database` on a thread (`serial_executor`)
-database        the transactions on an open file; `tables` has the schema
-recovery        creates a file, or opens and verifies it, also against its `commit_mark`
+sqlite_storage  its implementation, which calls `database` on a thread (`serial_executor`)
+database        reads and writes an open file in transactions; `tables` defines the schema
+recovery        creates the file, or opens and verifies it; `commit_mark` detects lost commits
 record_codec    encrypts and checksums each row, with a `cipher`
-keys            the keys, autolock and rotation; `unlock_backoff` slows down guessing
+keys            encryption keys, autolock and rotation; `unlock_backoff` throttles unlock attempts
 """

@@ -64,11 +64,11 @@ class Keys:
         return self._kek if self._is_autolocked else b""
 
     def read_kek_digest(self) -> str:
-        """Return the digest of the KEK that the file needs. Errors: DamagedKeys."""
+        """Return the digest of the KEK that protects keys.json. Errors: DamagedKeys."""
         return self._read().kek_digest
 
     def create(self, unlock_key: bytes | None) -> None:
-        """Create the keys of a new manager, locked if there is an unlock key.
+        """Create the keys of a new manager, and enable autolock if an unlock key is given.
 
         Errors:  FileExistsError; existing keys are never overwritten.
         """
@@ -79,7 +79,7 @@ class Keys:
     def open(self) -> bool:
         """Decrypt the keys unless they need an unlock key; return whether they are decrypted.
 
-        Errors:  DamagedKeys; FileNotFoundError if this manager has none.
+        Errors:  DamagedKeys; FileNotFoundError if this manager has no key file.
         """
         key_file = self._read()
         if not key_file.is_locked:
@@ -89,8 +89,8 @@ class Keys:
     def unlock(self, kek: bytes) -> None:
         """Decrypt the keys with the operator's unlock key.
 
-        Errors:  SwarmNotLocked if they are already decrypted; InvalidUnlockKey; TooManyTries,
-                 without checking the key, after too many failed attempts.
+        Errors:  SwarmNotLocked if they are already decrypted; InvalidUnlockKey; TooManyTries
+                 after too many failed attempts, in which case the key is not checked.
         """
         if self.is_open:
             raise SwarmNotLocked
