@@ -52,7 +52,8 @@ class ForeignTable(Conflict):
 class Nftables:
     """Implements `Firewall` with one `inet` table, plus accept rules in other programs' chains.
 
-    Its state is modified only on the ruleset's thread, in transaction order.
+    Tables and chains that belong to other programs are called foreign. This object's state is
+    modified only on the `HostRuleset` worker thread, in transaction order.
     """
 
     def __init__(
@@ -73,7 +74,7 @@ class Nftables:
         mappings: Sequence[PortMapping],
         tunnel_ports: Collection[int],
     ) -> None:
-        """Replace the whole table with exactly this content.
+        """Replace the whole table with the rules for the given networks and ports.
 
         Errors:  Internal; ForeignTable, in which case the table is left unchanged.
         """
@@ -86,7 +87,7 @@ class Nftables:
         await self._try_add_accept_rules()
 
     async def clear(self, networks: Sequence[NetworkRules]) -> None:
-        """Remove our filter and router tables, and the accept rules for these networks.
+        """Remove our filter tables, the `block_routing` rules and these networks' accept rules.
 
         Errors:  Internal; ForeignTable, in which case the table is left unchanged.
         """
@@ -120,7 +121,7 @@ class Nftables:
         await self._ruleset.call(self._remove_port_isolation)
 
     async def masquerade_clients(self, clients: Set[MasqueradedClients]) -> None:
-        """Replace the set of masqueraded clients. Errors: Internal.
+        """Replace the set of clients whose source addresses are masqueraded. Errors: Internal.
 
         If the table does not exist yet, the change takes effect with the first `rebuild`.
         """

@@ -55,7 +55,7 @@ class TrackedFlow(NamedTuple):
         attributes = dict(parse_attributes(self.original_tuple))
         addresses = dict(parse_attributes(attributes[_TUPLE_IP]))
         ports = dict(parse_attributes(attributes[_TUPLE_PROTO]))
-        source_type = _SOURCE_ATTRIBUTES[self.family]  # the destination has the next type
+        source_type = _SOURCE_ATTRIBUTES[self.family]  # the destination's type is one higher
         return (
             (addresses[source_type], int.from_bytes(ports.get(_PROTO_SOURCE_PORT, b""))),
             (addresses[source_type + 1], int.from_bytes(ports.get(_PROTO_DESTINATION_PORT, b""))),
@@ -77,7 +77,7 @@ class Conntrack:
     ) -> Iterator[TrackedFlow]:
         """Yield flows to these addresses, and to this port unless it is 0.
 
-        From Linux 5.8 on, the kernel filters by protocol; older kernels return all flows.
+        Linux 5.8 and later filter by protocol in the kernel; older kernels return all flows.
         """
         for family, packed_targets in _group_by_family(targets).items():
             for payload in self._connection.dump(_GET, _build_dump_request(family, protocol)):
@@ -88,7 +88,7 @@ class Conntrack:
                         yield flow
 
     def delete(self, flow: TrackedFlow) -> None:
-        """Delete a flow, if it still exists, so that its next packet is balanced again."""
+        """Delete a flow, if it still exists, so that its next packet is load-balanced again."""
         body = _pack_nfgenmsg(flow.family) + pack_attribute(
             _TUPLE_ORIG | _NESTED, flow.original_tuple
         )
@@ -130,7 +130,8 @@ def _read_unacked_timeout_s() -> int:
     """Return the conntrack timeout for TCP flows with unacknowledged data.
 
     An established flow whose remaining timeout is at most this value has unacknowledged data.
-    Returns -1, which matches no flow, if the timeout for established flows is not longer.
+    That test works only if the timeout for established flows is the longer of the two. If it is
+    not, the result is -1, which matches no flow.
     """
     established_s, unacked_s = (
         int((_SYSCTL_DIRECTORY / f"nf_conntrack_tcp_timeout_{name}").read_text())
