@@ -68,7 +68,7 @@ class NodeAudit:
         )
 
     def start_shipping(self, delivery: LogDelivery, clock: Clock) -> None:
-        """Send the records in the background, if the settings name a log driver."""
+        """Start shipping records in the background, if an audit log driver is configured."""
         if self._log_config.Type:
             self._shipper = AuditShipper(self._directory, self._log_config, delivery, clock)
             self._tasks.append(asyncio.create_task(self._shipper.run()))
@@ -105,7 +105,7 @@ class AuditShipper:
     ) -> None:
         self.problem = ""
         self._series = [*list_series(directory, DAEMON), *list_series(directory, MANAGER)]
-        self._checkpoint_name = directory / "log"
+        self._checkpoint_path = directory / "log"
         self._servers = REMOTE_DRIVERS[config.Type].list_servers(config.Config or {})
         self._encode = _create_encoder(config)
         self._delivery = delivery
@@ -134,7 +134,7 @@ class AuditShipper:
             self._disconnect()
 
     async def _ship_blocks(self) -> bool:
-        """Send the next block of each series; return whether there was any."""
+        """Send a block of new lines from each series of rotated files; return False if idle."""
         if self._positions is None:
             self._positions = await self._load_positions()
         positions = self._positions
@@ -149,7 +149,7 @@ class AuditShipper:
             positions[series.name] = position
         if blocks:
             checkpoint = msgspec.json.encode(positions)
-            await self._delivery.save_checkpoint(self._checkpoint_name, checkpoint)
+            await self._delivery.save_checkpoint(self._checkpoint_path, checkpoint)
         return bool(blocks)
 
     def _read_blocks(
@@ -164,7 +164,7 @@ class AuditShipper:
         return blocks
 
     async def _load_positions(self) -> dict[str, Position]:
-        checkpoint = await self._delivery.load_checkpoint(self._checkpoint_name)
+        checkpoint = await self._delivery.load_checkpoint(self._checkpoint_path)
         try:
             return msgspec.json.decode(checkpoint, type=dict[str, Position])
         except msgspec.MsgspecError:  # the checkpoint is missing, or truncated by a power loss

@@ -1,7 +1,7 @@
 """A node's copy of the cluster's policy, users and credentials, and the loop that updates it.
 
-The node keeps it on disk, and enforces it while no manager responds. A document that this release
-cannot read grants no rights.
+The node stores the copy on disk, so it can enforce the policy even when no manager is reachable.
+A document that this release cannot decode grants no rights.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 class AccessReplica:
-    """The `AccessSource` of a daemon. It calls `on_change` after each change."""
+    """The daemon's `AccessSource`. It runs the `on_change` callbacks after each change."""
 
     def __init__(self) -> None:
         self.on_change: list[Callable[[], None]] = []
@@ -50,7 +50,7 @@ class AccessReplica:
         return self._documents.get(AUTHORITY_KEY, b"").decode()
 
     def get_authority(self) -> str | None:
-        """Return `authority` while there is a policy; otherwise None."""
+        """Return the user CA certificate, or None if the cluster has no policy."""
         return None if self._policy is None else self.authority
 
     def get_policy(self) -> AccessPolicy | None:
@@ -68,7 +68,7 @@ class AccessReplica:
         return None if credential is None or user is None else (credential, user)
 
     def find_user(self, name: str) -> User | None:
-        """Return the user with a name, or None."""
+        """Return the user with the given name, or None."""
         users = (self._decode(key, User) for key in self._documents if key.startswith(USER_PREFIX))
         return next((user for user in users if user is not None and user.Name == name), None)
 
@@ -135,7 +135,10 @@ class AccessReplica:
 
 
 class AccessSync:
-    """Follows the leader's updates. Session messages report whether a policy exists."""
+    """Keeps the replica in sync with the leader.
+
+    Updates are streamed only while the session messages report that the cluster has a policy.
+    """
 
     def __init__(self, replica: AccessReplica) -> None:
         self._replica = replica

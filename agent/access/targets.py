@@ -41,7 +41,12 @@ def _find_target(engine: Engine, request: AccessRequest) -> OwnedObject:
 
 
 def _find_owner_for_redaction(engine: Engine, request: AccessRequest) -> OwnedObject:
-    """Return the owner of an image, a volume or a network in a response. Errors: NotFound."""
+    """Return the owner of an image, volume or network that appears in a response.
+
+    The response is redacted unless the user has the "reveal" permission in the owning stack.
+
+    Errors:  NotFound.
+    """
     env, ref, kind = engine.containers, request.target, request.operation.resource
     if kind == "image":
         return _find_image_owner(engine, request)
@@ -52,7 +57,7 @@ def _find_owner_for_redaction(engine: Engine, request: AccessRequest) -> OwnedOb
 
 
 def _find_image_owner(engine: Engine, request: AccessRequest) -> OwnedObject:
-    """Return a stack in which the user may reveal an image. An image can have several owners."""
+    """Return a stack that grants the user "reveal" on the image, which may have several owners."""
     images, rights = engine.containers.images, request.rights
     assert rights is not UNRESTRICTED
     # The same name can refer to a different image in each scope, so compare by ID.

@@ -76,7 +76,7 @@ _UPDATE_TIMEOUT_S = 10.0
 # Long, because a timeout ends the session, and a new session would add to a busy leader's load.
 _SESSION_CALL_TIMEOUT_S = 120.0
 _ATTACH_TIMEOUT_S = 15.0
-# A connection that takes longer than this to fail has timed out, and was not rejected.
+# A connection attempt that takes longer than this to fail counts as a timeout, not a rejection.
 _MAX_REJECTION_S = CONNECT_TIMEOUT_S * 0.9
 _ROLES = {wire.NODE_ROLE_WORKER: NodeRole.WORKER, wire.NODE_ROLE_MANAGER: NodeRole.MANAGER}
 _AVAILABILITIES = {
@@ -109,7 +109,7 @@ class GrpcDispatchers:
         )
 
     async def check_port(self, address: str) -> None:
-        """Open a TCP connection, and close it."""
+        """Check that `address` accepts TCP connections."""
         try:
             (await open_tcp_socket(address)).close()
         except OSError as error:
@@ -160,7 +160,8 @@ class _GrpcDispatcher:
         except (NoLeader, Overloaded):
             raise
         except Unavailable as error:
-            # A diagnosis costs the manager another handshake, so only diagnose rejections.
+            # Diagnosing the failure costs the manager another TLS handshake, so do it only if
+            # the connection was rejected.
             if is_registered or time.monotonic() - started_s > _MAX_REJECTION_S:
                 raise
             raise await self._diagnose() or error from error
@@ -314,7 +315,7 @@ class _GrpcDispatcher:
             await self._overlay.RenewKeys(request, timeout=_UPDATE_TIMEOUT_S)
 
     async def update_task_status(self, session_id: str, updates: Mapping[str, TaskStatus]) -> None:
-        """Report the status of tasks. If the leader is overloaded, wait and report it again."""
+        """Report task statuses, retrying after a delay while the leader is overloaded."""
         request = wire.UpdateTaskStatusRequest(
             session_id=session_id,
             updates=[
@@ -371,7 +372,7 @@ class _GrpcDispatcher:
     async def publish_logs(
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
     ) -> None:
-        """Stream a subscription's logs on a separate connection from the heartbeats."""
+        """Stream a subscription's logs over a connection that is not shared with heartbeats."""
         async with self._open_log_channel() as channel:
             call = AnyStub(channel, "skep.v1.Logs").Publish()
             with translate_rpc_errors():

@@ -46,8 +46,9 @@ class EngineLogs:
         )
         renderer = LogRenderer(query)
         chunks = await open_log(self._env, record, query, follow=options.follow, renderer=renderer)
-        # The backlog also ends at the first entry newer than `opened_ns`: if a task writes faster
-        # than its log is read, the reader never reaches the end of the log.
+        # The backlog (the entries written before the request) ends at the end of the log or at the
+        # first entry newer than `opened_ns`. The second condition is needed because the reader
+        # never reaches the end if the task writes faster than its log is read.
         opened_ns, is_behind = self._env.clock.now_ns(), options.follow
         pending = b""
         async with aclosing(chunks):
