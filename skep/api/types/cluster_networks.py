@@ -42,7 +42,7 @@ class PortConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class EndpointSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A service's settings for its ports and name."""
+    """A service's published ports and its name resolution mode."""
 
     Mode: str = ""
     Ports: list[PortConfig] = field(default_factory=list)
@@ -102,7 +102,7 @@ class NetworkSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
 class ClusterNetwork(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
     """A swarm network: its spec, and the state that the allocator has assigned.
 
-    Owner is the stack that owns it. It is sent only to nodes.
+    Owner is the stack that owns the network; this field is sent only to nodes.
     """
 
     Spec: NetworkSpec = field(default_factory=NetworkSpec)
@@ -112,7 +112,7 @@ class ClusterNetwork(ClusterObject, frozen=True, kw_only=True, omit_defaults=Tru
 
 
 class NetworkAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A task on a network, with its addresses there in CIDR form."""
+    """A task's attachment to a network, with the task's addresses in CIDR form."""
 
     Network: ClusterNetwork = field(default_factory=ClusterNetwork)
     Addresses: list[str] = field(default_factory=list)

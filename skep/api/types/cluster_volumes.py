@@ -117,9 +117,10 @@ class PublishState(StrEnum):
 
 
 class AssignedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A volume's publication, as the managers send it to its node.
+    """A volume that the managers assign to a node, with its publish state on that node.
 
-    The tasks in TaskIDs may use the volume. Ended tasks hold it until the node releases them.
+    The tasks in TaskIDs may use the volume. The tasks in EndedTaskIDs have ended, but still count
+    as users of the volume until the node reports them as released in a `VolumeReport`.
     """
 
     ID: str
@@ -141,7 +142,10 @@ class AssignedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class VolumeReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A node's status for a published volume. Released tasks are not running and will not start."""
+    """A node's report on a published volume.
+
+    ReleasedTaskIDs lists the tasks that are not running on the node and will not start there.
+    """
 
     ID: str
     VolumeID: str

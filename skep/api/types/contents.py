@@ -34,7 +34,7 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
     """The id and number of the newest version, and the services that are updated to it.
 
     RestoredVersion: after a rollback, the previous version number of the restored content.
-    Jobs: the job services among Services, which use the new version from their next task on.
+    Jobs: the job services among Services, which use the new version only for new tasks.
     Unchanged: the newest version already had this content.
     """
 
@@ -48,22 +48,22 @@ class RotateResponse(Struct, frozen=True, kw_only=True):
 
 
 class RollbackRequest(Struct, frozen=True, kw_only=True):
-    """The number of the version to return to; 0 for the previous version."""
+    """A rollback request. To is the target version number; 0 selects the previous version."""
 
     To: int = 0
 
 
 class UpdateAction(StrEnum):
-    """How a new version reaches a service."""
+    """How a new version is applied to a service."""
 
     RESTART = "restart"
     SIGNAL = "signal"
     SWITCH = "switch"
     """The files are replaced in place, without signalling the tasks."""
     NEXT_RUN = "next run"
-    """The service is a job."""
+    """The service is a job, so the new version takes effect on its next run."""
     REREAD = "reread"
-    """A label names the secret, and the managers or gateways read it."""
+    """A label references the secret, so the managers or gateways reload its value."""
 
 
 class PlannedUpdate(Struct, frozen=True, kw_only=True):
@@ -117,11 +117,11 @@ class RotationStatus(Struct, frozen=True, kw_only=True):
 
 
 class HistoryEntry(Struct, frozen=True, kw_only=True):
-    """One version of a secret or config. A rollback gives an earlier ID a new number.
+    """One version of a secret or config. A rollback reuses an earlier ID under a new number.
 
     RestoredVersion: the ID's version number before the rollback.
     UsedBy: the services that use this version now.
-    KeptFor: the services and stacks whose rollbacks need it.
+    KeptFor: the services and stacks for which the version is retained, so that they can roll back.
     SyncProblem: why the current version is out of sync with Vault.
     """
 
@@ -139,7 +139,7 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
 
 
 class VersionUse(Struct, frozen=True, kw_only=True):
-    """One use of a version: by a task, by a service without tasks, or by a label.
+    """A reference to a version from a task, from a service that has no tasks, or from a label.
 
     Use: `service`, `stable` or `canary`; `certificate`; or `label NAME`.
     """

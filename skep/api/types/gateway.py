@@ -1,7 +1,7 @@
 """HTTP routes as managers describe them to nodes, the gateways' reports, and their status.
 
 Only managers and agents use these types. Their strings come from users' labels, and must never be
-interpreted as proxy configuration syntax. A target is a backend task of a service.
+interpreted as proxy configuration syntax. A target is a task to which a gateway forwards requests.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class HostRule(Struct, frozen=True, kw_only=True):
 
 
 class HostCertificate(Struct, frozen=True, kw_only=True):
-    """A certificate chain and its private key in one PEM text, and the host names it serves."""
+    """A certificate chain and its private key in one PEM bundle, and the host names it covers."""
 
     names: tuple[str, ...]
     pem: bytes
@@ -113,13 +113,13 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     """A service's HTTP port, which the gateway load-balances per request.
 
     `hosts`, `certificates` and `acme_thumbprint` are set on only one of the service's networks.
-    certificates:    plain requests for a name with a certificate are redirected to HTTPS.
+    certificates:    plain HTTP requests for a host that has a certificate are redirected to HTTPS.
     acme_thumbprint: the gateway answers HTTP challenges for the hosts with this account key.
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
     is_counted:      the gateway reports the service's request counts even outside a rollout.
     waits_for_task:  requests wait while there is no target, since the service scales to zero.
-    repeats_requests: retry an idempotent request on another task if its task is lost. Nodes of
-                     release 0.3.0 never retry.
+    repeats_requests: retry an idempotent request on another task if the connection to the first
+                     task is lost. Nodes running release 0.3.0 never retry.
     """
 
     port: int
@@ -146,7 +146,7 @@ class StatusClass(IntEnum):
 
 
 class RequestCount(Struct, frozen=True, gc=False):
-    """Counts of requests, of failed requests, and of responses by latency bucket.
+    """Request and error counts, with a histogram of response latencies.
 
     A request has failed if its status is 5xx, its gRPC status is a server error, or its task did
     not respond. Latency is the time until the response headers; missing buckets are empty.
@@ -171,7 +171,7 @@ class RequestCount(Struct, frozen=True, gc=False):
         )
 
     def count_status(self, kind: StatusClass) -> int:
-        """Return the number of responses of a class."""
+        """Return the number of responses in a status class."""
         return self.statuses[kind] if kind < len(self.statuses) else 0
 
 
@@ -214,7 +214,7 @@ class GatewayReport(Struct, frozen=True, kw_only=True):
 
 
 class RouteStatus(Struct, frozen=True, kw_only=True):
-    """A service's HTTP port, under one host name and path; `Host` is "" if it has none.
+    """A route from a host name and path to a service's HTTP port; `Host` is "" if none is set.
 
     Certificate: `acme`, `secret NAME`, or "" for plain HTTP. ExpiresAt: "" without a certificate.
     """

@@ -1,4 +1,4 @@
-"""Requests and responses of logins, users and tokens. Times are in seconds since the epoch."""
+"""API types for logins, users and tokens. Times are in seconds since the epoch."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from skep.api.types.access import CredentialKind
 
 
 class CertificateRequest(Struct, frozen=True, kw_only=True):
-    """The part of a login that asks for a certificate.
+    """The common fields of the login requests that return a certificate.
 
-    CSR:  a signing request in PEM, for a key on P-256.
+    CSR:  a PEM-encoded certificate signing request for a P-256 key.
     TTL:  the certificate's lifetime in seconds; 0 for the default.
     """
 
@@ -28,9 +28,9 @@ class TokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
 
 
 class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
-    """A request for a certificate, with a provider's ID token as the proof of identity.
+    """A request for a certificate, authenticated by an ID token from an identity provider.
 
-    IDToken:   if it has a nonce, that must be the SHA-256 of `CSR`, in hex.
+    IDToken:   its nonce, if present, must be the hex-encoded SHA-256 of `CSR`.
     HasNonce:  the flow guarantees a nonce, so a token without one is refused.
     AccessToken:  from the same login; used to fetch the claims that only `/userinfo` returns.
     """
@@ -45,7 +45,7 @@ class IdTokenLoginRequest(CertificateRequest, frozen=True, kw_only=True):
 
 
 class SessionRequest(Struct, frozen=True, kw_only=True):
-    """A request for a session, with a token or a one-time token as the proof of identity."""
+    """A request for a session, authenticated by a token or a one-time token."""
 
     Token: str
 
@@ -54,7 +54,7 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
 
 
 class IdTokenSessionRequest(Struct, frozen=True, kw_only=True):
-    """A request for a session, with a person's ID token as the proof of identity.
+    """A request for a session, authenticated by a human user's ID token.
 
     IDToken:  its nonce must be the SHA-256 of `session:` and `Secret`, in hex.
     Secret:   a random string that the client generated for this login.
@@ -80,7 +80,7 @@ class LoginResponse(Struct, frozen=True, kw_only=True):
 
 
 class UserSpec(Struct, frozen=True, kw_only=True):
-    """A new user."""
+    """A request to create a user."""
 
     Name: str
     Groups: list[str] = field(default_factory=list)
@@ -94,7 +94,10 @@ class GroupChange(Struct, frozen=True, kw_only=True):
 
 
 class UserStatus(Struct, frozen=True, kw_only=True):
-    """A user, with the number of valid credentials. `Issuer` is set for a provider's user."""
+    """A user, with the number of their valid credentials.
+
+    `Issuer` is set if the user comes from an identity provider.
+    """
 
     ID: str
     Name: str
@@ -105,10 +108,10 @@ class UserStatus(Struct, frozen=True, kw_only=True):
 
 
 class TokenSpec(Struct, frozen=True, kw_only=True):
-    """A new token.
+    """A request to create a token.
 
-    User:  "" for the sender of the request.
-    TTL:   its lifetime in seconds; 0 for the default.
+    User:  the token's owner; "" for the caller.
+    TTL:   the token's lifetime in seconds; 0 for the default.
     """
 
     User: str = ""
@@ -143,6 +146,6 @@ class CredentialStatus(Struct, frozen=True, kw_only=True):
 
 
 class AccessChangeResponse(Struct, frozen=True, kw_only=True):
-    """The result of a change. Warnings list the nodes that have not received it."""
+    """The result of an access change. Warnings list the nodes that have not yet received it."""
 
     Warnings: list[str] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Requests for the logs of tasks, between managers and nodes, and the lines of a stack's log."""
+"""Types for the task log requests that managers send to nodes, and for stack log lines."""
 
 from __future__ import annotations
 
@@ -8,11 +8,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 LIVE_WATERMARK_NS: Final = (1 << 63) - 1
-"""The watermark of a node that has sent its whole backlog, so that only live output follows."""
+"""The watermark that a node reports once it has sent its backlog and only live output follows.
+
+A watermark is the timestamp up to which a node has sent its log records.
+"""
 
 
 class LogPosition(Struct, frozen=True):
-    """A cursor in a log: a timestamp (`moment_ns`), and the number of records read at it.
+    """A cursor in a log: a timestamp, and the number of records already read with that timestamp.
 
     The count is needed because records that are written together share a timestamp.
     """
