@@ -1,4 +1,4 @@
-"""Find the nodes whose sessions are lost or have expired, and store their states."""
+"""Detect nodes whose connection broke or whose session expired, and update their status."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-# An agent that ends its session on purpose, as for a new certificate, is back within this time.
+# An agent that ends its session on purpose, e.g. to use a new certificate, reconnects in this time.
 _REREGISTRATION_S = 0.4
 _CHECK_INTERVAL_S = 0.5
 _MIN_SLEEP_S = 0.01
@@ -64,7 +64,7 @@ class FailureDetector:
         self._absent = AbsentNodes(
             store, meter, reports, is_host_up, self.now_s, self.table.mark_host_alive
         )
-        # The nodes that have left the table, but whose tasks may still get traffic.
+        # The nodes whose sessions have expired, but whose tasks may still get traffic.
         self._expired_ids: set[str] = set()
 
     def now_s(self) -> float:
@@ -72,7 +72,7 @@ class FailureDetector:
         return self._node_clock.read_s(self._clock.now_s())
 
     def register(self, node_id: str, session_id: str) -> None:
-        """Start the deadline of a new session. This cancels a pending eviction."""
+        """Start tracking a new session, and cancel any pending eviction of its node."""
         self._discard_absence(node_id)
         self.table.register(node_id, session_id, self.now_s())
 
@@ -113,7 +113,7 @@ class FailureDetector:
             await self._sleep()
 
     def _list_nodes_to_probe(self) -> dict[str, float]:
-        """Return the silent nodes whose tasks still get traffic, and when each became absent."""
+        """Map each unresponsive node whose tasks still get traffic to the time it became absent."""
         now_s, nodes = self.now_s(), self._store.view().nodes
         self._expired_ids = {id_ for id_ in self._expired_ids if may_get_traffic(nodes.get(id_))}
         silent = dict.fromkeys([*self.table.list_overdue(now_s), *self._expired_ids], now_s)
@@ -121,7 +121,7 @@ class FailureDetector:
         return {id_: since_s for id_, since_s in silent.items() if may_get_traffic(nodes.get(id_))}
 
     async def _mark_absent_nodes(self) -> None:
-        """Store which nodes have lost their sessions, and which of them are unreachable."""
+        """Mark nodes that have lost their connection as disconnected or unreachable."""
         absent_since, nodes = self.table.absent_since, self._store.view().nodes
         is_mass_failure = self.table.is_mass_failure(absent_since)
         if is_mass_failure and (self._meter.is_behind or self._meter.is_congested):
@@ -146,7 +146,7 @@ class FailureDetector:
         await self._update_absent_nodes(unreachable, mark_unreachable)
 
     async def _evict(self, expired: Sequence[str]) -> None:
-        """Mark lost nodes as down, subject to the rate limit; queued nodes are marked unknown."""
+        """Mark expired nodes as down, or as unknown while the rate limit delays their eviction."""
         for node_id in expired:
             self._on_expired(node_id)
             self._evictions.add(node_id)
@@ -165,7 +165,7 @@ class FailureDetector:
             await self._update_absent_nodes(waiting, mark_lost)
 
     async def _sleep(self) -> None:
-        """Sleep until the next check. Only this time counts towards the nodes' timeouts."""
+        """Sleep until the next check. The clock for session deadlines runs only during sleeps."""
         now_s, due_s = self.now_s(), self.table.next_expiry_s()
         # Ignore a deadline in the past: that node's expiry was deferred.
         until_due_s = math.inf if due_s is None or due_s < now_s else due_s - now_s

@@ -30,7 +30,7 @@ class _Position:
         """Return whether incremental updates can bring the node up to date."""
         versions = (feeds.tasks, self.tasks_version), (feeds.nodes, self.nodes_version)
         return feeds is self.feeds and all(
-            version is None or feed.has_changes_since(version) for feed, version in versions
+            version is None or feed.has_history_since(version) for feed, version in versions
         )
 
 

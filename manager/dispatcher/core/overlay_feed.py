@@ -23,7 +23,7 @@ _MIN_HISTORY_ITEMS: Final = 1024
 
 @dataclass(slots=True)
 class CurrentValues:
-    """The values of objects that may have changed; None, or the weight 0, for a removed object.
+    """The current values of objects that may have changed. None or a weight of 0 means removed.
 
     `targets` maps the ids of services that are not in `services` to their updated task weights.
     """
@@ -69,14 +69,14 @@ class Feed:
         self._updates.clear()
         self._history.append(changed)
         self._history_items += changed.count_items()
-        # A reader that has missed more than the feed holds is better served by a full read.
+        # Trim the history: once the changes outnumber the members, a full read is cheaper.
         max_items = max(_MIN_HISTORY_ITEMS, len(self.members))
         while self._history_items - changed.count_items() > max_items:
             self._history_items -= self._history.popleft().count_items()
         return True
 
-    def has_changes_since(self, version: int) -> bool:
-        """Return whether the history reaches back to a version."""
+    def has_history_since(self, version: int) -> bool:
+        """Return whether the history still contains all changes made after `version`."""
         return self.version - version <= len(self._history)
 
     def read(self, since: int | None, *, supports_target_deltas: bool = True) -> NetworkUpdate:
@@ -114,7 +114,8 @@ class Feed:
     def _find_target_delta(self, service: OverlayService | None) -> dict[str, int]:
         """Return the weights of a service's added and removed targets, if that is its only change.
 
-        A target without traffic has the weight 0, which a delta cannot tell from a removal.
+        The result is empty if the change involves a target of weight 0, which gets no traffic,
+        because a delta uses that weight to mean removal.
         """
         if service is None or replace(service, targets={}) != self.services.get(service.id):
             return {}

@@ -3,7 +3,7 @@
 A network has two feeds. Every node on it reads the feed of its tasks and services. The other feed
 has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They only ever talk to
 tasks, so a node needs the node members of other nodes only once it has a task on the network.
-The exception is its few probe partners.
+The exception is the node's probe partners, described below.
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
 rebuilds the service and its canary and stable endpoints, because all weights may change together.
@@ -116,7 +116,7 @@ class OverlayNetworks:
         return self._subscriptions.get(node_id, {})
 
     def subscribe(self, node_id: str, view: View) -> None:
-        """Subscribe a node to its own networks and those of its tasks, and to no others.
+        """Subscribe a node to exactly the networks that the node or its tasks are attached to.
 
         The node-member subscription outlives the last task, so a task restart causes no resend.
         """
@@ -193,7 +193,7 @@ def _read_members(
 def _read_partners(
     view: View, feeds: NetworkFeeds, nodes: CurrentValues, affected: set[str]
 ) -> Iterator[None]:
-    """Update the ring of probe partners, and add the nodes that it affects to `affected`."""
+    """Update the partner ring, and add the nodes whose partners may have changed to `affected`."""
     for member_id, member in nodes.members.items() if feeds.network.spec.Ingress else ():
         is_partner = member is not None and member.node_address and is_up(view.nodes.get(member_id))
         affected |= feeds.partners.put(member_id, member if is_partner else None)
@@ -205,7 +205,8 @@ def _read_services(
 ) -> Iterator[None]:
     """Reread dirty services in full; for other services, reread only the dirty targets.
 
-    New targets become dirty members: the view may contain tasks whose events are still queued.
+    New targets are also marked as dirty members, because the view may contain tasks whose events
+    are still queued.
     """
     full_reread_ids = dirty.services | {id_ for id_ in dirty.targets if id_ not in feed.services}
     for service_id in {*dirty.services, *dirty.targets}:
@@ -222,7 +223,7 @@ def _read_services(
         if has_early_targets(view.services.get(service_id), network) and not _has_healthy_target(
             view, network, service_id, feed.targets[service_id]
         ):
-            full_reread_ids.add(service_id)  # early targets may have to be added or removed
+            full_reread_ids.add(service_id)  # starting tasks may have to be added or removed
         elif not has_targets and not feed.services[service_id].addresses:
             full_reread_ids.add(service_id)  # with no targets or VIPs, the service may be removed
         else:
@@ -244,7 +245,7 @@ def _read_services(
 def _has_healthy_target(
     view: View, network: Network, service_id: str, sent_ids: Iterable[str]
 ) -> bool:
-    """Return whether none of the sent targets is starting, and at least one is still healthy."""
+    """Return whether the targets already in the feed include a healthy task and no starting one."""
     tasks = [*filter(None, map(view.tasks.get, islice(sent_ids, _TASKS_PER_STEP)))]
     return not any(map(is_starting, tasks)) and any(
         is_target_of(view, task, service_id, network.id) for task in tasks

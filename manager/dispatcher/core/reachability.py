@@ -1,7 +1,8 @@
 """Decide whether other nodes can still reach the tasks of a node that has no session.
 
 The evidence is the leader's probe of the node's host, and the reports of its *peers*: the ready
-nodes that share a network with its tasks, and so probe their tunnels to it.
+nodes that share a network with its tasks, and therefore probe their tunnels to it. Nodes of older
+releases do not probe; `has_older_nodes` is true if the cluster contains such a node.
 """
 
 from __future__ import annotations
@@ -18,10 +19,10 @@ from skep.api.types.nodes import NodeState, has_engine
 from skep.api.wire_version import supported_version
 
 WITHDRAWAL_DELAY_S: Final = 3.5
-"""How long a node must be unreachable before the leader withdraws its tasks from traffic."""
+"""How long a node must be unreachable before the leader stops routing traffic to its tasks."""
 
 # Tasks stay withdrawn until the daemon is back, since a host that answers again may have rebooted.
-# So a host that has answered a probe gets this longer delay to recover from a network fault.
+# A host that has answered a probe therefore gets more time to recover from a network fault.
 _HOST_UP_WITHDRAWAL_DELAY_S: Final = 30.0
 # In a large cluster, not every peer probes every node. If a host does not answer the leader's
 # probe, this many peer reports are enough to consider it unreachable.
@@ -56,7 +57,7 @@ class Absence:
 
 
 def has_nodes_without_probes(view: View) -> bool:
-    """Return whether a node of an older release depends on the leader to find dead peers."""
+    """Return whether any node is too old to probe, and relies on the leader to find dead peers."""
     return any(
         is_live(node)
         and node.description.Engine.EngineVersion

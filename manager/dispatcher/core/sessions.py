@@ -7,9 +7,9 @@ from itertools import takewhile
 
 # Number of consecutive missed heartbeats after which a node counts as down.
 MAX_MISSED_HEARTBEATS = 3
-# With a heartbeat period at least this long, a broken connection has its own timeout: by default
-# 12.5 s after the last contact. That survives a 10 s network outage, yet expires before Docker
-# would have replaced a task.
+# If the heartbeat period is at least this long, a session whose connection broke expires early: by
+# default 12.5 s after the last contact. That is long enough to survive a 10 s network outage, and
+# still shorter than the time that Docker takes to replace a task.
 _MIN_PERIOD_FOR_GRACE_S = 5.0
 _EARLY_EXPIRY_S = 2.5  # a broken connection expires this long before the heartbeat timeout
 # How long it takes to detect that a connection's peer has stopped responding.
@@ -21,9 +21,9 @@ MASS_FAILURE_COUNT = 3
 MASS_FAILURE_FRACTION = 0.25
 # Number of heartbeat periods after which a heartbeat is overdue.
 OVERDUE_PERIODS = 2
-# If a new leader awaits more nodes than this, some may be queued behind the others, or may have
-# backed off. Each registration then extends their deadline by the number of heartbeat timeouts
-# in `MASS_REGISTRATION_TIMEOUTS`.
+# If more nodes than this have yet to register with a new leader, some may be queued or backing off.
+# Each registration then keeps the remaining nodes from expiring for `MASS_REGISTRATION_TIMEOUTS`
+# heartbeat timeouts.
 MASS_REGISTRATION_COUNT = 10
 MASS_REGISTRATION_TIMEOUTS = 2
 # Number of heartbeat timeouts after which a node expires despite congestion. The extension is
@@ -48,16 +48,17 @@ class SessionTable:
     If the host still responds, the break was detected immediately, so the grace period is extended
     by the usual detection delay (`_DETECTION_DELAY_S`).
 
-    The grace period does not apply if the agent has announced a restart, if many connections broke
-    at once, or if this manager is lagging, since agents may then have timed out.
+    The grace period does not apply if the node is *paused* (its agent has announced a restart), if
+    many connections broke at once, or if this manager is lagging, which makes agents time out.
     If many heartbeats are overdue on open connections, this manager is too slow to process them,
-    and they count as received.
+    so they are treated as received.
 
     After a leader change, nodes are *awaited*: they have no session, and must register within the
     heartbeat timeout. A node gets only the grace period if it is *suspected*, which means that its
     manager is unreachable too. A node that announced a restart to the previous leader is never
     suspected, since its manager stops together with its daemon. While many nodes are awaited, each
     one that registers restarts the timeout of the others, which may be queued behind it.
+    A node is *absent* if its connection broke or if it is suspected.
 
     A node's expiry is deferred for as long as this manager keeps it from registering. The
     manager cannot tell which nodes are stuck in slow handshakes. So while it is *congested*, and
@@ -71,7 +72,7 @@ class SessionTable:
         self.period_s = period_s
         self.grace_period_s = grace_period_s
         self._session_ids: dict[str, str] = {}
-        # By node, oldest heartbeat first: each event moves its node to the end.
+        # Keyed by node id, oldest heartbeat first. An update moves the entry to the end.
         self._last_heartbeat: dict[str, float] = {}
         self._disconnected_since: dict[str, float] = {}
         self._detected_immediately: set[str] = set()
@@ -125,7 +126,7 @@ class SessionTable:
         return self._absent_since
 
     def list_overdue(self, now_s: float) -> list[str]:
-        """Return the nodes that have been silent for most of their timeout."""
+        """Return the nodes that have sent no heartbeat for `OVERDUE_PERIODS` periods."""
         cutoff_s = now_s - self.period_s * OVERDUE_PERIODS
         return [
             *_list_expired_nodes(self._last_heartbeat, cutoff_s),
@@ -220,7 +221,7 @@ class SessionTable:
         return expired
 
     def next_expiry_s(self) -> float | None:
-        """Return a time before which no session expires; None without sessions."""
+        """Return the earliest time at which a session may expire, or None if there are none."""
         timeouts_s = (
             next(iter(times.values())) + self._timeout_s
             for times in (self._last_heartbeat, self._awaited_since)

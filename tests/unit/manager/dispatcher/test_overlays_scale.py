@@ -201,5 +201,5 @@ def test_reader_that_falls_behind_gets_the_net_change_or_starts_again() -> None:
         put("b", str(number))
 
     assert (update.members, update.removed_members) == ((Member(id="b", addresses=("3",)),), ("a",))
-    assert not feed.has_changes_since(1)
-    assert feed.has_changes_since(feed.version - 1000)
+    assert not feed.has_history_since(1)
+    assert feed.has_history_since(feed.version - 1000)
