@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 
 
 class ParentInUse(Forbidden):
-    """In passthru mode, only one network can use the parent."""
+    """Another network uses the parent interface in passthru mode or with a different driver."""
 
     def __init__(self, network: str, parent: str) -> None:
         super().__init__(f"network {network} is already using parent interface {parent}")
@@ -37,7 +37,7 @@ class SubinterfaceDriver(NetworkDriver):
         self._kind = kind
 
     def resolve_options(self, request: NetworkCreateRequest, network_id: str) -> NetworkOptions:
-        """Return the complete options.
+        """Parse the driver options, apply defaults and check that the parent interface is free.
 
         Errors:  InvalidArgument, UnsupportedNetworkOption, ParentInUse.
         """
@@ -63,19 +63,19 @@ class SubinterfaceDriver(NetworkDriver):
     def assign_addresses(
         self, network: NetworkRecord, requested: EndpointSettings
     ) -> EndpointSettings:
-        """Return an endpoint with addresses; on ipvlan the MAC address is the parent's."""
+        """Assign an endpoint's addresses. An ipvlan endpoint shares the parent's MAC address."""
         settings = with_mac(claim_addresses(self._env.store, network, requested))
         return replace(settings, MacAddress="") if self._kind == "ipvlan" else settings
 
     def link_spec(
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
-        """Return the spec of a subinterface of the parent."""
+        """Return the link spec for an endpoint: a subinterface of the parent interface."""
         spec = build_link_spec(network, endpoint, default_gateways)
         return dataclasses.replace(spec, kind=self._kind, parent=network.parent, mode=network.mode)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
-        """Recreate missing parents that the engine had created."""
+        """Recreate any missing parent interfaces that the engine owns."""
         del sandboxes
         for network in self._env.store.all():
             if network.driver == self._kind and network.has_own_parent:

@@ -53,10 +53,10 @@ class JoinRecord(Struct, frozen=True):
 
 
 class OverlayRecord(Struct, frozen=True, kw_only=True):
-    """The overlay part of a network: its VXLAN tunnels and their local endpoint.
+    """The VXLAN configuration of an overlay network on this node.
 
-    `address` is this node's data path address, `port` the UDP port on all nodes. Tasks and peers
-    come from the managers and are not stored.
+    `address` is this node's data path address, and `port` is the UDP port that all nodes use. Tasks
+    and peers come from the managers and are not stored.
     """
 
     tunnels: list[VxlanTunnel]
@@ -73,7 +73,7 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     bridge:          the name of the bridge interface; "" for other drivers.
     mtu:             0 inherits the MTU of the parent interface.
     parent, mode:    the parent interface and the mode of a macvlan or ipvlan network.
-    has_own_parent:  the engine created the parent interface and removes it with the network.
+    has_own_parent:  whether the engine created the parent interface and must remove it.
     prefix:          the prefix of interface names inside containers.
     routed, unprotected, isolated, inhibit_ipv4:  see `NetworkOptions`.
     configuration:   the IPAM template of a config-only network.
@@ -139,8 +139,9 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
 
 
 class EndpointRecord(Struct, frozen=True, kw_only=True):
-    """A container's endpoint on one network; `link` is the host's end of the veth pair.
+    """A container's endpoint on one network.
 
+    `link` is the host's end of the veth pair, and `name` is the interface name in the container.
     `settings` is the data that inspect reports. `is_hidden` marks the endpoint on
     `docker_gwbridge`, which inspect omits.
     """
@@ -165,8 +166,8 @@ class SandboxRecord(Struct, frozen=True, kw_only=True):
 
     `port_requests` and `exposed` come from the container's configuration. `nameservers` are the
     upstream servers of its resolver. `has_exited` is only set in memory, once the container has
-    exited and its disconnect events have been published. `is_in_scope` is set if the container
-    belongs to an access scope.
+    exited and its disconnect events have been published. `is_in_scope` is set if the access
+    policy restricts the container to a scope.
     """
 
     container_id: str
