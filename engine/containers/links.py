@@ -1,4 +1,4 @@
-"""Legacy `--link`: the /etc/hosts entries and variables that a link adds, and its removal."""
+"""Legacy container links (`--link`), which add /etc/hosts entries and environment variables."""
 
 from __future__ import annotations
 
@@ -87,15 +87,17 @@ class NotALink(Conflict):
 
 
 async def unlink(env: ContainersEnv, ref: str) -> None:
-    """Remove a link by name, like "web/db"; a running container keeps it until its next start.
+    """Remove the link with the given name, such as "web/db".
+
+    A running container keeps the link until its next start.
 
     Errors:  NoSuchContainer, NotALink.
     """
     env.store.resolve(ref)
-    owner_name, alias = split_link_name(ref)
-    if not owner_name:
+    parent_name, alias = split_link_name(ref)
+    if not parent_name:
         raise NotALink
-    owner = env.store.resolve(owner_name)
+    owner = env.store.resolve(parent_name)
     async with env.live.get_or_create(owner.id).lock:
         owner = env.store.get(owner.id)
         host_config = replace(owner.host_config, Links=without_link(owner.host_config, alias))

@@ -23,7 +23,7 @@ log = structlog.get_logger(__name__)
 OpenStream = Callable[[], Awaitable[MonitorStream]]
 
 
-# How long to keep the exit code and the log of a short-lived container after AutoRemove.
+# How long to keep the exit code and the log of a short-lived, auto-removed container.
 #
 # Docker SDKs start a container and only then request logs, inspect and wait. With `--rm`, a
 # container that exits quickly is removed before these requests arrive, so its data is kept for a
@@ -35,7 +35,7 @@ _MAX_ENTRIES = 256
 
 @dataclass(slots=True)
 class RecentExit:
-    """A recently auto-removed container. `log` keeps its deleted log open for the first reader.
+    """A recently auto-removed container. `log` holds the deleted log file open until it is read.
 
     `expects_inspect` is set after a client requests the log, because the client then inspects the
     container to learn the log's format. Other inspect requests get 404, since clients poll
@@ -63,7 +63,7 @@ class RecentExits:
         self._by_id[container_id] = recent, timer
 
     def find(self, container_id: str) -> RecentExit | None:
-        """Return a container by its full id, None if it is unknown or has expired."""
+        """Return a container by its full id, or None if it is unknown or has expired."""
         entry = self._by_id.get(container_id)
         return entry[0] if entry else None
 
@@ -112,7 +112,7 @@ class JsonLogs(Protocol):
         """Wait, up to a timeout, until the rotated CRI log files are copied."""
 
     async def remove(self, container_id: str) -> None:
-        """Write an exited container's last lines, then delete its files."""
+        """Copy the remaining log lines of an exited container, then delete its JSON files."""
 
 
 @dataclass(slots=True)
@@ -120,13 +120,13 @@ class LiveContainer:
     """The in-memory state of one container.
 
     lock:              held during state changes.
-    exited:            notified at every exit, even if the restart policy then restarts it.
+    exited:            notified whenever the container exits, even if it is then restarted.
     removed:           notified after the removal.
     execs:             exec instances by id.
     monitored:         the running process and its monitor (conmon).
     attachers:         clients that attached before the start.
     teardown:          the cleanup after the last exit; the next start awaits it.
-    restart_task:      the pending start under a restart policy.
+    restart_task:      the pending restart that the restart policy scheduled.
     health_task:       runs health checks while the container runs.
     log_sender:        forwards the log to the server of a remote log driver.
     log_connection:    the log plugin's stream, opened before the start and handed to `log_sender`.
@@ -163,7 +163,7 @@ class LiveContainer:
     commit_started_s: float | None = None
 
     def cancel_restart_task(self) -> None:
-        """Cancel the pending start under a restart policy, if there is one."""
+        """Cancel the restart that the restart policy scheduled, if any."""
         if self.restart_task is not None:
             self.restart_task.cancel()
             self.restart_task = None
@@ -205,7 +205,7 @@ class StatsCollector:
         self._batch: asyncio.Task[dict[str, Counters]] | None = None
 
     async def read(self, files: StatsFiles, container_id: str, pid: int) -> Counters | None:
-        """Return the counters of a container; None after its exit."""
+        """Return a container's counters, or None if it has exited."""
         self._pending[container_id] = StatsTarget(container_id, pid)
         if self._batch is None:
             self._batch = asyncio.ensure_future(self._read_batch(files))

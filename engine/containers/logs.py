@@ -33,10 +33,10 @@ class LogsUnreadable(Unsupported):
 async def logs(
     env: ContainersEnv, ref: str, query: LogQuery, *, follow: bool, details: bool = False
 ) -> AsyncGenerator[bytes, None]:
-    """Return the chunks of a container's log; with a terminal they are always raw.
+    """Stream a container's log. The output is never multiplexed if the container has a TTY.
 
     `follow` streams until the container exits; it has no effect on a stopped container.
-    `details` prefixes each line with the labels and variables chosen by the log options.
+    `details` prefixes each line with the labels and environment variables named in the log options.
     Errors:  NoSuchContainer, InvalidArgument (no stream selected), LogsUnreadable.
     """
     record = resolve_for_logs(env, ref)
@@ -87,8 +87,8 @@ async def open_log(
 ) -> AsyncGenerator[bytes, None]:
     """Open a log and return its rendered chunks; closing the iterator closes the files.
 
-    The files are open on return, so the container may be removed before they are read.
-    Pass a `renderer` for this query to observe its position while reading.
+    The files are opened before this function returns, so they stay readable even if the container
+    is removed. To track the read position, pass a `renderer` that was created from `query`.
     """
     chunks = _stream_log(env, record, query, renderer, follow=follow)
     await anext(chunks, None)

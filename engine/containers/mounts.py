@@ -11,7 +11,7 @@ from engine.volumes.env import mountpoint
 from engine.volumes.mount import copy_up
 from engine.volumes.mount import mount as mount_volume
 
-# Subpaths and images are mounted at numbered, per-container mount points on the host ("pins").
+# To "pin" a mount source is to mount it at a numbered, per-container mount point on the host.
 # Subpaths use the mount's index as the number, and images use the index plus this offset.
 _IMAGE_PIN_OFFSET = 10_000
 _INIT_PIN_INDEX = 2 * _IMAGE_PIN_OFFSET
@@ -44,8 +44,9 @@ async def resolve_sources(env: ContainersEnv, record: ContainerRecord) -> dict[s
     A subpath of a volume or image is pinned by a bind mount until `release_mounts`. Otherwise
     another container could swap it for a symlink before the runtime mounts it (TOCTOU).
 
-    A read-only bind of an untrusted container is pinned read-only. runc makes a mount read-only by
-    resolving its destination again, and the container's symlinks could redirect that lookup.
+    For an untrusted container, the source of a read-only bind mount is first pinned read-only on
+    the host. runc resolves the destination a second time to remount it read-only, and symlinks in
+    the container could redirect that lookup.
 
     Errors:  NotFound, InvalidArgument (a subpath that is missing or escapes), Internal.
     """
@@ -83,10 +84,10 @@ def get_mount_label(env: ContainersEnv, record: ContainerRecord) -> str:
 
 
 async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> str:
-    """Return the mount source of the host's init binary, pinned read-only if access is restricted.
+    """Return the mount source of the init binary, pinning it read-only under an access policy.
 
-    Under an access policy, the binary is pinned even for an administrator's container, because
-    users with cluster-wide access can modify that container.
+    The binary is pinned even for an administrator's container, because users with cluster-wide
+    access can modify that container.
     """
     if not path or not (record.is_restricted or env.scopes.get_policy()):
         return path
@@ -116,7 +117,10 @@ def _is_untrusted(env: ContainersEnv, record: ContainerRecord) -> bool:
 async def _pin_secrets_dir(
     env: ContainersEnv, container_id: str, index: int, mount: MountRecord
 ) -> str:
-    """Pin a secrets directory read-only: the agent writes there as root, and follows symlinks."""
+    """Pin a secrets directory read-only, so that the container cannot plant symlinks in it.
+
+    The agent writes to the directory as root, and would follow them.
+    """
     if not await env.files.is_directory(mount.source):
         return mount.source
     pins = env.volumes.pins
