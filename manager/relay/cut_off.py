@@ -1,4 +1,4 @@
-"""Detect that this manager is cut off from the leader, although the cluster has one."""
+"""Detect a network partition between this manager and the cluster's leader."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class PartitionExplainer:
 
 
 async def explain_partition(env: ManagerEnv) -> str:
-    """Describe the partition if a peer follows a leader that is unreachable; else return ""."""
+    """Describe the partition if a peer has a leader that we cannot reach; otherwise return ""."""
     local = env.statuses.local_status()
     peers = {
         member.raft_id: member

@@ -1,7 +1,8 @@
 """Create raft.db, or open it and check its content.
 
-An inconsistent file is rejected, with an error that names it and gives advice. A log that loses
-acknowledged entries breaks consensus for the whole cluster, while one missing manager does not.
+An inconsistent file is rejected with an error that includes its path and recovery instructions.
+Running with a log that has lost acknowledged entries would break consensus for the whole cluster,
+whereas one unavailable manager does not.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ from skep.process.sqlite import (
 
 
 def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
-    """Create an empty log for a member, replacing one whose creation was interrupted.
+    """Create an empty log for a member, replacing any partially created log.
 
-    Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
+    Errors:  LogDamaged if a log already exists, LogFailed if the file cannot be written.
     """
     if has_database(path):
         raise LogDamaged(f"the raft log {path} exists already: it is not overwritten")
@@ -59,7 +60,7 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
 
 
 def has_database(path: Path) -> bool:
-    """Return whether there is a log, intact or damaged; ignore an interrupted creation."""
+    """Return whether a log exists, even if damaged. A partially created log does not count."""
     if not path.exists():
         return False
     try:
@@ -76,7 +77,7 @@ def has_database(path: Path) -> bool:
 def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
     """Open and verify a log; return it with its content, except the snapshot's chunks.
 
-    Errors:  LogDamaged; the file is unchanged then.
+    Errors:  LogDamaged, in which case the file is left unchanged.
     """
     with _translate_errors(path):
         if not path.exists():
@@ -93,7 +94,7 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
 
 
 def _verify(path: Path, codec: RecordCodec, marker: CommitMark) -> tuple[StateRecord, StoredLog]:
-    """Return the file's verified content, without even checkpointing the WAL."""
+    """Verify the file and return its content. Opens it read-only, so no WAL checkpoint runs."""
     with open_database(path, "ro") as connection:
         if corruption := find_corruption(connection):
             raise CorruptRecord(f"is damaged ({corruption})")

@@ -162,13 +162,13 @@ class SqliteRaftStorage:
 async def create_log(path: Path, cipher: Cipher, raft_id: int) -> None:
     """Create an empty log for a new member.
 
-    Errors:  LogDamaged if there is one already, LogFailed if it cannot be written.
+    Errors:  LogDamaged if a log already exists, LogFailed if the file cannot be written.
     """
     await finish_in_thread(create_file, path, RecordCodec(cipher), raft_id)
 
 
 async def has_log(path: Path) -> bool:
-    """Return whether there is a log, intact or damaged; ignore an interrupted creation.
+    """Return whether a log exists, even if damaged. A partially created log does not count.
 
     Use this only when creating a member: for an existing member, a missing log is an error.
     """
@@ -176,9 +176,9 @@ async def has_log(path: Path) -> bool:
 
 
 async def open_log(path: Path, cipher: Cipher) -> tuple[SqliteRaftStorage, StoredLog]:
-    """Open a log and return its content. A missing log is an error, never an empty one.
+    """Open a log and return its content. A missing log is an error, and is not treated as empty.
 
-    Errors:  LogDamaged, with the file's name and advice.
+    Errors:  LogDamaged; its message includes the file's path and recovery instructions.
     """
     executor = SerialExecutor("raft-log")
     try:

@@ -1,8 +1,9 @@
 """Raft transport over gRPC: two connections to each member, and another for each snapshot.
 
 Appends have a connection of their own, so that heartbeats, votes and replies never wait behind
-large entries. The two fail and reconnect together: otherwise heartbeats could keep a leader
-elected although it cannot replicate. All releases accept several streams from one member.
+large entries. If either connection fails, both are reopened; otherwise a leader that cannot
+replicate could retain leadership through its heartbeats. Every release of Skep accepts multiple
+streams from the same member, so this also works in a mixed-version cluster.
 """
 
 from __future__ import annotations
@@ -177,7 +178,7 @@ class GrpcRaftTransport:
         The first message is a greeting with this member's address. A learner that restarts at a new
         address sends nothing else, so without the greeting no peer would learn that address.
         """
-        failures, has_greeted, is_lost = 0, False, False
+        failures, has_greeted, has_failed_before = 0, False, False
         while True:
             if has_greeted:
                 await wait_first(*(outbox.wait_changed() for outbox in peer.outboxes))
@@ -198,10 +199,10 @@ class GrpcRaftTransport:
                 has_greeted = has_greeted or was_stable
                 # Reset the backoff after a long attempt, which has already delayed the retry.
                 failures = 1 if now_s - started_s > _STABLE_AFTER_S else failures + 1
-                if was_stable or not is_lost:
+                if was_stable or not has_failed_before:
                     reason = str(error) or "no answer"
                     log.info("raft.peer_lost", peer=peer.raft_id, address=address, reason=reason)
-                is_lost = True
+                has_failed_before = True
                 self._on_stream_lost(peer, error)
             finally:
                 for channel in peer.channels:
