@@ -136,11 +136,11 @@ class StateDirectory:
             self._remove_state()
 
     def has_force_marker(self) -> bool:
-        """Return whether an operator has requested a forced new cluster."""
+        """Return whether an operator has created the `force-new-cluster` marker file."""
         return self.directory.joinpath(_FORCE_MARKER).exists()
 
     def remove_force_marker(self) -> None:
-        """Remove the marker, so that later starts do not remove the other managers again."""
+        """Remove the `force-new-cluster` marker, so that it takes effect on one startup only."""
         self.directory.joinpath(_FORCE_MARKER).unlink(missing_ok=True)
 
     def remove_unlock_file(self) -> None:
@@ -185,7 +185,11 @@ class StateDirectory:
         return OpenedRaftLog(storage, stored, local_member, is_joining=stored.is_empty)
 
     async def open(self, local_member: MemberAddress, *, force: bool = False) -> OpenedRaftLog:
-        """Open an existing member's log; `force` forces a new cluster. Errors: LogDamaged."""
+        """Open an existing member's log.
+
+        force:   remove all other members first, as `--force-new-cluster` does.
+        Errors:  LogDamaged.
+        """
         storage, stored = await open_log(self._raft_path, self.cipher)
         if force:
             try:

@@ -13,8 +13,9 @@ from skep.api.paging import Page, PageRequest, select_page
 
 get_id: Final = attrgetter("id")
 
-# Above these sizes, walk the table's buckets instead of sorting all ids. The threshold is higher
-# for an index, because the walk also visits the objects that are not in it.
+# A bucket groups the ids that share a prefix. Above these sizes, iterate bucket by bucket instead
+# of sorting all ids. The threshold is higher for an index lookup, because the iteration also
+# visits objects that do not match the lookup.
 _MAX_SORTED_ROWS: Final = 2000
 _MAX_SORTED_INDEX_IDS: Final = 20_000
 

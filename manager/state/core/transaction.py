@@ -49,7 +49,7 @@ from manager.state.objects.meta import MetaCache, StoredObject
 from skep.api.cluster_errors import StaleVersion
 
 _MAX_QUICK_ROWS: Final = 5_000
-"""Reading more rows at once marks a change as slow, because processing them is uninterruptible."""
+"""A change that reads more rows than this at once counts as slow: it cannot be interrupted."""
 
 
 class _Journal:
@@ -159,7 +159,7 @@ class Transaction:
     """The state that a change reads and writes; valid only while the change runs.
 
     All writes are stamped with `now_ns`, and have a provisional version until the command is
-    committed. One transaction serves all changes of an entry: `begin` starts each of them.
+    committed. All changes in a log entry share one transaction; call `begin` before each change.
     """
 
     clusters = _EditableRowsAttribute(CLUSTERS)
@@ -196,7 +196,7 @@ class Transaction:
     def begin(self, is_overdue: Callable[[], bool] | None = None) -> None:
         """Start the next change; earlier ones can no longer be undone.
 
-        is_overdue: once it returns True, searches and writes raise ChangeTooSlow.
+        is_overdue: once it returns True, queries and writes raise ChangeTooSlow.
         """
         self._journal.is_overdue = is_overdue
         self._journal.originals.clear()
@@ -204,12 +204,12 @@ class Transaction:
 
     @property
     def unfiltered(self) -> Transaction:
-        """The transaction itself, which has all objects: see `View.unfiltered`."""
+        """The transaction itself, since it is never filtered. See `View.unfiltered`."""
         return self
 
     @property
     def schema(self) -> int:
-        """The schema that written objects must fit."""
+        """The schema version that written objects must conform to."""
         return self._draft.base.schema
 
     def raise_schema(self, schema: int) -> None:
@@ -218,7 +218,7 @@ class Transaction:
 
     @property
     def pending_version(self) -> int:
-        """The provisional version of objects written here."""
+        """The provisional version of the objects that this transaction writes."""
         return self._draft.base.version + 1
 
     def rows(self, table: Table[T]) -> EditableRows[T]:

@@ -48,10 +48,11 @@ class ManagerMember(Struct, frozen=True, gc=False, kw_only=True):
 
 
 class NodeDrain(Struct, frozen=True, kw_only=True):
-    """A node's last drain.
+    """The state of a node's most recent drain.
 
-    waits_for_jobs:  until the deadline, jobs may finish, and tasks wait until another node fits.
-    forced:          the names of tasks that the deadline stopped.
+    waits_for_jobs:  until the deadline, jobs may run to completion, and a task may keep running
+                     while its replacement cannot be scheduled.
+    forced:          the names of the tasks that were forcibly stopped at the deadline.
     """
 
     state: DrainState = DrainState.MOVING

@@ -12,7 +12,7 @@ from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 
 NO_DATA_REASON = "has a value for each task, which the managers never store"
-"""The error text for a label that refers to a leased or driver-provided secret."""
+"""The error text used when a label needs the data of a leased or driver-provided secret."""
 
 
 class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -31,7 +31,8 @@ class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 class SyncProblem(StoredObject, frozen=True, kw_only=True):
     """An unresolved Vault sync problem. It affects all secrets if `secret_name` is empty.
 
-    is_rollback: nothing has failed, but a user has rolled back the value that Vault still has.
+    is_rollback: the sync has not failed; a user has rolled the secret back, and Vault still holds
+                 the newer value.
     """
 
     reason: str = ""
@@ -59,9 +60,9 @@ class Secret(StoredObject, frozen=True, kw_only=True):
 
     is_internal: the managers created it for their own use, and it is hidden from users.
     records: this object's entries in the secret's version history, oldest first.
-    last_removed_number: the number of a later version that was removed, and must not be reused.
+    last_removed_number: the number of a newer version that was removed; numbers are never reused.
     owner: the owning stack, which a new version inherits; read it with `get_owner`.
-    removed_values: digests by which a deploy recognizes the secret's old values. Never expose them.
+    removed_values: digests that let a deploy recognize the secret's old values. Never expose them.
     """
 
     spec: SecretSpec = field(default_factory=SecretSpec)
