@@ -41,7 +41,10 @@ _DRIVER = "overlay"
 
 
 class EngineOverlay:
-    """Implements `OverlayDataPlane`. Logs MTU and subnet conflicts if given `list_interfaces`."""
+    """Implements `OverlayDataPlane`.
+
+    If `list_interfaces` is given, MTU and subnet conflicts with the host's interfaces are logged.
+    """
 
     def __init__(
         self,
@@ -58,14 +61,14 @@ class EngineOverlay:
         return {network.id for network in self._env.store.all() if network.scope == SWARM}
 
     def has_restored_sandboxes(self) -> bool:
-        """Return whether live restore kept any sandbox that is attached to an overlay network."""
+        """Return whether any live-restored sandbox is attached to an overlay network."""
         sandboxes = filter(None, map(self._env.store.sandbox, self._env.state.restored))
         return any(list_overlay_networks(self._env, sandbox) for sandbox in sandboxes)
 
     def attachments(self) -> set[tuple[str, str]]:
         """Return the (container id, network id) of each attachment of a standalone container.
 
-        Tasks that were started before the daemon restarted are included too.
+        The result also includes task containers that were started before the daemon restarted.
         """
         store, preallocated = self._env.store, self._env.state.preallocated
         network_ids = self.network_ids()
@@ -123,7 +126,7 @@ class EngineOverlay:
         await reset_zero_weight_connections(self._env)
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that were already retired or removed at the previous call."""
+        """Delete flows to targets that have been retired or removed since before the last call."""
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:
@@ -139,7 +142,7 @@ class EngineOverlay:
         return await count_connections(self._env, self._counting_state, services)
 
     async def apply(self, update: NetworkUpdate, node_id: str) -> None:
-        """Apply an update to a known network."""
+        """Apply an update to a network that already exists in the engine."""
         async with self._lock:
             await apply_update(self._env, update, node_id)
             if update.network is not None:

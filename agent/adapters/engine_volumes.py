@@ -10,9 +10,10 @@ from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classif
 
 
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
-    """Return the named volumes: owned or claimed first, then in use, oldest first in each group.
+    """Return the named volumes, most important first.
 
-    A truncated report therefore keeps service volumes and drops short-lived volumes.
+    Volumes that belong to a stack or a service come first, followed by volumes in use. Ties are
+    sorted oldest first. A truncated report thus keeps service volumes and drops short-lived ones.
     """
 
     def rank(record: VolumeRecord) -> tuple[bool, bool, str]:

@@ -26,10 +26,10 @@ async def check_host_firewall(state: OverlayState) -> list[NodeProblem]:
 
 
 def _list_flows(state: OverlayState) -> set[PortFlow]:
-    """Return a flow for each published port and each of its IPv4 DNAT target ports.
+    """Return the flows to check: each published port, paired with each IPv4 port it is NATed to.
 
-    The gateway's redirects take precedence. For a local task, the routing mesh translates to the
-    target port. For remote tasks, it sends to the published port of the ingress sandbox.
+    The HTTP gateway's port redirects take precedence. Otherwise the routing mesh forwards traffic
+    to a local task's target port or, for remote tasks, to the ingress sandbox's published port.
     """
     ports = set(state.published_ports)
     for route in state.iter_routes():

@@ -28,7 +28,7 @@ async def list_interfaces() -> list[Interface]:
 
 
 async def list_addresses() -> frozenset[str]:
-    """Return the addresses of all interfaces, without link-local ones. Errors: Internal."""
+    """Return the addresses of all interfaces, except link-local addresses. Errors: Internal."""
     return await _run_in_thread(_read_addresses)
 
 
@@ -50,7 +50,7 @@ async def read_host_networks(bridge_subnets: Sequence[str]) -> HostNetworks:
 
 
 async def find_connected_source(remotes: Sequence[str]) -> str:
-    """Return the source address of a connection to the first remote that accepts one, or ""."""
+    """Connect to each host:port in turn, and return the first connection's local address, or ""."""
     loop = asyncio.get_running_loop()
     for remote in remotes:
         with suppress(OSError):  # includes TimeoutError
@@ -64,10 +64,10 @@ async def find_connected_source(remotes: Sequence[str]) -> str:
 
 
 async def find_source_address(remotes: Sequence[str]) -> str:
-    """Return the local source address of the route to the first reachable remote (host:port).
+    """Return the source address that the kernel selects for the first routable host:port.
 
-    Uses the kernel's routes, and sends nothing except DNS queries for host names. Returns "" if
-    there is no address, or only a link-local one.
+    No packets are sent, except DNS queries for host names. Returns "" if there is no source
+    address, or only a link-local one.
     """
     loop = asyncio.get_running_loop()
     for remote in remotes:

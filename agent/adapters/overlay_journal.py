@@ -1,8 +1,8 @@
-"""The journal of a node's overlay updates, from which the next daemon restores its networks.
+"""The journal of a node's overlay updates, used to restore its networks after a daemon restart.
 
 Each record is a MessagePack document with a four-byte length prefix. The file holds a header, a
-complete update, and then incremental updates. It is compacted when the incremental updates outgrow
-the complete update, so the amortized cost of a change is about its own size. Encryption keys are
+complete update (a snapshot), and then incremental updates. It is compacted when these outgrow the
+snapshot, so the amortized cost of a change is proportional to its size. Encryption keys are
 omitted. The file is not fsynced, since it is useless after a reboot.
 """
 
@@ -32,7 +32,7 @@ _MIN_COMPACTION_BYTES: Final = 64 * 1024
 
 
 class JournalHeader(Struct, frozen=True, kw_only=True):
-    """The first record. A daemon ignores a journal of another version or node."""
+    """The first record. The journal is ignored if its version or node id does not match."""
 
     version: int
     node_id: str

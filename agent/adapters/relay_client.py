@@ -31,8 +31,8 @@ from skep.transport.any_stub import AnyStub
 log = structlog.get_logger(__name__)
 
 _CHUNK_BYTES: Final = 16 << 10
-# The relay sends a keepalive every second. The timeout counts checks instead of elapsed time, so a
-# stall of this process counts as one missed keepalive at most.
+# The relay sends a keepalive every second. The timeout is measured in checks rather than elapsed
+# time, so a stall of this process counts as at most one missed keepalive.
 _CHECK_INTERVAL_S: Final = 1.0
 _MAX_MISSED_KEEPALIVES: Final = 5
 _PEER_CREDENTIALS: Final = struct.Struct("i8x")  # the pid of `struct ucred`
@@ -48,13 +48,16 @@ class GrpcRelays:
     async def open(
         self, relay_address: str, leader_address: str, credentials: Credentials
     ) -> AsyncIterator[RelayRoute]:
-        """Open the first stream eagerly, so that the caller sees any rejection; then listen."""
+        """Listen on a local socket that is relayed to the leader, and yield the route to it.
+
+        The first stream is opened eagerly, so that the caller sees any rejection.
+        """
         open_stream = partial(_RelayStream.open, relay_address, leader_address, credentials)
-        unused = [await open_stream()]
-        handshake = unused[0].first_response
+        unused_streams = [await open_stream()]
+        handshake = unused_streams[0].first_response
 
         async def take_stream() -> _RelayStream:
-            return unused.pop() if unused else await open_stream()
+            return unused_streams.pop() if unused_streams else await open_stream()
 
         name = f"skep-relay-{secrets.token_hex(8)}"
         try:
@@ -68,8 +71,8 @@ class GrpcRelays:
                     leader_name=handshake.leader_name,
                 )
         finally:
-            if unused:
-                await unused.pop().close()
+            if unused_streams:
+                await unused_streams.pop().close()
 
     async def close(self) -> None:
         """Close all relayed connections."""
@@ -81,8 +84,8 @@ class GrpcRelays:
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
     ) -> None:
-        # Accept only this process: abstract sockets have no permissions, and containers may share
-        # the host's network namespace.
+        # Accept connections only from this process: abstract sockets have no permissions, and
+        # containers may share the host's network namespace.
         if _get_peer_pid(writer.get_extra_info("socket")) != os.getpid():
             writer.transport.abort()
             return
