@@ -25,7 +25,12 @@ from manager.state.core.secret_references import replace_version_ids
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
-from manager.state.objects.stack import SavedContent, SavedService, StackRevision, StackSnapshot
+from manager.state.objects.stack import (
+    SavedSecretOrConfig,
+    SavedService,
+    StackRevision,
+    StackSnapshot,
+)
 from manager.state.queries.image_registry import get_registry
 from manager.state.queries.secret_versions import (
     find_newest_versions,
@@ -121,7 +126,9 @@ def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevi
         revision.baseline,
         services={name: keep(saved) for name, saved in revision.baseline.services.items()},
         contents=[
-            SavedContent(current_by_old_id[saved.id].id, current_by_old_id[saved.id].spec.Labels)
+            SavedSecretOrConfig(
+                current_by_old_id[saved.id].id, current_by_old_id[saved.id].spec.Labels
+            )
             if saved.id in current_by_old_id
             else saved
             for saved in revision.baseline.contents
@@ -260,7 +267,7 @@ def _should_keep_secrets(changeset: Changeset) -> bool:
     return not changeset.restores_secrets
 
 
-def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
+def _keep_secret(changeset: Changeset, saved: SavedSecretOrConfig) -> SavedSecretOrConfig:
     tx = changeset.tx
     version = tx.secrets.get(saved.id)
     if version is None:
@@ -270,7 +277,7 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
     if current is None:  # it was pruned, so restore its last value
         versions = list_older_versions(tx.secrets, name)
         last = max(versions, key=lambda other: get_number(tx.secrets, other))
-        return SavedContent(last.id, saved.labels) if last.spec.Driver is None else saved
+        return SavedSecretOrConfig(last.id, saved.labels) if last.spec.Driver is None else saved
     # A path in an external store is configuration: it is rolled back, and determines the value.
     source = find_source(version.spec)
     if (
@@ -291,7 +298,7 @@ def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
             "none if the earlier code works with the present value. To return to the revision's "
             "value, add --restore-secrets",
         )
-    return SavedContent(current.id, current.spec.Labels)
+    return SavedSecretOrConfig(current.id, current.spec.Labels)
 
 
 def _keep_registry_auth(changeset: Changeset, saved: SavedService) -> SavedService:

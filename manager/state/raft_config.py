@@ -15,8 +15,8 @@ from skep.api.raft_timing import TIMING_SCHEMA
 async def watch_raft_config(store: ReplicatedStore, consensus: RaftNode) -> None:
     """Apply the spec's Raft settings on each change, until cancelled.
 
-    The timers apply from `TIMING_SCHEMA` on. The entry that raises the schema to that version also
-    changes the cluster object, so watching that object is enough.
+    The tick settings take effect only once the schema has reached `TIMING_SCHEMA`. The entry that
+    raises the schema to that version also changes the cluster object, so watching it is enough.
     """
     while True:
         with suppress(LaggedBehind), store.watch(WatchFilter(CLUSTERS)) as changes:

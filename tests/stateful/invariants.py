@@ -9,7 +9,7 @@ from manager.state.core.query import View
 from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.rollouts import GATE
+from manager.state.queries.rollouts import AWAITING_PROMOTION
 from skep.api.labels.secret_variables import parse_variables
 from skep.api.types.tasks import LEASE_EXPIRING, TaskSpec, TaskState
 from tests.stateful.cluster import NODES, Cluster
@@ -167,7 +167,11 @@ def check_converged(cluster: Cluster, service: Service) -> None:
     slots = [task.slot or task.node_id for task in full_set]
     assert (len(slots), len(set(slots))) == (desired, desired), f"{name} has tasks in {slots}"
     assert len(tasks) <= 2 * desired
-    if mode.Global and has_two_images(view, service) and rollout.reason.startswith(GATE):
+    if (
+        mode.Global
+        and has_two_images(view, service)
+        and rollout.reason.startswith(AWAITING_PROMOTION)
+    ):
         share = rollout.steps[rollout.step].share
         expected = min(max(ceil(share * desired / 100), 1), desired - 1)
         assert sum(task.spec == new for task in tasks) == expected, f"{name} is not at {share} %"

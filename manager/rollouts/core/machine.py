@@ -295,7 +295,11 @@ def _wait_for_smoke_test(rollout: Rollout, now_ns: int) -> tuple[Rollout, int]:
 def _gate_reason(rollout: Rollout) -> str:
     analysis = rollout.analysis
     has_checks = analysis is not None and bool(analysis.checks or analysis.webhook)
-    return f"{rollouts.GATE}; its checks have no result yet" if has_checks else rollouts.GATE
+    return (
+        f"{rollouts.AWAITING_PROMOTION}; its checks have no result yet"
+        if has_checks
+        else rollouts.AWAITING_PROMOTION
+    )
 
 
 def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rollout:

@@ -31,7 +31,7 @@ class SavedService(Struct, frozen=True, gc=False):
     registry_auth: str = ""
 
 
-class SavedContent(Struct, frozen=True, gc=False):
+class SavedSecretOrConfig(Struct, frozen=True, gc=False):
     """The id and labels of a secret or config version. Its data is not copied.
 
     replaced_ns: when a later step of the deploy replaced this version; set only in a baseline.
@@ -47,7 +47,7 @@ class StackSnapshot(Struct, frozen=True, kw_only=True, gc=False):
 
     services: dict[str, SavedService] = field(default_factory=dict)
     networks: list[NetworkSpec] = field(default_factory=list)
-    contents: list[SavedContent] = field(default_factory=list)
+    contents: list[SavedSecretOrConfig] = field(default_factory=list)
 
 
 class WatchedService(Struct, frozen=True, gc=False):
@@ -82,7 +82,7 @@ class DeployStep(Struct, frozen=True, gc=False):
     """One step of a deploy. The step ends once its services are ready or their images are pulled.
 
     writes:        the part of the deploy request that this step applies; None once it is applied.
-    pending:       the services in `writes`, as of the request. New services have no id.
+    pending:       the services in `writes` at the time of the request. New services have no id.
     image_checks:  the trust policy's results for these services, by name.
     """
 
@@ -107,13 +107,14 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
 
     The other fields are cleared when the deploy ends:
 
-    baseline:     the objects as they were before the deploy; only the services that it changes.
+    baseline:     the objects as they were before the deploy, excluding unchanged services.
     next_steps:   the steps that have not begun.
+    watched:      the services that the deploy waits for.
     ready_ids:    the watched services that have become ready.
     created_ids:  the objects that the deploy has created, and that a rollback removes.
     inherited_names:  services written by a superseded deploy, which a rollback also restores.
     pruned_ids:   the objects to remove once the deploy has succeeded.
-    entitlements: a restricted author's rights, which limit the deploy's later writes; else None.
+    entitlements: the author's rights, which limit the deploy's later writes; None if unrestricted.
     confinement:  the confinement to apply to the services that a restricted author writes.
     progress_ns:  when the state last changed, or a service became ready.
     deadline_ns:  the progress deadline: how long the deploy may go without progress.

@@ -27,7 +27,7 @@ LEVEL_SCHEMA: Final = FIELDS[Cluster]["compatibility_level"]
 
 
 def get_level(view: View | Transaction) -> CompatibilityLevel:
-    """Return the cluster's level."""
+    """Return the cluster's compatibility level."""
     cluster = next(iter(view.clusters), None)
     if cluster is None:
         return NEWEST_LEVEL
@@ -37,7 +37,7 @@ def get_level(view: View | Transaction) -> CompatibilityLevel:
 
 
 def is_withheld(view: View | Transaction, change: BehaviorChange) -> bool:
-    """Return whether the cluster keeps the behaviour from before a change."""
+    """Return whether a behaviour change is disabled at the cluster's compatibility level."""
     return change.is_disabled_at(get_level(view))
 
 

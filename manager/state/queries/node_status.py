@@ -5,7 +5,9 @@
                                  ▼                          ▼
                    disconnected, unreachable ──time-out──► down
 
-A node in any state becomes ready when it registers. Three predicates tell what each state allows:
+A node in any state becomes ready when it registers. A node is *serving* if it is down but other
+nodes can still reach its containers. It is *lost* if it has timed out together with many other
+nodes; its state is then unknown rather than down. Three predicates define what each state allows:
 
 | the node is                  | `is_schedulable` | `may_get_traffic` | `may_keep_tasks` |
 | ready                        | yes              | yes               | yes              |
@@ -83,7 +85,7 @@ def mark_disconnected(node: Node) -> Node:
 
 
 def mark_unreachable(node: Node) -> Node:
-    """Return the node with its tasks withdrawn from traffic."""
+    """Return the node marked as unreachable, so that its tasks receive no traffic."""
     if not is_live(node):
         return _replace_if_changed(node, is_serving=False)
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=UNREACHABLE_MESSAGE)
@@ -205,7 +207,7 @@ def _replace_if_changed(node: Node, **changes: object) -> Node:
 
 
 def is_up(node: Node | None) -> bool:
-    """Return whether a node is connected or expected back, so that its tasks still count."""
+    """Return whether a node exists and is not DOWN, so that its tasks still count as running."""
     return node is not None and node.status.State != NodeState.DOWN
 
 
@@ -237,7 +239,7 @@ def is_schedulable(node: Node) -> bool:
 
 
 def is_outdated(node: Node | None) -> bool:
-    """Return whether a node may still serve, but gets no updates because it has no session."""
+    """Return whether a node may still receive traffic, but has no session to receive updates."""
     return (
         node is not None
         and node.status.State != NodeState.READY

@@ -23,7 +23,7 @@ from skep.process.printable import sanitize_line
 
 _STACK_IMAGE_LABEL = "com.docker.stack.image"
 
-GATE: Final = "waits to be promoted"
+AWAITING_PROMOTION: Final = "waits to be promoted"
 MANUAL_PAUSE: Final = "paused by hand"
 NO_REPLICAS: Final = "the service has no replicas"
 WAITING_FOR_REQUESTS: Final = "waits until this step has had"
@@ -41,7 +41,7 @@ def active_rollout(view: View | Transaction, service_id: str) -> Rollout | None:
 def find_started_rollout(
     view: View | Transaction, service_id: str, previous: Rollout | None
 ) -> Rollout | None:
-    """Return the rollout that an update has just started; `previous` is the prior rollout."""
+    """Return the rollout that an update has just started, given the rollout before that update."""
     rollout = active_rollout(view, service_id)
     return None if rollout and previous and previous.canary == rollout.canary else rollout
 
@@ -49,7 +49,7 @@ def find_started_rollout(
 def stable_service(view: View | Transaction, service: Service, rollout: Rollout) -> Service:
     """Return the service with the task template of the stable revision.
 
-    The number of replicas and the labels, other than task labels, remain those of the current spec.
+    The replica count and any labels that do not affect tasks are taken from the current spec.
     """
     return service_at_revision(service, get_revision(view, service, rollout.stable))
 
@@ -116,13 +116,14 @@ def desired_canaries(rollout: Rollout, replicas: int) -> int:
         if rollout.canaries == MATCH_SHARE
         else rollout.canaries
     )
-    # In a global service, canaries replace stable tasks. Keep one for the remaining traffic.
+    # In a global service, canaries replace stable tasks. Keep at least one stable task to serve
+    # the remaining traffic.
     keeps_stable_task = rollout.is_global and replicas > (1 if rollout.is_single_node else 0)
     return min(count, replicas - 1 if keeps_stable_task else replicas)
 
 
 def is_kept_for_inspection(rollout: Rollout) -> bool:
-    """Return whether the canary has failed, and `on-fail=pause` keeps it without traffic."""
+    """Return whether a failed canary is kept running without traffic, due to `on-fail=pause`."""
     return rollout.pauses_on_failure and not rollout.share and is_halted(rollout)
 
 
@@ -139,7 +140,9 @@ def _progress_key(rollout: Rollout) -> tuple[object, ...]:
 
 def is_planned_pause(rollout: Rollout) -> bool:
     """Return whether a rollout is paused at a gate or by a user."""
-    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith((GATE, MANUAL_PAUSE))
+    return rollout.state is RolloutState.PAUSED and rollout.reason.startswith(
+        (AWAITING_PROMOTION, MANUAL_PAUSE)
+    )
 
 
 def is_paused_manually(rollout: Rollout) -> bool:
@@ -164,5 +167,5 @@ def has_too_few_requests(rollout: Rollout) -> bool:
 
 def format_pause_reason(rollout: Rollout, note: str) -> str:
     """Return the reason of a planned pause, followed by a note about its checks."""
-    reason = GATE if rollout.reason.startswith(GATE) else MANUAL_PAUSE
+    reason = AWAITING_PROMOTION if rollout.reason.startswith(AWAITING_PROMOTION) else MANUAL_PAUSE
     return sanitize_line(f"{reason}; {note}") if note else reason

@@ -2,7 +2,7 @@
 
 A task is a *member* of its networks from its assignment until it ends. It is a *target* of its
 service's load balancer only while it is healthy and its desired state is running. Nodes therefore
-know its address before the first connection, and until after the last.
+learn its address before the first connection is made, and keep it until the last has closed.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ def is_target(task: Task) -> bool:
 def gets_traffic(view: View, task: Task) -> bool:
     """Return whether a task is a target, and its node is reachable.
 
-    On a down node, no agent would notice that a task has failed, and a global service's task is
-    never replaced. Such a task gets traffic only while its service has no target on a live node.
+    If a node is down, no agent reports task failures, and a global service's task there is never
+    replaced. Such a task receives traffic only while its service has no target on a live node.
     """
     node = view.nodes.get(task.node_id)
     if not is_target(task) or not may_get_traffic(node):

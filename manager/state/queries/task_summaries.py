@@ -1,4 +1,4 @@
-"""Cache the counts and checks of a service's tasks, so that reports skip unchanged services."""
+"""Cache values derived from a service's tasks, such as counts, until their inputs change."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MIN_TASKS: Final = 20  # smaller services are not cached, which avoids scanning
 class TaskSummaries:
     """A cache of named values that depend only on a service, its tasks, and which nodes are up.
 
-    An instance serves one request. The store keeps the values for later requests.
+    Create one instance per request. The values are kept in the store, and reused by later requests.
     """
 
     def __init__(self, view: View) -> None:

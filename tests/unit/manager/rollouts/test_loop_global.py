@@ -238,7 +238,7 @@ async def test_next_node_takes_over_from_one_that_leaves(change: dict) -> None:
         await set_node(cluster, "w1", Availability="active", Labels={})
         await wait_for_layout(cluster, service_id, "old new old")
 
-        assert rollout(cluster, service_id).reason == rollouts.GATE
+        assert rollout(cluster, service_id).reason == rollouts.AWAITING_PROMOTION
 
 
 async def test_surplus_node_reverts_when_a_dead_one_returns() -> None:
@@ -361,7 +361,7 @@ async def test_rotation_reaches_both_sides_one_node_at_a_time(state: S, expected
         await wait_seconds(cluster)
 
         assert layout(cluster, service_id) == f"{'new' if expected else '-'} old old old"
-        assert rollout(cluster, service_id).reason == rollouts.GATE
+        assert rollout(cluster, service_id).reason == rollouts.AWAITING_PROMOTION
 
 
 async def test_docker_command_sees_no_finished_set_during_the_rollout() -> None:

@@ -9,7 +9,7 @@ from manager.rollouts.analysis.core.smoke import SmokeTestIncomplete
 from manager.rollouts.core.machine import RolloutCommand
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.task import Task
-from manager.state.queries.rollouts import GATE
+from manager.state.queries.rollouts import AWAITING_PROMOTION
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.tasks import TaskState
 from tests.fakes.service_cluster import ServiceCluster, service_cluster
@@ -89,7 +89,7 @@ async def test_promotion_is_refused_until_the_test_has_completed(
         with pytest.raises(SmokeTestIncomplete, match="wait for it"):
             await send_command(cluster, service_id, command)
         await end_test(cluster, job_id, TaskState.COMPLETE)
-        await cluster.settle(lambda: rollout(cluster, service_id).reason == GATE)
+        await cluster.settle(lambda: rollout(cluster, service_id).reason == AWAITING_PROMOTION)
         await send_command(cluster, service_id, command)
 
         await wait_for_state(cluster, service_id, RolloutState.COMPLETED)

@@ -18,7 +18,7 @@ from manager.state.objects.rollout import Rollout, RolloutState, Step
 from manager.state.objects.service import JobRun, Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
-from manager.state.queries.rollouts import GATE, describe
+from manager.state.queries.rollouts import AWAITING_PROMOTION, describe
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
 from skep.api.types.overview import Overview
 from skep.api.types.services import (
@@ -197,7 +197,7 @@ async def test_requested_rollback_leaves_no_warning() -> None:
     ("state", "reason", "finding"),
     [
         (RolloutState.HOLDING, "", "progress rolling-out"),
-        (RolloutState.PAUSED, GATE, "waiting rollout-paused"),
+        (RolloutState.PAUSED, AWAITING_PROMOTION, "waiting rollout-paused"),
         (RolloutState.PAUSED, "a check failed", "error rollout-halted"),
         (RolloutState.ABORTED, "a check failed", "warning rollout-aborted"),
     ],
