@@ -56,7 +56,7 @@ class KernelOverlayNamespaces:
         return str(self._directory / key)
 
     async def open(self, spec: OverlayNamespaceSpec) -> None:
-        """Create the namespace with bridge and tunnels, or update an existing one to the spec."""
+        """Create the namespace with its bridge and tunnels, or update it to match the spec."""
         await self._run(lambda: self._open(spec))
 
     async def close(self, key: str) -> None:
@@ -76,7 +76,7 @@ class KernelOverlayNamespaces:
         return await self._run(lambda: _read_vnis(self._directory / key))
 
     async def list_bridge_ports(self, key: str) -> set[str]:
-        """Return the names of containers' links on the bridge. Errors: Internal."""
+        """Return the names of the bridge ports that connect containers. Errors: Internal."""
         return await self._run(lambda: _read_ports(self._directory / key))
 
     async def read_tables(self, key: str) -> KernelTables:
@@ -116,7 +116,7 @@ class KernelOverlayNamespaces:
             raise
 
     def _choose_source_address(self, address: str) -> str:
-        """Return the VXLAN source address, or the wildcard if `address` is not local (NAT)."""
+        """Return `address` if it is local, or else the wildcard address, as when behind NAT."""
         parsed = ip_address(address)
         host_addresses = (ip_interface(cidr).ip for _, cidr in netlink.list_addresses(self._host))
         return address if parsed.is_loopback or parsed in host_addresses else str(type(parsed)(0))
@@ -124,11 +124,11 @@ class KernelOverlayNamespaces:
     def _set_up_links(
         self, path: Path, connection: NetlinkSocket, spec: OverlayNamespaceSpec
     ) -> None:
-        # Bridge and tunnels need no addresses: they only forward frames and act as ARP proxies.
+        # The bridge and the tunnels need no addresses: they only forward frames and proxy ARP.
         write_sysctl("net/ipv6/conf/default/addr_gen_mode", _ADDR_GEN_MODE_NONE)
         write_sysctl("net/ipv6/conf/default/accept_ra", "0")
-        # Frames need not pass iptables here: the namespace has no rules. Kernels before 5.3 lack
-        # this setting in namespaces, and those without br_netfilter lack it everywhere.
+        # Let bridged frames bypass iptables, since the namespace has no rules. Kernels before 5.3
+        # lack this setting in namespaces, and kernels without br_netfilter lack it everywhere.
         for family in _BRIDGE_NETFILTER_HOOKS:
             write_sysctl(f"net/bridge/bridge-nf-call-{family}", "0")
         bridge_index = _ensure_bridge(connection, spec)
@@ -173,8 +173,8 @@ class KernelOverlayNamespaces:
     ) -> None:
         """Create a tunnel; if a removed network left its tunnel behind, replace it.
 
-        A VXLAN id belongs to one network of the cluster, so another of our namespaces with the same
-        id is outdated.
+        VXLAN ids are unique within the cluster, so a tunnel with the same id in any other overlay
+        namespace is stale.
         Errors:  VniInUse.
         """
         try:

@@ -21,7 +21,7 @@ from engine.ports.overlay import NftTransaction
 from skep.api.errors import SkepError
 from skep.process.malloc import schedule_malloc_trim
 
-# A cached libnftables context avoids a namespace switch per change, and uses 0.15 MB.
+# Caching a sandbox's libnftables context saves a namespace switch per change, and costs 0.15 MB.
 _MAX_CONTEXTS = 32
 
 
@@ -35,11 +35,11 @@ class SandboxNft:
         self._rulesets = rulesets or {}
         self._contexts: OrderedDict[str, NftContext] = OrderedDict()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        # Keys that were closed while their context was in use.
+        # The keys of the sandboxes that were closed while their context was in use.
         self._closed_keys: set[str] = set()
 
     async def run(self, key: str, namespace_path: str, script: str) -> None:
-        """Run a transaction in the namespace. Errors: Internal."""
+        """Run a transaction in the namespace of the sandbox `key`. Errors: Internal."""
         if (ruleset := self._rulesets.get(namespace_path)) is not None:
             await ruleset.run(script)
             return
@@ -80,7 +80,7 @@ class SandboxNft:
     ) -> dict[str, dict[str, int]]:
         """Return the load-balancing targets and their weights, by VIP or published port.
 
-        The weight of a target is its number of slots: entries in the maps `slots4` and `slots6`.
+        The weight of a target is the number of its entries in the maps `slots4` and `slots6`.
         """
         items = await run_in_new_thread(lambda: _list_table(Path(namespace_path), table))
         weights_by_key: dict[str, dict[str, int]] = {}
@@ -159,7 +159,7 @@ class SandboxNft:
                 self._contexts[key] = context
         while len(self._contexts) > _MAX_CONTEXTS:
             self._contexts.popitem(last=False)[1].close()
-        schedule_malloc_trim()  # return the megabytes that libnftables freed to the OS
+        schedule_malloc_trim()  # libnftables has freed megabytes; return that memory to the OS
 
 
 def _format_concat(parts: Sequence[object]) -> str:

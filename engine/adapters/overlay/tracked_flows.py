@@ -1,4 +1,4 @@
-"""Delete conntrack entries (flows) in the network namespaces of clients and of the routing mesh."""
+"""Delete conntrack entries (flows) in the namespaces of client containers and the routing mesh."""
 
 from __future__ import annotations
 
@@ -32,7 +32,11 @@ _MAX_NAMESPACES = 1024
 
 @dataclass(slots=True)
 class _NamespaceState:
-    """The TCP retransmit count and the possibly stuck flows from a namespace's last check."""
+    """The results of the last check of a namespace.
+
+    retransmits:  the number of retransmitted TCP segments.
+    detector:     tracks the flows that may be stuck because their target is not responding.
+    """
 
     retransmits: int = 0
     detector: StuckFlowDetector = field(default_factory=StuckFlowDetector)
@@ -54,7 +58,10 @@ class KernelFlows:
         *,
         skip_idle: bool = False,
     ) -> dict[str, SkepError]:
-        """Delete flows to these addresses; their next packets are rebalanced or refused."""
+        """Delete flows to these addresses; their next packets are rebalanced or refused.
+
+        With `skip_idle`, a namespace is skipped if its socket state shows no sign of such flows.
+        """
         return await self._run_in_namespaces(
             namespace_paths,
             lambda path: self._delete(path, targets, kinds, port, skip_idle=skip_idle),
@@ -147,8 +154,8 @@ def _has_conntrack_entries() -> bool:
 def _detect_possible_kinds(state: _NamespaceState) -> FlowKind:
     """Return the kinds of flows that may need deleting, based on the namespace's socket state.
 
-    A conntrack dump scans the kernel's global table for any namespace, which takes about 9 ms at
-    the default size. Reading the UDP sockets and the retransmit counter is almost free.
+    Dumping the flows of even one namespace scans the kernel's global conntrack table, which takes
+    about 9 ms at the default size. Reading the UDP sockets and the retransmit count is almost free.
     """
     kinds = FlowKind(0)
     if _has_udp_sockets():
@@ -170,7 +177,7 @@ def _has_udp_sockets() -> bool:
 
 
 def _count_retransmits() -> int:
-    """Return the total of retransmitted TCP segments in the thread's namespace."""
+    """Return the number of retransmitted TCP segments in the thread's namespace."""
     names, values = (
         line.split()
         for line in (_PROC_NET / "snmp").read_text().splitlines()

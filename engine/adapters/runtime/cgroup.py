@@ -14,8 +14,8 @@ from pathlib import Path
 from skep.process import linux
 
 MOUNT = Path("/sys/fs/cgroup")
-# Time between the two warm-up migrations. Each keeps later migrations fast for at least 10 ms, and
-# the runtime migrates its process 10 to 25 ms after it starts.
+# The delay between the two migrations that `MigrationWarmup` performs. Each keeps later migrations
+# fast for at least 10 ms, and the runtime migrates its process 10 to 25 ms after it starts.
 _WARMUP_GAP_S = 0.008
 _SCOPE = re.compile(r"(?P<slice>.*)/(?P<unit>skep-\w+\.scope)")
 _MAX_RECORD_BYTES = 8192
@@ -83,7 +83,7 @@ def list_hierarchies(mount: Path = MOUNT) -> Iterator[Path]:
 
 
 def memory_cgroup(pid: int) -> str:
-    """Return the directory of the cgroup that accounts a process's memory, "" if there is none."""
+    """Return the directory of a process's memory cgroup, or "" if there is none."""
     if not linux.HAS_CGROUPS:  # the process shares the cgroup of the user's session
         return ""
     try:
@@ -166,7 +166,7 @@ def move_to_cgroup(cgroup: str, pid: int, mount: Path = MOUNT) -> None:
 
 
 def _inherit_cpuset(directory: Path) -> None:
-    """Copy the parent's cpuset to a v1 cgroup, which accepts no process while it is empty."""
+    """Copy the parent's cpuset to a v1 cgroup, which rejects processes until its cpuset is set."""
     for name in _CPUSET_FILES:
         file = directory / name
         if (directory / "tasks").exists() and file.exists() and not file.read_text().strip():
@@ -183,7 +183,7 @@ _POLL_S = 0.001
 
 
 def set_frozen(cgroups: Mapping[str, str], *, frozen: bool) -> bool:
-    """Freeze or thaw, and return once it is done; False on failure or timeout.
+    """Freeze or thaw a cgroup and wait for completion; return False on failure or timeout.
 
     `cgroups` maps controllers to directories; the key "" is for cgroup v2. Blocks for at most
     a second. If freezing fails, the cgroup is thawed again.
