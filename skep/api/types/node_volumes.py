@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct, msgpack
 
 MAX_TEXT_LENGTH: Final = 255
-"""The limit for each field of a reported volume."""
+"""The maximum length of each field of a reported volume."""
 
 _NETWORK_FILE_SYSTEMS: Final = frozenset(
     {"nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "lustre", "9p", "virtiofs"}
@@ -23,7 +23,7 @@ class VolumeStorage(StrEnum):
     LOCAL = "local"
     """On the node's own disk."""
     SHARED = "shared"
-    """On storage that other nodes reach too."""
+    """On storage that other nodes can also access."""
     MEMORY = "memory"
     """In memory: the data is lost when the last container stops."""
     PLUGIN = "plugin"
@@ -43,7 +43,7 @@ class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class InventoryReport(Struct, frozen=True, kw_only=True):
     """A node's named volumes. If `Volumes` is None, the node only requests an `InventoryReply`.
 
-    IsComplete: false if the node has more volumes than its limit.
+    IsComplete: false if the node has more volumes than a report may contain.
     """
 
     Volumes: list[ReportedVolume] | None = None
@@ -53,7 +53,7 @@ class InventoryReport(Struct, frozen=True, kw_only=True):
 class InventoryReply(Struct, frozen=True, kw_only=True):
     """The digest of the report that the managers have stored, and the limits for the next one.
 
-    MaxVolumes: 0 while some manager cannot store reports.
+    MaxVolumes: 0 until all managers are able to store reports.
     """
 
     Digest: str = ""

@@ -11,7 +11,7 @@ from skep.api.types.objects import ClusterObject, empty_labels
 from skep.api.types.resources import ResourceObject
 
 ROLE_CHANGE_HEADER = "Skep-Role-Change"
-"""Holds the node's id in a manager's response to an update that promotes or demotes the node."""
+"""The response header that a manager sets to the node's id when an update changes its role."""
 
 
 class NodeRole(StrEnum):
@@ -128,7 +128,7 @@ class ManagerStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class DrainState(StrEnum):
-    """The progress of a node's drain. `forced` means that the deadline stopped tasks."""
+    """The progress of a node's drain. `forced` means that tasks were stopped at the deadline."""
 
     MOVING = "moving"
     STOPPING = "stopping"
@@ -138,7 +138,7 @@ class DrainState(StrEnum):
 
     @property
     def is_active(self) -> bool:
-        """Whether the drain has not ended yet."""
+        """Whether the drain is still in progress."""
         return self in (DrainState.MOVING, DrainState.STOPPING)
 
 
@@ -149,7 +149,7 @@ class DrainRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class DrainTask(Struct, frozen=True, kw_only=True):
-    """A task in a drain, and the reason why it waits."""
+    """A task that a drain is waiting for, and the reason for the delay."""
 
     ID: str
     Name: str
@@ -160,7 +160,7 @@ class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A node's last drain. State is a DrainState, or "" if the node is not drained.
 
     Tasks: the tasks that are still on the node.
-    PendingTasks: replacements for stopped tasks that cannot be scheduled.
+    PendingTasks: replacement tasks that cannot be scheduled, although the originals have stopped.
     ForcedTasks: the names of up to 100 tasks that were stopped at the deadline.
     WaitingServices: services that are down until the node returns, since it holds their volumes.
     """

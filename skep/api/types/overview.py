@@ -17,17 +17,17 @@ class FindingLevel(StrEnum):
     """The severity of a finding, highest first."""
 
     ERROR = "error"
-    """Something does not work now."""
+    """Something is currently broken."""
     WARNING = "warning"
-    """A risk, or a recent failure that has been undone."""
+    """A risk, or a recent failure that is no longer in effect."""
     WAITING = "waiting"
-    """A change waits for a person's decision."""
+    """A change is waiting for an operator's decision."""
     PROGRESS = "progress"
     """A change is in progress and needs no action."""
 
 
 class Finding(Struct, frozen=True, kw_only=True):
-    """A problem or a change.
+    """One entry of the overview: a problem, or a change in progress.
 
     Reason:   a stable, machine-readable code, such as `crash-loop`.
     Kind:     `cluster`, `node`, `network`, `service`, `stack`, `secret`, `config` or `gateway`.
@@ -47,8 +47,8 @@ class Overview(Struct, frozen=True, kw_only=True):
     """The cluster's problems (errors and warnings) and changes, the most urgent first.
 
     IsStale:  there is no leader, so the findings come from a state that may be outdated.
-    Counts:   the number of findings of each level, including those beyond the lists' limit.
-    Hazards:  volumes that a drain or a lost node would separate from their services.
+    Counts:   the number of findings of each level, including any truncated from the lists.
+    Hazards:  volumes that a drain or a node failure would separate from their services.
     """
 
     IsStale: bool
@@ -61,6 +61,6 @@ class Overview(Struct, frozen=True, kw_only=True):
 
 
 class NodeDiagnosis(Struct, frozen=True):
-    """The response to GET /skep/health: the problems that one node sees without any manager."""
+    """The response to GET /skep/health: the problems that a node detects without a manager."""
 
     Problems: list[Finding]

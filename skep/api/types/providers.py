@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 
 class JobRule(Struct, frozen=True, kw_only=True):
-    """Logs a CI job in as `PROVIDER:User` if its token has all these claims.
+    """A rule that authenticates a CI job as `PROVIDER:User` if its token matches all `Claims`.
 
     Claims:  exact values, or prefixes that end with `*`.
     """
@@ -18,13 +18,13 @@ class JobRule(Struct, frozen=True, kw_only=True):
 class Provider(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An OIDC provider. Its name is the prefix of its users and groups, as in `corp:ops`.
 
-    A provider for people has a `ClientID`. A provider for CI jobs has an `Audience` and `Rules`.
+    A provider for human users has a `ClientID`; a provider for CI jobs has `Audience` and `Rules`.
 
-    CA:           the CAs of the provider's certificate, in PEM; if empty, the system's CAs.
+    CA:           the PEM CA bundle for verifying the provider; if empty, the system's CAs.
     Lifetime:     how long the certificate issued at login is valid, as in `8h`.
-    PublicClientSecret:  for providers that give native applications a secret. Anybody can read it.
-    Scopes:       requested besides `openid`; `profile` and `email` if empty.
-    RedirectURI:  the loopback address that the browser returns to. Without a port, any is used.
+    PublicClientSecret:  for providers that issue a secret to native apps. It is not confidential.
+    Scopes:       the scopes to request in addition to `openid`; by default `profile` and `email`.
+    RedirectURI:  the loopback URL for the browser redirect. If it has no port, a free one is used.
     NameClaim, GroupsClaim:  a claim's name, or a path such as `realm_access.roles`.
     """
 

@@ -22,8 +22,8 @@ class RolloutSide(Struct, frozen=True, kw_only=True):
     WantedShare is the configured weight. MeasuredShare covers the time since the weight last
     changed; the other metrics cover the whole rollout. Services with an HTTP port report Requests
     and latencies, and other services report Connections. Errors counts the failed requests or
-    connections. ChosenRequests matched a header, cookie or preview host, and do not count towards
-    the share.
+    connections. ChosenRequests counts the requests routed by a header, cookie or preview host;
+    they do not count towards the share.
     """
 
     Side: str
@@ -68,11 +68,11 @@ class RolloutStatus(Struct, frozen=True, kw_only=True):
     """The status of a rollout. Step counts from 1; Share is the current canary weight.
 
     IsHalted: the rollout was paused by a failure or missing data, not by a manual gate or a user.
-    IsOutdated: the rollout has ended, and the service was since updated without a rollout.
+    IsOutdated: the rollout has ended, and the service has since been updated without a rollout.
     IsStale: the manager cannot reach a leader, and returns its last known state.
     StateID: changes with the revision, step and state, and when a check fails. It is "" until all
-        managers run 0.4.0.
-    NotificationError: the last notification that was lost during this rollout, and why.
+        managers run release 0.4.0 or later.
+    NotificationError: the last notification of this rollout that was not delivered, and the cause.
     """
 
     Service: str
@@ -110,7 +110,7 @@ class RolloutSeries(Struct, frozen=True, kw_only=True):
 
     Unit: `requests` or `connections`.
     Times: in seconds since the epoch.
-    WantedShare, MeasuredShare: of the canary, in percent.
+    WantedShare, MeasuredShare: the canary's configured and measured share of traffic, in percent.
     """
 
     Unit: str

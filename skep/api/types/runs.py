@@ -11,7 +11,7 @@ from skep.api.types.objects import Uint
 from skep.api.types.tasks import TaskState
 
 ONE_OFF_LABEL: Final = "internal.skep.one-off"
-"""A label of one-off tasks: the initial terminal size as `ROWS,COLUMNS`, or ""."""
+"""The label that marks one-off tasks. Its value is the initial TTY size, `ROWS,COLUMNS`, or ""."""
 
 LEASE_S: Final = 20.0
 """The managers remove a one-off task if no client renews its lease within this time."""
@@ -20,7 +20,7 @@ LEASE_S: Final = 20.0
 class OneOffRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The settings of a one-off task that override its service's task spec.
 
-    Slot:         the slot or the node whose volumes the task gets.
+    Slot:         the slot or the node whose volumes the task mounts.
     Entrypoint:   overrides the service's entrypoint; [""] clears it.
     Env:          `NAME=VALUE`, without placeholders.
     ConsoleSize:  the terminal's rows and columns.
@@ -38,10 +38,10 @@ class OneOffRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class RunTask(Struct, frozen=True, kw_only=True):
-    """A one-off task, or a task of a job's run.
+    """A one-off task, or a task of a job run.
 
-    ExitCode:  None unless the command has run and ended by itself.
-    Err:       why the task waits, or why it has no exit code.
+    ExitCode:  None unless the command has run and exited on its own.
+    Err:       why the task is waiting, or why it has no exit code.
     """
 
     ID: str
@@ -55,7 +55,7 @@ class RunTask(Struct, frozen=True, kw_only=True):
 
 
 class JobRunState(StrEnum):
-    """The progress of a job's run. RETRYING: a task has failed, and is restarted without limit."""
+    """The state of a job run. RETRYING means that a failed task is restarted indefinitely."""
 
     RUNNING = "running"
     RETRYING = "retrying"
@@ -75,7 +75,7 @@ class JobRunStatus(Struct, frozen=True, kw_only=True):
 class JobRunResponse(Struct, frozen=True, kw_only=True):
     """The run that a request has started.
 
-    MustWait:  no run was started, since the job still runs and its overlap policy is `wait`.
+    MustWait:  no run was started, since the job is still running and its overlap policy is `wait`.
     """
 
     Iteration: int = 0

@@ -36,7 +36,7 @@ MAX_PROJECT_BYTES = 64 << 10
 class StackProject(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The settings chosen when a stack's files were first loaded. Managers only store them.
 
-    Dialect: `compose` or `stack`: the program whose rules apply to the files.
+    Dialect: `compose` or `stack`, to read the files as `docker compose` or `docker stack` does.
     Directory: the directory on the nodes against which relative bind mount sources are resolved.
     Folders: writable bind mount sources, relative to Directory, that the nodes create.
     """
@@ -52,7 +52,7 @@ class StackDefaults(StrEnum):
     V0_3 = "0.3.0"
     """Swarm's behaviour. It also applies to stacks created by `docker stack deploy`."""
     V0_4 = "0.4.0"
-    """Compose's behaviour, such as volumes that stay with their services."""
+    """Compose's behaviour, such as keeping a service on the node that holds its volumes."""
 
 
 class StackSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -109,7 +109,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class StackSettings(Struct, frozen=True, kw_only=True):
-    """The settings that a client needs to read a stack's files, even for a new stack."""
+    """The settings that a client needs to load a stack's files. The stack need not exist."""
 
     Defaults: StackDefaults = StackDefaults.V0_3
     IsNew: bool = False
@@ -217,7 +217,7 @@ class StackRollbackPlan(Struct, frozen=True, kw_only=True):
 
 
 class StackDeployResponse(Struct, frozen=True, kw_only=True):
-    """The revision that has started, or the current revision if IsUnchanged is set.
+    """The revision whose deploy has started, or the current revision if IsUnchanged is set.
 
     IsAborted: the request aborted this revision's deploy, which is rolled back.
     """
@@ -243,7 +243,7 @@ class DeployState(StrEnum):
     ROLLED_BACK = "rolled_back"
     ROLLBACK_FAILED = "rollback_failed"
     SUPERSEDED = "superseded"
-    """Another command replaced or removed a service during the deploy, or replaced the deploy."""
+    """A newer deploy replaced this one, or another command replaced or removed a service."""
 
     @property
     def is_final(self) -> bool:
@@ -298,7 +298,7 @@ class FailedTask(Struct, frozen=True, kw_only=True):
 
     Log: its last log lines, truncated, with secret values masked.
     HealthOutput: the output of its last health check if it failed, also truncated and masked.
-    Note: why output is missing.
+    Note: explains why the log or the health check output is missing.
     """
 
     Name: str

@@ -1,6 +1,6 @@
 """The responses under /cluster/summary: compact table rows that a manager filters and paginates.
 
-In each row, `Stack` is the stack that owns the object, and so decides who may change it.
+In each row, `Stack` is the stack that owns the object, which determines who may change it.
 In stack and cluster totals, each service's `RunningTasks` is capped at its desired task count.
 """
 
@@ -18,7 +18,7 @@ RowT = TypeVar("RowT")
 
 
 class TaskSelection(StrEnum):
-    """The values of `state` in a list of tasks."""
+    """The values of the `state` filter when listing tasks."""
 
     ALL = "all"
     CURRENT = "current"
@@ -26,7 +26,7 @@ class TaskSelection(StrEnum):
 
 
 class NodeSelection(StrEnum):
-    """The values of `state` in a list of nodes."""
+    """The values of the `state` filter when listing nodes."""
 
     ALL = "all"
     PROBLEMS = "problems"
@@ -55,7 +55,7 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     Mode:          `replicated`, `global`, `replicated-job` or `global-job`.
     DesiredTasks:  equal to RunningTasks for a job.
     UpdateState:   as in `UpdateStatus`; "" before the first update.
-    RolloutState:  the state of the last rollout; "" without one, or if it is outdated.
+    RolloutState:  the state of the last rollout; "" if there is none or it is outdated.
     IsHalted:      a failure or missing data has paused the rollout.
     """
 
@@ -79,7 +79,7 @@ class TaskSummary(Struct, frozen=True, kw_only=True):
     Name:           `SERVICE.SLOT`; `SERVICE.NODE_ID` in a global service.
     Side:           `stable` or `canary` during a rollout; otherwise "".
     Since:          when the task entered its state.
-    SecretVersion:  its version of the secret that the request names; otherwise 0.
+    SecretVersion:  the task's version of the secret specified in the request, if any; otherwise 0.
     """
 
     ID: str
@@ -140,7 +140,8 @@ class ClusterSummary(Struct, frozen=True, kw_only=True):
     """The totals of the cluster.
 
     ReadyNodes:    nodes that are up, including UnavailableNodes, which are drained or paused.
-    Capacity:      the total of the nodes that are up. Usage is null without the leader's samples.
+    Capacity:      the total capacity of the nodes that are up.
+    Usage:         null if the leader's usage samples are unavailable.
     Certificates:  the five that expire first, including at most one node certificate.
     """
 

@@ -10,11 +10,11 @@ from skep.api.types.nodes import TLSInfo
 from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
 
 MANAGER_TIMEOUT_MESSAGE = "the manager does not answer"
-"""`Swarm.Error` of GET /info while the node's own manager hangs."""
+"""The value of `Swarm.Error` in GET /info while the node's own manager is unresponsive."""
 
 
 class LocalNodeState(StrEnum):
-    """A node's state in its swarm; a locked manager waits for its key."""
+    """A node's state in its swarm; a locked manager is waiting for the unlock key."""
 
     INACTIVE = "inactive"
     PENDING = "pending"
@@ -55,7 +55,7 @@ class ExternalCA(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CAConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The validity of node certificates in nanoseconds, and the CA. Keys are never returned."""
+    """The swarm's CA settings. NodeCertExpiry is in nanoseconds; keys are never returned."""
 
     NodeCertExpiry: int = 0
     ExternalCAs: list[ExternalCA] = field(default_factory=list)
@@ -103,7 +103,7 @@ class ClusterInfo(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class JoinTokens(Struct, frozen=True, kw_only=True):
-    """The tokens for joining, by role."""
+    """The join tokens for workers and managers."""
 
     Worker: str = ""
     Manager: str = ""
@@ -161,7 +161,7 @@ class PeerNode(Struct, frozen=True):
 
 
 class SwarmInfo(Struct, frozen=True, kw_only=True):
-    """The node's swarm membership, for GET /info; only managers have the counts."""
+    """The node's swarm membership, for GET /info; only managers report the node counts."""
 
     NodeID: str = ""
     NodeAddr: str = ""
