@@ -14,7 +14,8 @@ from protos.skep.v1 import overlay_pb2 as wire
 from skep.api.types.overlay import NetworkUpdate, OverlayService, OverlayUpdate, TargetsChange
 from skep.process.time_slice import split_into_batches
 
-# Members and services per message, which keeps it well below gRPC's limit.
+# The size of a message is estimated in items, where a member or a service counts as one item. This
+# limit keeps a message well below gRPC's maximum size.
 _ITEMS_PER_MESSAGE = 2000
 # When sizing a message, this many bytes of certificates count as one item.
 _CERTIFICATE_BYTES_PER_ITEM = 500
@@ -56,7 +57,7 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
         )
         message.has_more = not is_last
         for part in batch:
-            # Nodes expect at most one change of a network in a message.
+            # Nodes expect a message to contain at most one change per network.
             if not message.networks or message.networks[-1].network_id != part.encoded.network_id:
                 message.networks.add()
             message.networks[-1].MergeFrom(part.encoded)
@@ -72,7 +73,7 @@ def _get_parts(change: NetworkUpdate) -> list[_Part]:
 
 
 def _group_parts(parts: Iterable[_Part]) -> Iterator[list[_Part]]:
-    """Group parts into at least one batch."""
+    """Group parts into one batch per message. Without parts, yield a single empty batch."""
     batch: list[_Part] = []
     item_count = 0
     for part in parts:

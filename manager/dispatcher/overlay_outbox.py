@@ -22,29 +22,29 @@ _NO_TASKS: Final[frozenset[str]] = frozenset()
 
 
 class OpenRounds:
-    """A reference count for each round. A round is confirmed once its count drops to zero."""
+    """Reference counts of the open rounds. A round closes, or is confirmed, at a count of zero."""
 
     def __init__(self) -> None:
         self._holds: Counter[int] = Counter()
         self._closed = Notifier()
 
     def hold(self, number: int) -> None:
-        """Keep a round open until `release`."""
+        """Add a reference to a round, which keeps it open until `release` is called."""
         self._holds[number] += 1
 
     def release(self, number: int) -> None:
-        """Undo one `hold`."""
+        """Drop a reference to a round, and close the round if it was the last reference."""
         self._holds[number] -= 1
         if not self._holds[number]:
             del self._holds[number]
             self._closed.notify()
 
     def is_closed(self, number: int) -> bool:
-        """Return whether a round and all earlier rounds are confirmed."""
+        """Return whether a round and all earlier rounds are closed."""
         return all(other > number for other in self._holds)
 
     async def wait_closed(self, number: int) -> None:
-        """Wait until `is_closed`."""
+        """Wait until a round and all earlier rounds are closed."""
         await self._closed.wait_for(lambda: self.is_closed(number))
 
 
@@ -123,7 +123,7 @@ class Outbox(Feed[OverlayUpdate]):
         self.release()
 
     def release(self) -> None:
-        """Release the stream's rounds, and report its end."""
+        """Release all rounds that the stream holds open, and call `on_closed`."""
         self.confirm(self._sequence)
         if self._unsent_round is not None:
             self._env.rounds.release(self._unsent_round)

@@ -7,6 +7,9 @@ a service's traffic; its weight determines the split between stable and canary t
 Changes are sent in *rounds*. A round updates each changed network once, and then wakes the streams
 of its nodes, a few at a time. Changes that arrive meanwhile share the next round, so the number of
 messages to a node falls as the cluster grows.
+
+An *outdated* node has lost its session but may still route traffic, using stale state. A task that
+it routes to *lingers*: the task's shutdown is delayed for a limited time.
 """
 
 from __future__ import annotations
@@ -73,7 +76,8 @@ from skep.process.time_slice import TimeSlice
 # How long a committed change may take to reach this loop.
 _QUEUE_DELAY_S = 0.01
 _POLL_S = 0.05
-# If more nodes than this are absent, as after an election, assume that one routes to the task.
+# If more nodes than this have yet to reconnect, as after an election, assume that at least one of
+# them routes traffic to the stopping task.
 _MAX_NODES_TO_CHECK = 16
 # Each woken stream costs a message and a confirmation. A round of 10,000 nodes takes 3 s.
 _WAKES_PER_INTERVAL = 32
@@ -103,7 +107,7 @@ class OverlayLoop:
         self._nodes_without_stream: set[str] = set()
         self._awaited_nodes: set[str] = set()
         self._serving_down_nodes: set[str] = set()
-        self._linger_until_s: dict[str, float] = {}  # by outdated node
+        self._linger_until_s: dict[str, float] = {}  # keyed by the id of an outdated node
         self._draining_counts: Counter[str] = Counter()
         self.drains = DrainTracker(store, clock, self._draining_counts.__getitem__)
 
@@ -147,7 +151,7 @@ class OverlayLoop:
                 self._update_node_state(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
             case Cluster() as cluster if _has_new_compatibility_level(cluster, event.old):
-                self._ensure_next_round().is_resync = True  # the level affects retries
+                self._ensure_next_round().is_resync = True  # it affects the gateway's retries
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._ensure_next_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
@@ -155,7 +159,7 @@ class OverlayLoop:
         self._enqueue_services(find_affected_services(self._store.view(), event))
 
     async def reconcile(self) -> float:
-        """Signal that all events are read. Rounds run in their own task, and never block events."""
+        """Signal that the event queue is drained. Rounds run in a separate asyncio task."""
         self._is_reading_events = False
         self._events_read.notify()
         return NEVER
@@ -197,7 +201,8 @@ class OverlayLoop:
     ) -> bool:
         """Wait until all nodes have confirmed the current state; return False on timeout.
 
-        task_id: the task that is about to stop. Absent nodes that do not use it are not awaited.
+        task_id: the task that is about to stop. The call does not wait for disconnected nodes that
+                 do not route traffic to this task.
         Errors:  NoSession.
         """
         self._sessions.attach(node_id, session_id)
@@ -213,8 +218,8 @@ class OverlayLoop:
         round_number = self._last_round
         while True:
             await self._open_rounds.wait_closed(round_number)
-            # A node without a stream keeps routing traffic by its old state. So also wait for nodes
-            # that have yet to register with a new leader or to reconnect, if they are reachable.
+            # A node without a stream keeps routing traffic with stale state, so also wait for
+            # reachable nodes that have yet to reconnect or to register with a new leader.
             if not self._is_any_node_awaited(task):
                 return
             await self._clock.sleep(_POLL_S)
