@@ -1,4 +1,7 @@
-"""Legacy container links (`--link`), which add /etc/hosts entries and environment variables."""
+"""Legacy container links (`--link`), which add /etc/hosts entries and environment variables.
+
+The container that declares a link is its owner, and the linked container is its target.
+"""
 
 from __future__ import annotations
 
@@ -94,10 +97,10 @@ async def unlink(env: ContainersEnv, ref: str) -> None:
     Errors:  NoSuchContainer, NotALink.
     """
     env.store.resolve(ref)
-    parent_name, alias = split_link_name(ref)
-    if not parent_name:
+    owner_name, alias = split_link_name(ref)
+    if not owner_name:
         raise NotALink
-    owner = env.store.resolve(parent_name)
+    owner = env.store.resolve(owner_name)
     async with env.live.get_or_create(owner.id).lock:
         owner = env.store.get(owner.id)
         host_config = replace(owner.host_config, Links=without_link(owner.host_config, alias))
