@@ -40,7 +40,8 @@ class StatsStore:
     started_s:     when the term began.
     get_period_s:  returns the heartbeat period.
 
-    `sample_period_s` is the mean sampling interval; it has no effect below the heartbeat period.
+    `sample_period_s` is the mean sampling interval. Samples are sent with heartbeats, so the
+    effective interval is never shorter than the heartbeat period.
     """
 
     def __init__(self, started_s: float, get_period_s: Callable[[], float] = float) -> None:
@@ -55,18 +56,18 @@ class StatsStore:
 
     @property
     def max_age_s(self) -> float:
-        """How long a sample counts as current."""
+        """The age at which a sample becomes stale."""
         return max(
             _MAX_AGE_PERIODS * max(self._get_period_s(), self.sample_period_s), _MAX_AGE_FLOOR_S
         )
 
     @property
     def extra_wait_s(self) -> float:
-        """Extra time to wait for the first sample when the periods are longer than usual."""
+        """Extra time to wait for a first sample if the heartbeat or sampling period is long."""
         return self.max_age_s - _MAX_AGE_FLOOR_S
 
     def compute_node_period_s(self, node_id: str) -> float:
-        """Return a node's sampling period, jittered so that nodes do not report together."""
+        """Return a node's sampling period, jittered so that nodes do not all report at once."""
         return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
 
     def slow_down(self, now_s: float) -> None:
@@ -81,7 +82,7 @@ class StatsStore:
         self.sample_period_s = max(period_s, throttled_period_s)
 
     def record(self, view: View, node_id: str, report: UsageReport | None, now_s: float) -> None:
-        """Record the usage report from a node's heartbeat; `report` is None if it had none.
+        """Record the usage report from a node's heartbeat; `report` is None if none was sent.
 
         A malformed report is ignored as a whole. Samples of tasks that are not assigned to the node
         are skipped: the node may not know yet that a task was removed.

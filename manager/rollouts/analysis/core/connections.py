@@ -38,7 +38,7 @@ class ConnectionReports:
     """The latest connection counts that the nodes have reported to this leader.
 
     services:  the ids of the services whose connections are counted.
-    verdicts:  the latest verdict on each rollout, by service id.
+    verdicts:  the latest verdict for each rollout, by service id.
     totals:    the connection totals of each rollout, by service id and canary revision.
     on_report: called with a node's id, its counts, and its previous counts.
     get_period_s: returns the time between a node's reports.
@@ -79,7 +79,7 @@ class ConnectionReports:
 class RolloutTaskIds(Struct, frozen=True, kw_only=True):
     """The ids of a service's canary and stable tasks during a rollout.
 
-    `warming_up` are canary tasks that may not have opened their ports yet.
+    `warming_up` holds the new canary tasks, which may not be listening on their ports yet.
     """
 
     canary: frozenset[str]
@@ -123,8 +123,10 @@ class ConnectionTotals:
 class ConnectionWindow:
     """A sliding window over canary connections, reset whenever the rollout changes state.
 
-    A window closes once it spans one analysis interval and has `min_connections`. Only the
-    current and the previous window are evaluated. Each node's first report is its baseline.
+    A window closes once it spans one analysis interval and contains at least `min_connections`
+    connections. Only the current and the previous window are evaluated. The reported counts are
+    cumulative, so those in a node's first report, and those of tasks that are still warming up,
+    only serve as the baseline from which increases are measured.
     """
 
     def __init__(self, since_ns: int) -> None:
@@ -139,7 +141,7 @@ class ConnectionWindow:
     def evaluate(
         self, analysis: Analysis, reports: ConnectionReports, tasks: RolloutTaskIds, now_ns: int
     ) -> Verdict:
-        """Return the verdict on the connections to the canary tasks.
+        """Evaluate the connections to the canary tasks, and return the verdict.
 
         Ports on which all connections to the stable tasks fail are ignored, since they are closed
         in both versions.

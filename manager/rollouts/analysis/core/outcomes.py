@@ -1,6 +1,7 @@
 """Canary analysis: build the outcome of one run of a Prometheus check, webhook or smoke test.
 
-An outcome has a verdict, which decides the rollout's step, and a result, which its status shows.
+An outcome consists of a verdict, which determines whether the current rollout step passes, and a
+result, which is displayed in the rollout's status.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class CheckOutcome(Struct, frozen=True):
 
 
 def result_name(check: Check) -> str:
-    """Return the name under which the status shows a Prometheus check."""
+    """Return the name of a Prometheus check as it appears in the rollout's status."""
     return f"check.{check.name}"
 
 
@@ -56,7 +57,7 @@ def build_comparison_outcome(check: Check, left: float, right: float) -> CheckOu
 
 
 def build_webhook_outcome(refusal: str) -> CheckOutcome:
-    """Return the outcome of a webhook's response; `refusal` is "" if it approves."""
+    """Return the outcome of a webhook call; `refusal` is the rejection reason, or empty."""
     if not refusal:
         return CheckOutcome(
             _PASSED, CheckResult(name=WEBHOOK, state=CheckState.PASSING, message="approved")
@@ -110,7 +111,11 @@ def apply_failure_tolerance(outcome: CheckOutcome, rollout: Rollout) -> CheckOut
 
 
 def combine_verdicts(verdicts: Sequence[Verdict]) -> Verdict:
-    """Return the first failure, else the first undecided verdict, with all tolerated failures."""
+    """Combine the verdicts of several checks into one.
+
+    The first failure takes precedence. Otherwise the result is the first verdict that has not
+    passed, if any, and lists the tolerated failures of all checks.
+    """
     failed = next((verdict for verdict in verdicts if verdict.failure), None)
     undecided = next((verdict for verdict in verdicts if verdict != _PASSED), _PASSED)
     tolerated = tuple(name for verdict in verdicts for name in verdict.tolerated)
