@@ -1,6 +1,6 @@
 """The lifecycle of a host name's ACME certificate (RFC 8555), as a state machine.
 
-    no order ──PLACE──► order ──CONTINUE──► by the order's status at the CA:
+    no order ──PLACE──► order ──CONTINUE──► depending on the order's status at the CA:
       ▲  ▲                ▲                   challenged: respond once all nodes are ready
       │  │                └────────────────── waiting:    poll again
       │  │                                    ready:      finalize
@@ -32,7 +32,8 @@ from skep.process.printable import sanitize_line
 from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS
 
 _ORDER_TIMEOUT_NS: Final = HOUR_NS // 2
-# CAs count refusals, such as failed challenges, against their rate limits.
+# A failure is either a refusal (permanent, such as a failed challenge) or an outage (transient).
+# Refusals get a longer back-off, because CAs count them against their rate limits.
 _MIN_REFUSAL_BACKOFF_NS: Final = MINUTE_NS
 _MAX_REFUSAL_BACKOFF_NS: Final = 6 * HOUR_NS
 _MIN_OUTAGE_BACKOFF_NS: Final = 5 * SECOND_NS
@@ -62,7 +63,7 @@ class OrderStatus(Enum):
 
 
 class OrderProgress(Struct, frozen=True):
-    """An order's status, and the URL of its next request: challenge, finalization or chain."""
+    """An order's status, and the challenge, finalization or certificate URL to request next."""
 
     status: OrderStatus
     url: str = ""
@@ -95,7 +96,7 @@ class AcmeError(Exception):
 def plan_next_step(
     certificate: Certificate, settings: AcmeSettings, service_changed_ns: int | None
 ) -> tuple[OrderStep, int]:
-    """Return the next step and its earliest time.
+    """Return the next step, and the earliest time at which to run it.
 
     service_changed_ns: when a service that uses the certificate was last updated; None if no
     service uses it.
@@ -179,8 +180,9 @@ def with_failure(
         previous = None
     retry_after_ns = now_ns + min(int(error.retry_after_s * SECOND_NS), _MAX_RETRY_AFTER_NS)
     if previous is not None and previous.is_refusal and not error.is_refusal:
-        # A rate limit or an outage must not end the series of refusals, or their back-off would
-        # reset. The delay equals the outage's duration so far, so it doubles without a counter.
+        # A rate limit or an outage must not reset the back-off from earlier refusals, so their
+        # count is kept. Instead, wait as long as the outage has lasted so far, which doubles the
+        # delay on each attempt without a second counter.
         since_ns = (
             certificate.order.placed_ns
             if certificate.order
