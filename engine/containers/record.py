@@ -15,17 +15,18 @@ from skep.registry.core.manifest import Descriptor
 class ContainerRecord(Struct, frozen=True, kw_only=True):
     """A stored container. `config` is the request merged with the image's configuration.
 
-    `name` has no leading slash. `created_ns` is a Unix time. `chain_ids` are the image's
-    layers, base first. `endpoints` and `ports` belong to the last sandbox; before the first start,
-    `endpoints` equals `requested_endpoints`. `restart_count` counts restarts by policy. `health` is
-    None without a health check, and is written to disk when its status changes. `secret_env` maps
-    each secret variable to the host file that holds its value. `secret_env_files` maps each
-    variable from an env-file secret to that file.
+    `name` has no leading slash. `created_ns` is a Unix time. `chain_ids` are the image's layers,
+    base first. `endpoints` and `ports` describe the most recent network sandbox; before the first
+    start, `endpoints` equals `requested_endpoints`. `restart_count` is the number of restarts
+    triggered by the restart policy. `health` is None without a health check, and is written to disk
+    when its status changes. `secret_env` maps each secret environment variable to the host file
+    that holds its value. `secret_env_files` maps each variable from an env-file secret to its file.
 
-    `owner` is the container's stack; None in records from releases that predate ownership. With
-    `is_confined`, the networks are checked at each start: see `confinement`. If confinement
-    replaced the `NetworkMode`, `requested_network_mode` is the original, which clients see.
-    `is_restricted` means that a restricted user may have chosen the image.
+    `owner` is the container's stack; None in records from releases that predate ownership.
+    `is_confined` limits the container to the networks that its access scope may use, which is
+    checked at each start; see `confinement`. If that module replaced the `NetworkMode`,
+    `requested_network_mode` holds the original value, which is reported to clients. `is_restricted`
+    marks the image as untrusted, because a user restricted by the access policy may have chosen it.
     """
 
     id: str

@@ -1,4 +1,4 @@
-"""The steps of removing a stopped container: unregister it, then delete its files.
+"""Remove a stopped container in two steps: unregister it, then delete its files.
 
 The record is deleted last. A crash at any point therefore leaves a record with status `removing`
 (or with AutoRemove), and the daemon finishes the removal at its next startup.
@@ -25,9 +25,9 @@ from skep.api.errors import SkepError
 async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: bool = True) -> None:
     """Remove a container that has AutoRemove (`--rm`); delete its files in the background.
 
-    The caller holds the container's lock, and the status must permit removal. After an exit,
-    `durable` is False: the record on disk still says "running", which is enough for a restarted
-    daemon to remove the container.
+    The caller holds the container's lock, and the status must permit removal. `durable` writes the
+    `removing` status to disk. It is False after an exit, because the record on disk still says
+    "running", which is enough for a restarted daemon to remove the container.
     """
     record = await unregister(env, record, volumes=True, durable=durable)
     env.live.spawn(delete_files(env, record), f"erase:{record.id}")
@@ -36,9 +36,10 @@ async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: b
 async def unregister(
     env: ContainersEnv, record: ContainerRecord, *, volumes: bool, durable: bool = True
 ) -> ContainerRecord:
-    """Hide a container: release its name and volumes, publish `destroy`, and wake waiters.
+    """Hide a container from clients, and release its name and volumes.
 
-    With `volumes` its anonymous volumes are removed too. The caller holds the container's lock.
+    This publishes the `destroy` event and wakes the clients that are waiting for the removal. With
+    `volumes`, its anonymous volumes are removed too. The caller holds the container's lock.
     """
     state = apply_event(record.state, LifecycleEvent.REMOVE, record.id)
     record = replace(record, state=state)
@@ -57,7 +58,7 @@ async def unregister(
 
 
 async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Delete an unregistered container's files, and its record last. Errors: Internal."""
+    """Delete an unregistered container's files, then its record. Errors: Internal."""
     live = env.live.get_or_create(record.id)
     if live.teardown is not None:
         await asyncio.shield(live.teardown)

@@ -1,4 +1,4 @@
-"""Restore containers after a daemon restart, whether the last daemon stopped or crashed.
+"""Restore containers after a daemon restart, following either a clean shutdown or a crash.
 
 The stored records are reconciled with the state of the host: containers that are still running are
 adopted (live restore), missed exits are recorded, and resources without a record are removed.
@@ -74,7 +74,7 @@ async def restore(env: ContainersEnv) -> None:
 async def wait_for_boot_starts(
     env: ContainersEnv, wait_for_swarm: Callable[[], Awaitable[bool]]
 ) -> None:
-    """Wait, up to a timeout, for the containers that restart policies start at daemon startup.
+    """Wait, up to a timeout, for containers with a restart policy to start after daemon startup.
 
     wait_for_swarm:  returns True once the managers can assign addresses, False if they cannot.
     """
@@ -122,7 +122,7 @@ async def _stop_for_shutdown(env: ContainersEnv, record: ContainerRecord, timeou
         await stop(env, record.id, timeout_s=get_stop_timeout_s(record, default_s=timeout_s))
         current = env.store.find(record.id)
         if current is not None:
-            # This is not a stop by the user, so the restart policy applies at the next startup.
+            # The user did not request this stop, so the restart policy applies at the next startup.
             current = replace(current, stopped_by_user=record.stopped_by_user)
             # Record an error, so that an interrupted task is not mistaken for a completed one.
             if current.is_task and not current.state.exit_code:
@@ -219,7 +219,7 @@ async def _remove_orphan(env: ContainersEnv, container_id: str, runtime: Runtime
 async def _reconcile(
     env: ContainersEnv, record: ContainerRecord, monitored: MonitoredProcess | None
 ) -> None:
-    """Update one container's record to its actual state."""
+    """Reconcile a container's record with its actual state."""
     if not record.state.has_process:
         return
     if monitored is None:
@@ -243,7 +243,8 @@ async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> No
         async with env.live.get_or_create(record.id).lock:
             await handle_exit(env, record, exit_status)
     except Internal as error:
-        # The disk is full: clients see the exit anyway, and can remove containers to free space.
+        # The disk is full. Continue with the exit recorded only in memory, so that clients can
+        # remove containers to free space.
         log.warning("container.exit_not_written", container_id=record.id, reason=error.message)
 
 

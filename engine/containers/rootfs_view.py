@@ -42,7 +42,7 @@ class RootfsUnavailable(Conflict):
 async def rootfs_view(
     env: ContainersEnv, record: ContainerRecord, *, mounts: bool = True
 ) -> AsyncIterator[RootfsView]:
-    """Yield a container's rootfs, with or without its `mounts`.
+    """Yield a view of a container's rootfs, including its volumes and binds if `mounts` is set.
 
     A stopped container's rootfs is mounted for the duration of the block, during which the
     container cannot be started or removed.
@@ -94,7 +94,8 @@ async def _mount_stopped(
 ) -> RootfsView:
     root = await env.images.snapshotter.mount(record.id, get_mount_label(env, record))
     if not record.state.started_ns:
-        with suppress(SkepError):  # `start` reports the error; keep the other files accessible
+        # An error must not block access to the rootfs; `start` will report it.
+        with suppress(SkepError):
             await add_initial_files(env, record, root)
     if not mounts:
         return StoppedRootfs(root, ids=get_export_id_maps(env))
@@ -117,7 +118,7 @@ async def _list_etc_binds(env: ContainersEnv, record: ContainerRecord) -> list[B
         return []
     try:
         paths = get_etc_paths(env, record)
-    except NoSuchContainer:  # the network's owner was removed, along with these files
+    except NoSuchContainer:  # these files were removed with the network namespace's owner
         return []
     missing = await env.files.find_missing_paths(list(paths.values()))
     mounted = {mount.destination for mount in record.mounts}
