@@ -50,7 +50,7 @@ class TmpfsTaskFiles:
     def locate(
         self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
     ) -> dict[str, str]:
-        """Return the host path of each written file, by its target."""
+        """Return the host path of each written file, keyed by mount target."""
         if is_switchable:
             return self._open_directory(task_id).locate(files)
         return {file.target: str(self._root / task_id / str(n)) for n, file in enumerate(files)}
@@ -126,8 +126,8 @@ async def run_in_thread(work: Callable[[], T]) -> T:
 
 # Store the leases and identity tokens of all tasks in one tmpfs.
 #
-# It is separate from each task's own tmpfs, because a lease must be kept until it has been revoked.
-# It is mounted only while it has entries.
+# This tmpfs is separate from each task's own, because a lease must be kept until it is revoked.
+# It is unmounted whenever it becomes empty.
 
 
 _TEMPORARY_NAME: Final = ".new"
@@ -154,7 +154,7 @@ class TmpfsCredentialFiles:
         await self._run(lambda: self._remove(self._root / entry))
 
     async def list_entries(self) -> list[str]:
-        """Return the names of all entries."""
+        """Return the names of all top-level files and directories."""
         return await self._run(self._list_entries)
 
     def locate(self, entry: str) -> str:
@@ -169,11 +169,11 @@ class TmpfsCredentialFiles:
         if not is_mounted(self._root):
             self._root.mkdir(mode=0o700, parents=True, exist_ok=True)
             mount_private_tmpfs(self._root)
-        is_shared = file.parent != self._root
-        if is_shared:
+        is_in_subdirectory = file.parent != self._root
+        if is_in_subdirectory:
             file.parent.mkdir(exist_ok=True)
             file.parent.chmod(0o755)
-        mode = 0o444 if is_shared else 0o600
+        mode = 0o444 if is_in_subdirectory else 0o600
         replace_file(file, content, mode, temporary=self._root / _TEMPORARY_NAME)
 
     def _remove(self, entry: Path) -> None:

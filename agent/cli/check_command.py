@@ -29,10 +29,12 @@ _PACKAGE_MANAGERS = ("apt-get", "dnf", "zypper", "apk", "pacman")
 def run(parsed: argparse.Namespace) -> int:
     """Print the missing requirements; return 0 if only optional ones are missing."""
     del parsed
-    if missing_in_python := find_missing_python_features():  # the other checks need them
-        sys.stdout.writelines(f"{_format_missing(missing)}\n" for missing in missing_in_python)
+    if missing_python_features := find_missing_python_features():  # the other checks need them
+        sys.stdout.writelines(
+            f"{_format_missing(missing)}\n" for missing in missing_python_features
+        )
         return 1
-    # Import late: this module needs the Python features that were just checked.
+    # Import late, because `programs` needs the Python features that were just checked.
     from agent.startup import programs  # noqa: PLC0415
 
     missing_programs = find_missing(PROGRAMS, programs.detect_programs())
@@ -73,9 +75,9 @@ def _is_available(name: str) -> bool:
 
 
 def find_conflicting_distribution() -> list[str]:
-    """Return a message if a distribution called `skep` has overwritten files of this one.
+    """Return a message if an installed distribution named `skep` has overwritten our files.
 
-    Release 0.1.0 had that name, and on PyPI it belongs to another program.
+    Release 0.1.0 was distributed under that name, which on PyPI belongs to another project.
     """
     for distribution in distributions(name="skep"):
         record = (distribution.read_text("RECORD") or "").splitlines()

@@ -118,21 +118,27 @@ def _reset(parsed: argparse.Namespace) -> int:
 
 
 def _delete_data(data_root: Path) -> None:
-    """Empty a data root. The marker is deleted last, so an interrupted reset can be retried."""
+    """Delete the contents of a data root.
+
+    The marker file that identifies the directory as a data root is deleted last, so that an
+    interrupted reset can be retried.
+    """
     with (data_root / LOCK_FILE).open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise Conflict(f"a daemon uses {data_root}: stop it") from None
-        last = (LOCK_FILE, DATA_ROOT_MARKER)
+        deleted_last = (LOCK_FILE, DATA_ROOT_MARKER)
         paths = [
-            str(path) for path in data_root.iterdir() if path.name not in (*last, "lost+found")
+            str(path)
+            for path in data_root.iterdir()
+            if path.name not in (*deleted_last, "lost+found")
         ]
-        # Only the user namespace's root may delete the files of subordinate ids.
+        # Only root in the user namespace can delete files that are owned by subordinate ids.
         command = (*ROOTLESSKIT, "rm", "-rf", "--one-file-system", "--", *paths)
         if error := try_command(*command, timeout_s=None):
             raise Internal(f"cannot delete {data_root}: {error}")
-        for name in last:
+        for name in deleted_last:
             (data_root / name).unlink()
 
 

@@ -37,7 +37,7 @@ class CompatibilityInfo(Struct, frozen=True, kw_only=True):
 
     supports_levels:  the target release has compatibility levels, so it can keep old behaviour.
     services:    the swarm's services; None if this node cannot list them.
-    lists_corrections:  the upgrade crosses 0.3.0, so the fixes made since then are listed too.
+    lists_corrections:  also list bug fixes, because the upgrade is from 0.3.0 or older.
     """
 
     level: CompatibilityLevel
@@ -109,31 +109,34 @@ _PREDICATE_BY_CHANGE: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
 def check_behavior_changes(info: CompatibilityInfo) -> Iterator[UpgradeFinding]:
     """List the behaviour changes newer than the compatibility level, and the affected services.
 
-    A change is listed even if it affects no current service, because scripts may create more.
+    A change is listed even if no existing service is affected, because it may affect services
+    that scripts create later.
     """
-    newer = [
+    newer_changes = [
         change
         for change in CHANGES
         if change.is_newer_than(info.level)
         and (info.is_in_swarm or not change.needs_swarm)
-        # 0.3.0 is the only release that has such changes but lacks compatibility levels.
+        # 0.3.0 is the only release that has behaviour changes but no compatibility levels.
         and (info.supports_levels or change.level is CompatibilityLevel.V0_3)
     ]
-    deferred = [change for change in newer if change.is_kept and info.supports_levels]
+    deferred = [change for change in newer_changes if change.is_kept and info.supports_levels]
     if deferred:
         yield UpgradeFinding(
             f"The compatibility level is {info.level}. These changes wait for "
             f"`skep compatibility set {NEWEST_LEVEL}`:"
         )
         yield from (_describe_change(change, info) for change in deferred)
-    if len(deferred) < len(newer):
+    if len(deferred) < len(newer_changes):
         yield UpgradeFinding(f"These changes since {info.level} apply with the upgrade:")
-        yield from (_describe_change(change, info) for change in newer if change not in deferred)
+        yield from (
+            _describe_change(change, info) for change in newer_changes if change not in deferred
+        )
     if info.lists_corrections:
         yield UpgradeFinding("These corrections since 0.3.0 apply with the upgrade:")
         corrections = (fix for fix in CORRECTIONS if info.is_in_swarm or not fix.needs_swarm)
         yield from (_describe_change(change, info) for change in corrections)
-    if newer and info.is_in_swarm and info.services is None:
+    if newer_changes and info.is_in_swarm and info.services is None:
         yield UpgradeFinding("Run this on a manager with a quorum to see the affected services.")
 
 

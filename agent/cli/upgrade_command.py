@@ -114,7 +114,10 @@ def run(parsed: argparse.Namespace) -> int:
 
 
 def _read_release(directory: Path | None) -> _Release:
-    """Return the release in a directory, or the installed one for None. Errors: InvalidArgument."""
+    """Return the release in `directory`, or the installed release if `directory` is None.
+
+    Errors:  InvalidArgument.
+    """
     if directory is None:
         return _Release(INSTALLED_SOURCE_DIR, installed_version(), CLUSTER_SCHEMA, FILES)
     try:
@@ -160,7 +163,7 @@ def _run_checks(
     schema_of_0_3 = max_schema_of_release(CompatibilityLevel.V0_3)
     if release.schema >= schema_of_0_3:
         supports_levels = release.schema > schema_of_0_3
-        is_upgraded = running_version not in ("", "0.1.0", "0.2.0", "0.3.0")
+        is_running_newer_than_0_3 = running_version not in ("", "0.1.0", "0.2.0", "0.3.0")
         is_manager = bool(swarm.get("ControlAvailable"))
         is_member = swarm.get("LocalNodeState", "inactive") != "inactive"
         yield from check_behavior_changes(
@@ -169,7 +172,7 @@ def _run_checks(
                 supports_levels=supports_levels,
                 is_in_swarm=is_member if info else (root / "swarm/node.json").exists(),
                 services=_fetch_services(socket) if is_manager else None,
-                lists_corrections=supports_levels and not is_upgraded,
+                lists_corrections=supports_levels and not is_running_newer_than_0_3,
             )
         )
 
@@ -223,7 +226,7 @@ def _fetch_json(socket: Path, path: str) -> dict[str, Any]:
 def _fetch_running_version(socket: Path) -> str:
     """Return the Skep version of the running daemon.
 
-    Releases up to 0.2.0 list no Skep component, and report it in the `Version` field.
+    Releases up to 0.2.0 list no Skep component, and report their version in `Version` instead.
     """
     version = _fetch_json(socket, "/version")
     versions = {component["Name"]: component["Version"] for component in version["Components"]}
@@ -231,7 +234,7 @@ def _fetch_running_version(socket: Path) -> str:
 
 
 def _fetch_cluster(socket: Path, release: _Release, *, is_autolock: bool) -> ClusterUpgradeInfo:
-    """Return the managers' versions and schemas; a manager of 0.1.0 reports no schemas."""
+    """Return the managers' versions and schemas. Managers running 0.1.0 report no schema."""
     status = _fetch_json(socket, "/cluster/status")
     managers = [
         ManagerVersion(
