@@ -53,7 +53,10 @@ _MAX_QUICK_ROWS: Final = 5_000
 
 
 class _Journal:
-    """The undo log of the running change, and the version and time for its writes."""
+    """The undo log of the running change, and the version and time for its writes.
+
+    `check_time` raises ChangeTooSlow if a time-limited change is overdue or reads too many rows.
+    """
 
     __slots__ = ("is_overdue", "metas", "now_ns", "originals", "schema")
 
