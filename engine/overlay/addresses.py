@@ -58,8 +58,8 @@ async def reserve_addresses(
 ) -> AsyncIterator[Mapping[str, EndpointSettings]]:
     """Reserve addresses on overlay networks for a container; yield its endpoint settings.
 
-    Settings of tasks and of local networks are passed through unchanged. When the context exits,
-    addresses that the container's sandbox does not use are released.
+    The settings are unchanged for local networks, and for swarm tasks, whose addresses are
+    preallocated. When the context exits, addresses that the sandbox does not use are released.
     Errors:  as `Attachments.attach`.
     """
     state = env.state
@@ -97,7 +97,7 @@ async def reserve_addresses(
 def release_addresses(
     env: OverlayEnv, container_id: str, endpoints: Iterable[EndpointRecord]
 ) -> None:
-    """Release the overlay addresses of these endpoints. A no-op for tasks."""
+    """Release the overlay addresses of these endpoints. Does nothing for swarm tasks."""
     if container_id in env.state.preallocated:
         return
     networks = [env.store.find(endpoint.network_id) for endpoint in endpoints]
@@ -117,7 +117,8 @@ async def wait_for_release(
         return
     networks = (env.store.find(id_) for _, id_ in _list_attachments(env, container_id))
     if teardown and any(network is not None and network.scope == SWARM for network in networks):
-        # Wait for the teardown: clients see the exit just before the addresses are released.
+        # Clients see the container exit just before its addresses are released, so wait for
+        # `teardown` to finish closing the sandbox.
         await asyncio.wait([teardown], timeout=_TEARDOWN_TIMEOUT_S)
     await env.state.attachments.wait_for_release(container_id)
 

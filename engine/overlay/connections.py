@@ -1,6 +1,7 @@
 """Count TCP connections to the tasks of selected services, on the client's node.
 
-Rollouts use these counts to detect tasks that refuse or do not answer connections.
+Rollouts use these counts to detect tasks that refuse or do not answer connections. A member is an
+endpoint on an overlay network, and a target is a member that receives a service's traffic.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ async def count_connections(
     """Return the connections opened from this node, by target and port, since counting started.
 
     Only the services with these ids are counted; counting stops for all others. Returns None if
-    the kernel cannot count. Call this every few seconds.
+    a counting table cannot be updated or read. Call this every few seconds.
     """
     if not counting.stale_tables_removed:
         await _remove_stale_tables(env)
@@ -69,7 +70,7 @@ async def count_connections(
 
 
 async def stop_counting_host(env: OverlayEnv) -> None:
-    """Remove the host's counting table, which is not deleted with any network namespace."""
+    """Remove the host's counting table. The other tables are deleted with their namespaces."""
     await _remove_table(env, _HOST_KEY, _new_table(env, _HOST_KEY))
 
 
@@ -161,7 +162,8 @@ async def _remove_table(env: OverlayEnv, key: str, table: ConnectionTable) -> No
 def _new_table(env: OverlayEnv, key: str) -> ConnectionTable:
     """Return an empty counting table.
 
-    The host's table is prefixed with the firewall table name, since daemons may share a host.
+    The name of the host's table starts with the firewall table's name, because several daemons may
+    share a host.
     """
     is_host = key == _HOST_KEY
     name = f"{env.settings.current.firewall_table}-connections" if is_host else TABLE

@@ -59,7 +59,7 @@ class OverlayDriver(NetworkDriver):
     def reserve(
         self, container_id: str, names: Sequence[str], requested: Mapping[str, EndpointSettings]
     ) -> AbstractAsyncContextManager[Mapping[str, EndpointSettings]]:
-        """Request addresses from the managers. Tasks already have addresses and skip this."""
+        """Request addresses from the managers, except for tasks, which already have theirs."""
         return reserve_addresses(self._env, container_id, names, requested)
 
     def assign_addresses(
@@ -91,7 +91,7 @@ class OverlayDriver(NetworkDriver):
     def link_spec(
         self, network: NetworkRecord, endpoint: EndpointRecord, default_gateways: DefaultGateways
     ) -> LinkSpec:
-        """Return the link from the container to the bridge in the network's namespace."""
+        """Return the spec of the veth pair between the container and the network's bridge."""
         return dataclasses.replace(
             build_link_spec(network, endpoint, default_gateways),
             bridge=OVERLAY_BRIDGE,
@@ -120,7 +120,7 @@ class OverlayDriver(NetworkDriver):
     async def after_leave(
         self, sandbox: SandboxRecord, endpoints: Sequence[EndpointRecord]
     ) -> None:
-        """Close the namespaces of networks without containers on this node."""
+        """Close the namespace of each network that no longer has containers on this node."""
         if self._env.store.sandbox(sandbox.container_id) is not None:
             # The sandbox was disconnected from a network, but still exists.
             release_addresses(self._env, sandbox.container_id, endpoints)
@@ -154,7 +154,7 @@ class OverlayDriver(NetworkDriver):
     async def repair_link(
         self, sandbox: SandboxRecord, network: NetworkRecord, endpoint: EndpointRecord
     ) -> bool:
-        """Recreate the link if the network's namespace lacks it; return whether it did."""
+        """Recreate the endpoint's veth pair if it is missing; return whether it was recreated."""
         if not await self._env.namespaces.exists(network.id):
             await open_namespace(self._env, network)  # `restore` could not open it
         if endpoint.link in await self._env.namespaces.list_bridge_ports(network.id):

@@ -77,13 +77,13 @@ async def disable_encryption(env: OverlayEnv, network_id: str) -> None:
 
 
 async def set_keys(env: OverlayEnv, keys: Sequence[OverlayKey]) -> None:
-    """Replace the keys with the managers' current keys. Errors: Internal."""
+    """Install the encryption keys that the managers have sent. Errors: Internal."""
     env.state.encryption.keys = tuple(keys)
     await sync_encryption(env)
 
 
 async def is_rekeying_due(env: OverlayEnv) -> bool:
-    """Return whether this node's key has encrypted too many packets. Errors: Internal."""
+    """Return whether this node's key has reached its packet limit. Errors: Internal."""
     if not env.state.encryption.networks:
         return False
     return await env.encryption.max_packets_sent() >= REKEY_PACKETS
@@ -132,17 +132,17 @@ async def restore_encryption(env: OverlayEnv) -> Repairs:
         spec = encryption.applied
         if spec is None or not spec.tunnels:
             return Repairs()
-        was_unblocked = await env.encryption.block_unknown_peers(spec.ports)
+        was_block_policy_missing = await env.encryption.block_unknown_peers(spec.ports)
         if spec.keys is not None:
             change = await compute_encryption_change(env, spec)
         else:
             actual = await env.encryption.read_associations()
             change = diff_associations(actual, encryption.inherited or Associations())
-            # A kernel in lockdown mode reports zeros in place of each key.
+            # In lockdown mode, the kernel reports keys as zeros, so the states cannot be restored.
             if not all(map(any, change.states.values())):
                 return Repairs(failed={_STATES: "the managers have not sent the keys yet"})
         await env.encryption.update_associations(change)
-    changed = {_STATES: change.states, _POLICIES: change.policies or was_unblocked}
+    changed = {_STATES: change.states, _POLICIES: change.policies or was_block_policy_missing}
     return Repairs([name for name, was_restored in changed.items() if was_restored])
 
 

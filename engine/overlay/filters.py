@@ -1,4 +1,8 @@
-"""Filter overlay traffic: drop spoofed source addresses, and VXLAN packets from unknown hosts."""
+"""Filter overlay traffic with nftables.
+
+Each network's source filter drops packets with spoofed source addresses. The host's tunnel filter
+drops VXLAN packets from unknown hosts.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +28,8 @@ async def sync_source_filter(
 ) -> None:
     """Update the filter that restricts local containers to their own source addresses.
 
-    The network's namespace must exist, and the sandbox must be registered before its link is
-    attached: an unknown source is blocked. If the kernel lacks the nftables bridge family, this
+    The network's namespace must exist, and each sandbox must be registered before its link is
+    attached, because unknown sources are blocked. If the kernel has no nftables bridge family, this
     logs a warning and allows any source address, as Docker does.
     """
     sources = _collect_permitted_sources(env, network)
@@ -50,7 +54,7 @@ async def sync_source_filter(
 async def diff_source_filter(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> list[str]:
-    """Return one message for each difference between the actual and the desired filter.
+    """Return one message for each difference between the actual and the desired source filter.
 
     Errors:  Internal.
     """
@@ -119,7 +123,7 @@ async def remove_stale_tunnel_filter(env: OverlayEnv) -> None:
 
 
 async def diff_tunnel_filter(env: OverlayEnv) -> list[str]:
-    """Return one message for each difference between the actual and the desired filter.
+    """Return one message for each difference between the actual and the desired tunnel filter.
 
     Errors:  Internal.
     """
