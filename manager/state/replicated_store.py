@@ -39,8 +39,9 @@ R = TypeVar("R")
 
 _MAX_VOID_INDEXES: Final = 64
 _MAX_FILL_FACTOR: Final = 10
-# For burst detection, a client write counts as three batches of the control loops, which wait for
-# each other. Otherwise wake-up overhead could keep a client below the rate that enables coalescing.
+# When detecting write bursts, a client's write counts as much as three batches from the control
+# loops, which wait for each other. Otherwise, the overhead of waking the watchers could hold a
+# client below the write rate at which wake-ups are coalesced.
 _UPDATE_WEIGHT: Final = 3
 
 
@@ -49,7 +50,7 @@ class ReplicatedStore:
 
     RaftNode applies committed entries to it. Updates complete only while `run` is running.
 
-    wakeups: wakes each watcher once for many entries during a burst of writes.
+    wakeups: coalesces the wake-ups of watchers during a burst of writes.
     """
 
     def __init__(
@@ -70,7 +71,7 @@ class ReplicatedStore:
         # Indexes of recent entries that had no effect, because they were built on a stale state.
         self._void_indexes: deque[int] = deque(maxlen=_MAX_VOID_INDEXES)
         self.around_apply: Callable[[int], AbstractContextManager[object]] = nullcontext
-        """Takes a command's number of changes; returns a context in which it is applied."""
+        """A hook that wraps the application of each command; it receives the number of changes."""
         self._in_flight_entry: EntryBuilder | None = None
         self._in_flight_batches: list[ChangeBatch] = []
         self._last_commit_s = 0.0
@@ -142,9 +143,9 @@ class ReplicatedStore:
     async def update(self, change: Change[R]) -> R:
         """Run a change; return its result once its writes are committed and applied.
 
-        The change may run repeatedly, so it must only read and write its transaction; a slow one
-        runs in a thread. If it raises, nothing is written, and the error is raised here. After a
-        change without writes, this returns only when its reads are known to be current.
+        The change may run more than once, and in a thread if it is slow, so it must have no side
+        effects outside its transaction. If it raises, nothing is written, and the error is raised
+        here. If it writes nothing, the call returns only once its reads are known to be current.
         Errors:  any from the change; ChangeTooLarge; NotDone (including NotLeader): the change was
                  not made; OutcomeUnknown: it may have been made, or may still be; Unavailable.
         """
@@ -157,7 +158,8 @@ class ReplicatedStore:
         """Run many changes in order, in as few entries as possible; return their results.
 
         Each change is atomic, the batch is not: if one raises, the changes before it are committed,
-        the others are not made, and its error is raised here. Later updates overtake it.
+        the rest are skipped, and its error is raised here. Calls to `update` take priority over
+        a batch, even if they are made later.
         Errors:  as `update`.
         """
         batch = ChangeBatch(iter(changes), is_bulk=True)
@@ -266,7 +268,7 @@ class ReplicatedStore:
             return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the current state in chunks, some of them empty. Another thread may read them."""
+        """Return the current state in possibly empty chunks, which any thread may iterate over."""
         return encode_snapshot(self._state)
 
     def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
@@ -275,7 +277,8 @@ class ReplicatedStore:
         Installing it makes all watchers resync.
         Errors:  UnreadableState, which leaves the state unchanged.
         """
-        # The loaded objects have no cycles, and scanning them would pause every thread.
+        # Hide the loaded objects from the garbage collector: they have no cycles, and scanning
+        # them would pause every thread.
         gc.collect(1)
         gc.disable()
         try:

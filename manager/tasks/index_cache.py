@@ -40,17 +40,17 @@ class TaskIndexCache:
     async def open(self, store: Store) -> AsyncIterator[tuple[View, TaskIndex]]:
         """Yield the store's view and an index that is consistent with it until the block ends.
 
-        The index holds all scopes: read only the services that the view lists.
+        The index is not filtered by access scope, so query it only for services in the view.
         """
         async with self._lock:
             view = store.view()
             yield view, await self._update(view, count())
 
     async def try_update(self, store: Store) -> bool:
-        """Update the index for a limited time; return whether it is ready, so `open` is cheap.
+        """Update the index by a bounded number of steps, and return whether it is up to date.
 
-        For status reports, which also work without the index. A single report does not justify
-        building it; frequent reports build it incrementally.
+        If it is, `open` is cheap. Status reports use this method because they also work without
+        the index: one report does not justify building it, but frequent reports build it gradually.
         """
         now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
         self._last_report_s = now_s

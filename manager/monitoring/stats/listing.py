@@ -42,7 +42,9 @@ async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeSt
         time_slice = TimeSlice()
         for node in nodes:
             if name_filters.matches(node.id, node.description.Hostname, node.spec.Labels):
-                yield render_node(view, node, await sum_tasks(view, time_slice, node=node.id))
+                yield render_node(
+                    view, node, await count_tasks_without_surplus(view, time_slice, node=node.id)
+                )
 
 
 async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[ServiceStats]:
@@ -55,7 +57,9 @@ async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[Ser
         time_slice = TimeSlice()
         for service in services:
             if name_filters.matches(service.id, service.spec.Name, service.spec.Labels):
-                yield render_service(service, await sum_tasks(view, time_slice, service=service.id))
+                yield render_service(
+                    service, await count_tasks_without_surplus(view, time_slice, service=service.id)
+                )
 
 
 async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskStats]:
@@ -93,7 +97,9 @@ async def build_page(
     return StatsPage(Items=page, Total=len(keyed), CollectedSince=collected_since)
 
 
-async def sum_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> TaskSum:
+async def count_tasks_without_surplus(
+    view: StatsView, time_slice: TimeSlice, **keys: str
+) -> TaskSum:
     """Return the totals of the running tasks that match the index `keys` (see `Rows.by`)."""
     rows, total = view.cluster.tasks, TaskSum()
     tasks = map(rows.require, rows.list_ids(**keys))

@@ -44,7 +44,7 @@ async def summarize_cluster(
     """Return the totals. `secrets` are the secrets visible to the user; `now_s` is monotonic."""
     async with cache.open(env.store) as (view, index):
         services = [service for service in view.services.scan() if not service.is_removed]
-        running, desired = index.sum_tasks(services)
+        running, desired = index.count_tasks_without_surplus(services)
         groups = [index.get(service.id) for service in services]
         reservation = ResourceAmount(
             sum(tasks.reserved_nano_cpus for tasks in groups),

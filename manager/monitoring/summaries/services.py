@@ -87,7 +87,7 @@ def _render_service(view: View, index: TaskIndex, service: Service) -> ServiceSu
 
 def _render_stack(view: View, index: TaskIndex, stack: str) -> StackSummary:
     services, revision = list_services(view, stack), find_latest(view, stack)
-    running, desired = index.sum_tasks(services)
+    running, desired = index.count_tasks_without_surplus(services)
     return StackSummary(
         Name=stack,
         Services=len(services),

@@ -1,6 +1,7 @@
 """Keep each service's tasks sorted and counted, so that a request visits only changed tasks.
 
-The store's memos do not suffice here: one changed task invalidates its whole service's memo.
+The store's memoization (`View.get_memo`) is too coarse for this purpose: a change to one task
+invalidates the cached values of its whole service.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ class IndexedTasks:
         return self.current if selection is TaskSelection.CURRENT else self.problems
 
     def count_slots(self) -> SlotCounts:
-        """Return a replicated service's slot counts for the overview."""
+        """Return the counts of a replicated service's steady and unsteady slots."""
         unsteady = tuple(self._unsteady_slots)
         return SlotCounts(len(self._slots) - len(unsteady), unsteady, self._running_error_count > 0)
 
@@ -89,7 +90,7 @@ _NO_TASKS: Final = IndexedTasks()
 
 
 class TaskIndex:
-    """The tasks of all scopes, by service. It is up to date once `refresh_stale` returns False."""
+    """An index of all tasks by service. It is up to date once `refresh_stale` returns False."""
 
     def __init__(self) -> None:
         self._view = View(empty_state())
@@ -120,7 +121,7 @@ class TaskIndex:
                 desired += tasks.desired_count if service.job is None else tasks.running_count
         return running, desired
 
-    def sum_tasks(self, services: Iterable[Service]) -> tuple[int, int]:
+    def count_tasks_without_surplus(self, services: Iterable[Service]) -> tuple[int, int]:
         """Like `count_tasks`, but ignore surplus tasks, which could mask a shortfall elsewhere."""
         counts = [self.count_tasks([service]) for service in services]
         return sum(map(min, counts)), sum(desired for _, desired in counts)
@@ -174,7 +175,7 @@ class TaskIndex:
 
 
 class SlotCounts(Struct, frozen=True):
-    """Counts of a replicated service's slots, so that the overview can skip the steady slots.
+    """The slot counts of a replicated service, which let status reports skip steady slots.
 
     A slot is *steady* if it has a task that needs no attention: see `is_steady`.
     """

@@ -90,7 +90,10 @@ def test_index_is_exact_after_skipped_and_interrupted_updates(steps: list[Any]) 
         status = compute_service_status(service, view.tasks.by(service=service.id), view.nodes)
         desired = status.RunningTasks if service.job else status.DesiredTasks
         assert index.count_tasks([service]) == (status.RunningTasks, desired)
-        assert index.sum_tasks([service]) == (min(status.RunningTasks, desired), desired)
+        assert index.count_tasks_without_surplus([service]) == (
+            min(status.RunningTasks, desired),
+            desired,
+        )
     plain = Observations(has_leader=True, voters=[])
     indexed = replace(plain, slot_counts=index.count_slots(view.services))
     assert build_overview(view, indexed, NOW_NS) == build_overview(view, plain, NOW_NS)
