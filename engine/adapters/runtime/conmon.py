@@ -1,4 +1,4 @@
-"""Run conmon, the monitor that holds a process's stdio, log and exit status without the daemon.
+"""Run conmon, the monitor that handles a process's stdio, log and exit status for the daemon.
 
 Each container and each exec has its own conmon. It takes its options as arguments, and reports the
 pid or an error as the first line on a sync pipe. Its directory contains the fifo `ctl` (resize the
@@ -76,7 +76,8 @@ class Conmon:
     async def spawn(self, spec: MonitorSpec) -> AsyncIterator[CreateContainer]:
         """Start a container's monitor; see `Monitor.spawn`.
 
-        If the daemon dies meanwhile, conmon continues, and exits when the runtime finds no config.
+        conmon waits until the yielded function is called. If the daemon dies before that, conmon
+        stops waiting, and exits when the runtime finds no config.json.
         """
         log_target = f"k8s-file:{spec.log_path}" if spec.log_path else "none"
         arguments = [
@@ -90,7 +91,8 @@ class Conmon:
         async def create() -> MonitoredProcess:
             nonlocal is_waiting
             is_waiting = False
-            self._warmup.prepare()  # the effect of the first warm-up may have expired by now
+            # Repeat the cgroup migration warm-up from `_spawn`, whose effect may have worn off.
+            self._warmup.prepare()
             spawned.resume()
             sync_message = await self._read_sync_message(spawned)
             check_create(spec, sync_message)
@@ -172,7 +174,7 @@ class Conmon:
         )
 
     async def wait(self, monitored: MonitoredProcess) -> MonitorExit:
-        """Return once the process has exited and the log holds all its output.
+        """Wait until the process has exited and all of its output has been logged.
 
         Several callers may wait concurrently.
         """

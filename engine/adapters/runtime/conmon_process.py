@@ -48,11 +48,11 @@ class SyncMessage(msgspec.Struct):
 
 @dataclass(slots=True)
 class SpawnedMonitor:
-    """A starting monitor, and the daemon's ends of its pipes."""
+    """A monitor (conmon) that is starting up, and the daemon's ends of its pipes."""
 
     pid: int
     sync_pipe: int  # read end; conmon reports the pid or an error
-    start_pipe: int  # write end; conmon waits for a byte at its start, and again before an exec
+    start_pipe: int  # write end; conmon waits for a byte at startup, and again before an exec
     attach_pipe: int = -1  # read end; an exec's conmon reports that the attach socket is ready
 
     @property
@@ -61,8 +61,8 @@ class SpawnedMonitor:
         return [pipe for pipe in (self.sync_pipe, self.start_pipe, self.attach_pipe) if pipe >= 0]
 
     def resume(self) -> None:
-        """Let the monitor continue."""
-        with contextlib.suppress(BrokenPipeError):  # the sync pipe reports conmon's exit
+        """Unblock the monitor, which is waiting for a byte on the start pipe."""
+        with contextlib.suppress(BrokenPipeError):  # an early exit is detected on the sync pipe
             os.write(self.start_pipe, b"\0")
 
     def close(self) -> None:
@@ -180,11 +180,11 @@ class MonitorIdentity(msgspec.Struct):
     monitor_start: int
     pid: int
     memory_cgroup: str = ""
-    slice_oom_kills: int = 0  # the slice's OOM kill count when the process started
+    slice_oom_kills: int = 0  # the systemd slice's OOM kill count when the process started
 
 
 def save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProcess:
-    """Record a monitor and its process in the directory, and return them."""
+    """Write monitor.json for a monitor and its process, and return the monitored process."""
     start_time = pidfd.start_time(monitor_pid) or 0
     cgroup = memory_cgroup(pid)
     identity = MonitorIdentity(monitor_pid, start_time, pid, cgroup, count_slice_oom_kills(cgroup))
@@ -193,7 +193,7 @@ def save_identity(directory: Path, monitor_pid: int, pid: int) -> MonitoredProce
 
 
 def read_identity(directory: Path) -> MonitorIdentity | None:
-    """Return the recorded monitor, or None if there is no valid record."""
+    """Read monitor.json; return None if it is missing or invalid."""
     try:
         return msgspec.json.decode((directory / _IDENTITY_FILE).read_bytes(), type=MonitorIdentity)
     except (OSError, msgspec.MsgspecError):

@@ -62,7 +62,7 @@ class ConmonStream:
         self._post_exit_output = output
 
     async def read(self) -> tuple[int, bytes] | None:
-        """Return (stream, payload), None at the end. One reader at a time."""
+        """Return the next (stream, payload), or None at EOF. Do not call this concurrently."""
         while not self._chunks:
             if self._at_eof or self._is_closed:
                 return await self._post_exit_output.read() if self._post_exit_output else None
@@ -92,7 +92,7 @@ class ConmonStream:
                 view = view[_STDIN_PACKET_BYTES:]
 
     def write_eof(self) -> None:
-        """Close stdin, unless the spec has `leave_stdin_open`."""
+        """Close the process's stdin, unless its monitor was started with `leave_stdin_open`."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 
@@ -131,10 +131,10 @@ class ConmonStream:
         self._wake()
 
     def _receive(self) -> bytes | None:
-        """Return the next packet, b"" at the end, None if none is available yet.
+        """Return the next packet, b"" at EOF, or None if no packet is available yet.
 
         If a monitor exits with unread input, the kernel reports an error once, before the output
-        that is still queued. That error only concerns the input.
+        that is still queued. That error is ignored, because the output can still be read.
         """
         try:
             return self._socket.recv(_RECV_BYTES)

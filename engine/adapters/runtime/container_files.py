@@ -23,11 +23,12 @@ from skep.process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 _CONTAINER_ID_PATTERN = re.compile(r"[0-9a-f]{64}")
-# Files in a container's directory, besides its log. Other engines' directories contain other files.
+# The files that Skep creates in a container's directory, besides the log. A directory that contains
+# any other file is assumed to belong to another container engine.
 _OWN_FILES = frozenset({"hosts", "hostname", "resolv.conf", "shm"})
-# Only static binaries qualify, because the container's image may lack shared libraries.
+# The init binary must be static, because the container's image may lack shared libraries.
 INIT_BINARIES = ("docker-init", "catatonit", "tini-static")
-# A container can grow its own files, so files of this size or larger are not edited.
+# Files of this size or larger are not edited, since a container can make them arbitrarily large.
 _MAX_EDIT_BYTES = 1 << 20
 _INIT_SEARCH_PATH = (
     "/usr/libexec/docker:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -72,7 +73,7 @@ class DiskContainerFiles:
         return self.directory(container_id) / "shm"
 
     async def list_ids(self) -> set[str]:
-        """Return the ids of the containers that have a directory; log other directories."""
+        """Return the ids of the containers that have a directory; warn about unknown entries."""
         return await asyncio.to_thread(_list_ids, self._root)
 
     async def find_missing_paths(self, paths: Sequence[str]) -> list[str]:

@@ -22,7 +22,10 @@ _STANDARD_FILES = ("/dev/console", "/etc/hostname", "/etc/hosts", "/etc/resolv.c
 
 
 class RootfsFiles:
-    """Implements `Rootfs`. New files belong to `owner`, the host IDs of the container's root."""
+    """Implements `Rootfs`.
+
+    New files belong to `owner`, the host uid and gid of the container's root user.
+    """
 
     def __init__(self, owner: tuple[int, int] = (0, 0)) -> None:
         self._owner = owner
@@ -42,7 +45,7 @@ class RootfsFiles:
         await finish_in_thread(_make_directory, root, path, self._owner)
 
     async def make_mount_point(self, root: Path, path: str, *, is_file: bool) -> None:
-        """Create an empty file or directory as mount point, if the path does not exist."""
+        """Create an empty file or directory as a mount point, if the path does not exist."""
         await finish_in_thread(_make_mount_point, root, path, self._owner, is_file=is_file)
 
     async def add_standard_files(self, root: Path) -> None:
@@ -109,7 +112,8 @@ def _make_mount_point(
 def _open_or_create_all(root_fd: int, path: str, owner: tuple[int, int]) -> int:
     """Return a descriptor of the directory; create it and its parents if missing.
 
-    Each step is resolved from the root again, so that a swapped symlink still resolves inside it.
+    Each path component is resolved starting from the root, so that even a symlink that is swapped
+    in concurrently cannot lead outside the rootfs.
     """
     prefix = "/"
     current = open_in_root(root_fd, prefix, _DIRECTORY_FLAGS)
