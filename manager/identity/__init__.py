@@ -5,8 +5,8 @@
     core/documents.py  JWKS and OIDC discovery      vault.py  checks a key with Vault
 
 Invariants:
-- A key is published before it signs, and until its last token has expired.
-- The schedule never activates a key that the cluster's Vault rejects.
+- A key is published before it signs any token, and stays published until its last token expires.
+- Scheduled rotation never activates a key that the cluster's Vault rejects.
 - A node gets tokens only for its own live tasks. Only the leader uses `SYNC_AUDIENCE`.
 - Tokens are not stored.
 

@@ -23,7 +23,7 @@ BrokenLinks = dict[str, dict[str, BrokenPath]]
 def build_links(
     reports: Mapping[str, HealthReport], is_included: Callable[[BrokenPath], bool]
 ) -> BrokenLinks:
-    """Return the included paths of the reports in both directions."""
+    """Build an undirected graph of the reported broken paths that satisfy `is_included`."""
     links: BrokenLinks = {}
     for node_id in sorted(reports):
         for path in filter(is_included, reports[node_id].broken_paths):
@@ -33,7 +33,7 @@ def build_links(
 
 
 def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, frozenset[str]]:
-    """Return the nodes at fault, each with the peers that it is cut off from.
+    """Return the nodes at fault, each with the peers that it cannot reach.
 
     node_count: the number of nodes that are up.
     """
@@ -61,12 +61,13 @@ def blame_nodes(view: View, links: BrokenLinks, node_count: int) -> dict[str, fr
 def _rank(view: View, node_id: str, broken_count: int, node_count: int) -> tuple[bool, bool]:
     """Return a node's tie-breaking rank. The node with the lower rank is blamed.
 
-    Nodes probe only the peers that they send to. So a node is probably healthy if it has tasks and
-    no other node reports it. For a node without tasks, the lack of reports proves nothing.
+    Nodes probe only the peers that they send traffic to. A node with running tasks is therefore
+    probably healthy if some other node has no broken path to it. For a node without tasks, the lack
+    of reports proves nothing. If that does not break the tie, a worker is blamed before a manager.
     """
     node = view.nodes.get(node_id)
-    is_reached = broken_count < node_count - 1 and any(
+    is_probably_reachable = broken_count < node_count - 1 and any(
         task.status.State is TaskState.RUNNING and has_overlay_address(task)
         for task in view.tasks.by(node=node_id)
     )
-    return is_reached, node is not None and node.role is NodeRole.MANAGER
+    return is_probably_reachable, node is not None and node.role is NodeRole.MANAGER

@@ -38,7 +38,7 @@ _SAFE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,252}")
 
 
 class TokenRefused(Forbidden):
-    """The node may not have this token."""
+    """The node is not authorized to get the requested token."""
 
 
 def authorize_token(
@@ -63,7 +63,7 @@ def authorize_token(
 
 
 def list_audiences(view: View, task: Task) -> dict[str, int]:
-    """Map each audience that a task asks for to the longest lifetime of its tokens, in seconds."""
+    """Map each audience that a task requests to the maximum token lifetime, in seconds."""
     audiences = {}
     with suppress(InvalidSpec):  # older releases did not validate the labels
         if settings := parse_token_settings(task.service_labels):
@@ -80,7 +80,10 @@ def has_leased_secret(view: View, task: Task) -> bool:
 
 
 def _is_live(task: Task) -> bool:
-    """Return whether a task should run. A node cannot keep it live by not reporting its exit."""
+    """Return whether a service task is meant to run and has not ended.
+
+    The desired state is checked too, so a node cannot keep getting tokens by hiding a task's exit.
+    """
     return (
         bool(task.service_id)
         and task.desired_state <= TaskState.COMPLETE

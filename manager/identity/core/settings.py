@@ -15,7 +15,7 @@ from skep.vault.core.settings import VaultSettings, parse_settings
 
 
 def get_issuer(cluster: Cluster) -> str:
-    """Return the `iss` of the cluster's tokens."""
+    """Return the `iss` (issuer) claim of the cluster's tokens."""
     return get_issuer_url(cluster) or f"urn:skep:{cluster.id}"
 
 
@@ -30,7 +30,10 @@ def get_rotation_ns(cluster: Cluster) -> int | None:
 
 
 def is_configured(cluster: Cluster) -> bool:
-    """Return whether an issuer URL or Vault is set, so keys may be fetched before any token."""
+    """Return whether an issuer URL or a Vault address is set.
+
+    In that case a verifier may fetch the public keys before the first token is issued.
+    """
     return any(label.is_set(cluster.spec.Labels) for label in (IDENTITY_ISSUER, VAULT_ADDRESS))
 
 
