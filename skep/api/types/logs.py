@@ -10,7 +10,7 @@ from msgspec.structs import replace
 LIVE_WATERMARK_NS: Final = (1 << 63) - 1
 """The watermark that a node reports once it has sent its backlog and only live output follows.
 
-A watermark is the timestamp up to which a node has sent its log records.
+A watermark is a lower bound on the timestamps of the records that a node has yet to send.
 """
 
 

@@ -27,7 +27,7 @@ class VolumeStorage(StrEnum):
     MEMORY = "memory"
     """In memory: the data is lost when the last container stops."""
     PLUGIN = "plugin"
-    """Unknown: many plugins that serve remote storage declare the scope `local`."""
+    """In a plugin. The location is unknown, since remote plugins often declare `local` scope."""
 
 
 class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
