@@ -1,4 +1,4 @@
-"""Canary analysis: decide whether a new version is good. The leader runs one loop per source.
+"""Canary analysis: decide whether a new version is healthy. Each data source has a leader loop.
 
 request_loop.py     compares the gateways' request metrics for canary and stable (core/requests.py)
 connection_loop.py  checks the connection failure rates that the nodes report

@@ -44,14 +44,14 @@ from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
-# A Raft entry fits about 12,000 task stops. The orchestrator stops any tasks beyond this limit.
+# A Raft entry has room to stop about 12,000 tasks. The orchestrator stops those beyond this limit.
 _MAX_STOPS_PER_ENTRY = 5000
 
 
 def record_service_change(
     tx: Transaction, before: Service, after: Service, author: str, *, skips_rollout: bool = False
 ) -> None:
-    """Record a user's change of a service: update its history, and start or end a rollout."""
+    """Record a user's update in the service's revision history, and start or end a rollout."""
     policy = parse_rollout_policy(after.spec)
     if policy.strategy is not Strategy.ROLLING and tx.schema < KINDS[ROLLOUTS.kind]:
         raise NeedsNewerManagers(SERVICES.kind)
@@ -77,7 +77,10 @@ def record_service_change(
 
 
 def _copy_rotation_to_stable(tx: Transaction, before: Service, after: Service, stable: int) -> None:
-    """Copy a superseded rollout's secret rotation to the stable spec, so it survives an abort."""
+    """Copy the secrets that a superseded rollout has rotated into the stable revision.
+
+    Otherwise aborting the next rollout would undo the rotation.
+    """
     revision = get_revision(tx, after, stable)
     spec = with_canary_secrets(tx, before.spec, revision.spec)
     if spec != revision.spec and differs_beyond_versions(after.spec, spec):
@@ -110,8 +113,9 @@ def _update_analysis(tx: Transaction, rollout: Rollout, policy: RolloutPolicy) -
 def supersede_rollout(tx: Transaction, service: Service, rollout: Rollout) -> int:
     """End a rollout because its service was changed.
 
-    Returns the stable revision for the next rollout: the canary revision if it had all traffic,
-    otherwise the old stable revision. Returns 0 if the service was reverted to its stable spec.
+    Returns the stable revision for the next rollout: the canary revision if it was receiving all
+    traffic, otherwise the old stable revision. Returns 0 if the service was reverted to its stable
+    spec.
     """
     if has_same_tasks(service.spec, get_revision(tx, service, rollout.stable).spec):
         _end_rollout(tx, service, rollout, RolloutState.ABORTED, "the service was changed back")
@@ -193,7 +197,7 @@ def _report_rollback_completed(tx: Transaction, service_id: str) -> None:
 def _end_rollout(
     tx: Transaction, service: Service, rollout: Rollout, state: RolloutState, reason: str
 ) -> None:
-    """End a rollout. The same Raft entry also takes the discarded tasks out of rotation."""
+    """End a rollout, and in the same Raft entry stop the tasks of the discarded revision."""
     _stop_discarded_tasks(tx, service, rollout, state)
     if state is RolloutState.ABORTED:
         restored = replace(stable_service(tx, service, rollout), previous_spec=None)
@@ -216,7 +220,8 @@ def _stop_discarded_tasks(
     canary_tasks, stable_tasks = split_canary_and_stable(tx, canary)
     tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:
-        # The orchestrator replaces the other tasks in batches, so that every node keeps a task.
+        # For a global service, stop tasks here only on an abort with few canaries. Otherwise the
+        # orchestrator replaces them in batches, so that every node keeps a task.
         stable = stable_service(tx, service, rollout)
         if state is not RolloutState.ABORTED or not is_canary_minority(canary_tasks, stable_tasks):
             return

@@ -62,7 +62,7 @@ _SHORT_ID_LENGTH: Final = 8
 def parse_check(label: str, name: str, text: str) -> Check:
     """Split a check at its outermost comparison, in linear time.
 
-    Errors:  InvalidSpec, with the label's name.
+    Errors:  InvalidSpec; its message names the service label `label`.
     """
     code = _STRING_OR_COMMENT.sub(lambda match: _mask_token(match[0]), text)
     depth, comparison = 0, None
@@ -87,7 +87,7 @@ def _mask_token(token: str) -> str:
 
 def validate_check(label: str, text: str) -> None:
     """Reject a check that is not a valid comparison in PromQL. Errors: InvalidSpec."""
-    from promql_parser import BinaryExpr  # noqa: PLC0415 - a compiled library of a rare feature
+    from promql_parser import BinaryExpr  # noqa: PLC0415 - rarely needed native extension
 
     parsed = validate_query(label, text)
     if not isinstance(parsed, BinaryExpr) or str(parsed.op) not in _COMPARISONS:
@@ -95,8 +95,8 @@ def validate_check(label: str, text: str) -> None:
 
 
 def validate_query(label: str, text: str) -> Expr:
-    """Reject invalid or too complex PromQL; return the parsed form. Errors: InvalidSpec."""
-    from promql_parser import parse  # noqa: PLC0415 - a compiled library of a rare feature
+    """Parse a PromQL query, rejecting it if invalid or overly complex. Errors: InvalidSpec."""
+    from promql_parser import parse  # noqa: PLC0415 - rarely needed native extension
 
     # Replace strings with placeholders. Otherwise the parser would compile each regular expression
     # (40 ms for `\w{100}`), and would reject raw strings and some valid Go syntax.

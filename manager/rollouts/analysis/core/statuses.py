@@ -35,7 +35,7 @@ _STATUS_CLASS_NAMES: Final = {
 _THRESHOLD: Final = 10_000.0
 """Limits the combined false positive rate of the four tests to 0.04 %."""
 _MIN_HITS: Final = 10
-# Sticky sessions need a wider margin: all errors of a misbehaving client count for one version.
+# Sticky sessions need a wider margin: all errors of a misbehaving client hit the same version.
 _STICKY_MARGIN: Final = 0.2
 _STICKY_MAX_GAIN: Final = 1.0
 _MIN_BASELINE_RESPONSES: Final = 20
@@ -82,8 +82,9 @@ class StatusComparison:
     def add_canary_only(self, canary: RequestCount, baseline: RequestCount, now_ns: int) -> None:
         """Add a batch without stable requests. `baseline` counts all earlier stable requests.
 
-        A scanner now reaches only the canary, so a changed ratio proves nothing. The canary fails
-        only if it returns no 2xx for `_MIN_OUTAGE_NS`, although most stable responses were 2xx.
+        In this case all invalid requests go to the canary, so a higher rate does not indicate a
+        regression. The canary fails only if it returns no 2xx response for `_MIN_OUTAGE_NS`,
+        whereas most stable responses were 2xx.
         """
         if not any(canary.statuses):
             return
