@@ -22,9 +22,10 @@ _SAMPLE_GAP_S = 0.5
 async def stats_once(
     env: ContainersEnv, ref: str, *, one_shot: bool, os_type: bool
 ) -> ContainerStatsResponse:
-    """Return one response; unless `one_shot`, `precpu_stats` is sampled half a second earlier.
+    """Return a snapshot of a container's resource usage.
 
-    All counters are empty if the container is not running. `os_type` sets the OS type field.
+    Unless `one_shot` is set, an extra sample is taken half a second earlier for `precpu_stats`.
+    All counters are empty if the container is not running. `os_type` includes the OS type field.
 
     Errors:  NoSuchContainer.
     """
@@ -41,7 +42,7 @@ async def stats_once(
 def stats_stream(
     env: ContainersEnv, ref: str, *, os_type: bool
 ) -> AsyncGenerator[ContainerStatsResponse, None]:
-    """Return one response per second until the container is removed.
+    """Stream a container's resource usage once per second, until the container is removed.
 
     Errors:  NoSuchContainer, before the first response.
     """

@@ -1,4 +1,4 @@
-"""Wait for a container's exit, publish it, clean up, and apply the restart policy."""
+"""Wait for a container to exit, publish the `die` event, clean up, and apply the restart policy."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _UNAVAILABLE_RETRY_S = 2.0
 
 
 def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
-    """Start the background tasks of a running container: exit watch, health checks, logs."""
+    """Start the tasks that wait for a container to exit, check its health and forward its logs."""
     env.live.spawn(_wait_for_exit(env, container_id, monitored), f"watch:{container_id}")
     watch_health(env, env.store.get(container_id))
     start_delivery(env, env.store.get(container_id))
@@ -68,7 +68,7 @@ def _schedule_oom_report(env: ContainersEnv, container_id: str) -> None:
 
 
 async def _report_oom(env: ContainersEnv, container_id: str, live: LiveContainer) -> None:
-    """Publish `oom` and set `OOMKilled` for a running container, unless it has exited first."""
+    """Publish the `oom` event and set `OOMKilled`, unless the container has already exited."""
     async with live.lock:
         record = env.store.find(container_id)
         is_pending, live.has_pending_oom = live.has_pending_oom, False
@@ -83,7 +83,7 @@ async def _report_oom(env: ContainersEnv, container_id: str, live: LiveContainer
 async def handle_exit(
     env: ContainersEnv, record: ContainerRecord, exit_status: MonitorExit
 ) -> None:
-    """Handle an exit: wake waiting clients first, then update disk and kernel in the background.
+    """Handle an exit: wake waiting clients, save the record, and tear down in the background.
 
     The caller holds the container's lock. A crash before the record is written loses nothing: the
     monitor's exit file stays in the bundle until then.
@@ -178,7 +178,7 @@ def _apply_exit(
 
 
 def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Schedule the start of a container in the `restarting` state, after its back-off delay."""
+    """Schedule a `restarting` container to start again after its back-off delay."""
     live = env.live.get_or_create(record.id)
     delay_s = back_off_s(live.restart_attempts)
     live.restart_attempts += 1

@@ -25,10 +25,11 @@ _PORT_COUNT = 65536
 
 
 class FilterAttributes(Struct, frozen=True, kw_only=True):
-    """The attributes of a container that filters compare.
+    """The container attributes that filters are matched against.
 
     `images` are the ids of its image and of that image's ancestors. `volumes` are the names,
-    sources and destinations of mounts. `exposed` and `published` are container ports, "80/tcp".
+    sources and destinations of mounts. `exposed` lists container ports and `published` lists host
+    ports, both in the form "80/tcp".
     """
 
     id: str
@@ -112,7 +113,7 @@ def _matches_name(container: FilterAttributes, patterns: Collection[str]) -> boo
 
 
 def _matches_id(container_id: str, values: Collection[str]) -> bool:
-    """Match an id prefix or a regular expression; an alphanumeric value is only a prefix."""
+    """Match an id by prefix or regular expression; alphanumeric values match only by prefix."""
     patterns = [value for value in values if value and not value.isalnum()]
     return _has_prefix([container_id], values) or matches_any(container_id, patterns)
 

@@ -32,9 +32,13 @@ class Status(StrEnum):
 class LifecycleEvent(StrEnum):
     """An event in a container's lifecycle.
 
-    `start`: a request to start; `started`: its process runs; `fail`: the start failed; `exit`: it
-    exited; `back_off`: it exited and will be restarted; `give_up`: the pending restart is
-    cancelled; `signal`: a request that needs a running process.
+    start:     a start was requested.
+    started:   the process has started.
+    fail:      the process failed to start.
+    exit:      the process has exited.
+    back_off:  the process has exited and will be restarted.
+    give_up:   the pending restart was cancelled.
+    signal:    an operation that requires a running process was requested.
     """
 
     START = "start"
@@ -53,7 +57,7 @@ class LifecycleEvent(StrEnum):
 class LifecycleState(Struct, frozen=True, kw_only=True):
     """A container's state; times are nanoseconds since the epoch, or 0 if unset.
 
-    `error` is why the last start failed. `exit_code` is 128+n after signal n.
+    `error` explains why the last start failed. `exit_code` is 128+n if signal n killed the process.
     """
 
     status: Status = Status.CREATED
@@ -191,7 +195,7 @@ def status_text(  # noqa: PLR0911  (one return per case)
 
 
 def format_human_duration(duration_ns: int) -> str:  # noqa: PLR0911  (one return per case)
-    """Return a duration in one unit, like "5 minutes"."""
+    """Return a human-readable approximation of a duration, such as "5 minutes"."""
     seconds = max(duration_ns, 0) // SECOND_NS
     if seconds < 1:
         return "Less than a second"
