@@ -14,7 +14,7 @@ MINIMUM: Version = (1, 24)
 CURRENT: Version = (1, 56)
 
 # The Docker release that serves API CURRENT. Clients compare the server's version with Docker's
-# releases and refuse a low one, so /version and /info show this in place of Skep's own version.
+# releases and reject old servers, so /version and /info report this instead of Skep's version.
 DOCKER_RELEASE = "29.8.0"
 # The name of the /version component that reports Skep's version.
 SKEP_COMPONENT = "Skep"
@@ -47,7 +47,7 @@ class VersionTooNew(InvalidArgument):
 
 
 def format_version(version: Version) -> str:
-    """Return the version as the API writes it: `1.56`."""
+    """Format a version as a string, such as `1.56`."""
     return f"{version[0]}.{version[1]}"
 
 
@@ -81,8 +81,8 @@ def get_api_version(request: Any) -> Version:
 def effective_version(version: Version, user_agent: str) -> Version:
     """Return the newest API version whose responses a client understands.
 
-    docker-compose 1 requests the server's newest version, but reads `ContainerConfig` of images,
-    which 1.45 removed. With Docker itself, it therefore fails when it recreates a service.
+    docker-compose 1 requests the server's newest version, but reads an image's `ContainerConfig`,
+    which API 1.45 removed. Without this cap it fails to recreate services, as it does on Docker.
     """
     return (
         min(version, _COMPOSE_MAX_VERSION)

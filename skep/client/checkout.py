@@ -28,7 +28,7 @@ _SUBMODULE_MODE: Final = 0o160000
 def describe_checkout(directory: Path) -> str:
     """Return the commit of the checkout that contains a directory; "" if there is none.
 
-    It ends with DIRTY_SUFFIX if tracked files have changed, or if that cannot be ruled out.
+    DIRTY_SUFFIX is appended if tracked files have changed, or if that cannot be ruled out.
     """
     with suppress(OSError, ValueError):
         directory = directory.resolve()
@@ -45,7 +45,7 @@ def describe_checkout(directory: Path) -> str:
 
 
 def _run_git(root: Path, *arguments: str) -> str | None:
-    """Return git's output; None if git is missing, or refuses the checkout of another user."""
+    """Return git's output; None if git is missing or fails, as it does in another user's repo."""
     # Drop GIT_* variables: inside a Git hook, they would point git at another repository.
     environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
     try:
@@ -63,7 +63,7 @@ def _run_git(root: Path, *arguments: str) -> str | None:
 
 
 def _matches_index(root: Path, git_dir: Path) -> bool:
-    """Return whether no file is changed or staged, by parsing Git's index (version 2 or 3)."""
+    """Return whether the working tree is clean, by parsing Git's index (version 2 or 3)."""
     try:
         index = (git_dir / "index").read_bytes()
         signature, version, count = _INDEX_HEADER.unpack_from(index)
@@ -71,13 +71,13 @@ def _matches_index(root: Path, git_dir: Path) -> bool:
             return False
         offset = _INDEX_HEADER.size
         for _ in range(count):
-            time_s, time_ns, mode, size, digest, flags = _INDEX_ENTRY.unpack_from(index, offset)
+            mtime_s, mtime_ns, mode, size, digest, flags = _INDEX_ENTRY.unpack_from(index, offset)
             start = offset + _INDEX_ENTRY.size + (2 if flags & _EXTENDED_FLAG else 0)
             end = index.index(b"\0", start)
             offset += (end - offset) // 8 * 8 + 8
             path = root / os.fsdecode(index[start:end])
             if mode != _SUBMODULE_MODE and _has_changed(
-                path, time_s * SECOND_NS + time_ns, size, digest
+                path, mtime_s * SECOND_NS + mtime_ns, size, digest
             ):
                 return False
     except (OSError, ValueError, struct.error):
@@ -86,13 +86,13 @@ def _matches_index(root: Path, git_dir: Path) -> bool:
     return not (index.startswith(b"TREE", offset) and index.startswith(b"\0-1 ", offset + 8))
 
 
-def _has_changed(path: Path, time_ns: int, size: int, digest: bytes) -> bool:
-    status = path.lstat()
-    if (status.st_mtime_ns, status.st_size) == (time_ns, size):
+def _has_changed(path: Path, mtime_ns: int, size: int, digest: bytes) -> bool:
+    file_stat = path.lstat()
+    if (file_stat.st_mtime_ns, file_stat.st_size) == (mtime_ns, size):
         return False
-    if stat.S_ISLNK(status.st_mode):
+    if stat.S_ISLNK(file_stat.st_mode):
         data = os.fsencode(path.readlink())
-    elif stat.S_ISREG(status.st_mode) and status.st_size == size:
+    elif stat.S_ISREG(file_stat.st_mode) and file_stat.st_size == size:
         data = path.read_bytes()
     else:
         return True

@@ -12,9 +12,10 @@ from skep.client.command_table import ROOT, Entry, list_children
 from skep.client.connection.flags import SWITCHES, VALUE_FLAGS, add_connection_flags
 
 # Docker passes all its global flags on to a plugin. Its logging flags are accepted and ignored.
-_DOCKER_SWITCHES = ("-D", "--debug")
+_DOCKER_BOOLEAN_FLAGS = ("-D", "--debug")
 _DOCKER_VALUE_FLAGS = ("-l", "--log-level")
-# After the command, -c is left to the command, as in `docker stack deploy -c FILE`.
+# These short forms are expanded only before the command name. After it, -c belongs to the
+# command, as in `docker stack deploy -c FILE`.
 _LONG_NAMES = {"-c": "--context", "-H": "--host"}
 
 
@@ -39,7 +40,7 @@ class CommandParser(argparse.ArgumentParser):
         return [action for action in self._actions if action.help != argparse.SUPPRESS]
 
     def parse_words(self, words: Sequence[str]) -> argparse.Namespace:
-        """Parse the command's words. As for docker, flags and arguments may be interleaved."""
+        """Parse the command's arguments. As in docker, flags and positionals may be interleaved."""
         args, unknown = self.parse_known_args(words)
         if unknown and any(action.nargs == argparse.REMAINDER for action in self._actions):
             # Intermixed parsing does not support REMAINDER arguments.
@@ -62,7 +63,7 @@ class CommandParser(argparse.ArgumentParser):
 def find_command(words: Sequence[str]) -> tuple[Entry, list[str], list[str]]:
     """Walk the command table word by word, until a command or an unknown word is reached.
 
-    Returns the last entry, the connection flags that came before it, and the remaining words.
+    Returns the last matching entry, the connection flags seen so far, and the remaining words.
     """
     entry, flags, remaining = ROOT, [], list(words)
     while remaining and not entry.target:
@@ -76,7 +77,7 @@ def find_command(words: Sequence[str]) -> tuple[Entry, list[str], list[str]]:
                 break
             value = remaining.pop(1) if value is None else value
             flags += [f"{name}={value}"] if name in VALUE_FLAGS else []
-        elif name not in _DOCKER_SWITCHES:
+        elif name not in _DOCKER_BOOLEAN_FLAGS:
             break
         del remaining[0]
     return entry, flags, remaining

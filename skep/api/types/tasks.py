@@ -24,7 +24,7 @@ from skep.process.times import ZERO_TIME
 class TaskState(Enum):
     """The states of a task, in order: observed states only move forward.
 
-    The API also lists `allocated`, an old name of `pending`, which no task ever has.
+    The API also lists `allocated`, a legacy name for `pending`; no task is ever in that state.
     """
 
     NEW = "new"
@@ -88,7 +88,7 @@ class RestartPolicy(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class SpreadOver(Struct, frozen=True):
-    """The label over whose values tasks are spread: node.labels.x or engine.labels.x."""
+    """Spreads tasks evenly over the values of a label: node.labels.x or engine.labels.x."""
 
     SpreadDescriptor: str = ""
 
@@ -109,7 +109,7 @@ class Placement(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class PluginPrivilegeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A privilege of a plugin. Go spells the fields in lower case."""
+    """A privilege of a plugin. The field names are lower case, as in Docker's JSON."""
 
     name: str = ""
     description: str = ""
@@ -117,7 +117,7 @@ class PluginPrivilegeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class PluginSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A plugin as a service. Go spells the fields in lower case."""
+    """The spec of a plugin service. The field names are lower case, as in Docker's JSON."""
 
     name: str = ""
     remote: str = ""
@@ -166,7 +166,7 @@ UNHEALTHY = "unhealthy container"
 """The error of a running task whose health check fails, and which will be stopped."""
 
 PULL_STALLED_PREFIX = "waits for its image: the registry"
-"""Prefix of the error of a task whose pull hangs."""
+"""Prefix of the error of a task whose image pull has stalled."""
 
 LEASE_EXPIRING = "a leased secret expires soon"
 """The message of a running task that must be replaced to get new credentials."""
@@ -187,7 +187,8 @@ NODE_RESTARTED = "the container ended while its node's daemon was down"
 class ReloadStatus(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The last in-place reload of a running task's secrets or configs; a Skep extension.
 
-    An empty Err means that the task was notified. IsHealthy is set once it has stayed healthy.
+    An empty Err means that the task was notified. IsHealthy is set once the task has remained
+    healthy after the reload.
     """
 
     Number: int = 0
@@ -218,7 +219,7 @@ class VolumeAttachment(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Task(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
-    """One attempt to run a service, in its slot or on its node."""
+    """One attempt to run an instance of a service, in a given slot or on a given node."""
 
     Name: str = ""
     Labels: dict[str, str] = field(default_factory=empty_labels)

@@ -16,7 +16,7 @@ class CosignSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class SigstoreInstance(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The source of a Sigstore instance's trusted root; by default, the public instance.
 
-    TUFMirror, TUFRoot: the URL of a TUF repository, and the text of its first `root.json`. A
+    TUFMirror, TUFRoot: the URL of a TUF repository, and the text of its initial `root.json`. A
     mirror of the public instance needs no TUFRoot.
     TrustedRoot: the text of a `trusted_root.json`, in place of TUF.
     """
@@ -29,7 +29,7 @@ class SigstoreInstance(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class KeylessSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An OIDC identity that signs with cosign and a short-lived certificate.
 
-    Issuer is required, and one of Identity and IdentityPattern. The pattern has RE2 syntax, and
+    Issuer is required, as is either Identity or IdentityPattern. The pattern uses RE2 syntax, and
     must match the whole identity.
     """
 
@@ -45,7 +45,7 @@ class NotationSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Certificates: the trusted authorities, in PEM.
     Identities: subjects such as `C=US, ST=WA, O=Example`, or `*` alone for any subject.
     RevocationLists: CRLs of the authorities, in PEM.
-    SkipRevocation: accept a certificate that names a revocation service without asking for its CRL.
+    SkipRevocation: do not require a CRL for a certificate that names a revocation service.
     """
 
     Certificates: str
@@ -57,7 +57,7 @@ class NotationSigner(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class Signer(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A named signer. Exactly one of Cosign, Keyless and Notation is set.
 
-    Annotations: key-value pairs that a signature needs (`cosign sign -a`, `notation sign -m`).
+    Annotations: key-value pairs that a signature must have (`cosign sign -a`, `notation sign -m`).
     """
 
     Name: str = ""
@@ -103,7 +103,7 @@ class TrustPolicy(Struct, frozen=True, kw_only=True):
 
     @property
     def has_keyless_signer(self) -> bool:
-        """Whether the policy needs the library `sigstore`."""
+        """Whether the policy has a keyless signer, and so needs the `sigstore` library."""
         return any(signer.Keyless for signer in self.Signers)
 
 

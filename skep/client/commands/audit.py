@@ -28,9 +28,9 @@ _FILTERS: dict[str, tuple[str, tuple[str, ...] | None]] = {
     "result": (f"only this result: {', '.join(RESULTS)}", RESULTS),
     "node": ("search only this node", None),
 }
-# The verb and the kind identify these operations, so the table omits their names.
-_EXECS = ("ContainerExec", "ExecStart")
-_PLAIN_SUFFIXES = ("Create", "Update", "Delete", "Logs", "List", "Control")
+# A record's verb and kind already identify these operations, so the table omits their names.
+_EXEC_OPERATIONS = ("ContainerExec", "ExecStart")
+_IMPLIED_OPERATION_SUFFIXES = ("Create", "Update", "Delete", "Logs", "List", "Control")
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -73,7 +73,7 @@ def _run(args: argparse.Namespace) -> None:
 
 
 def _search(api: ApiClient, args: argparse.Namespace, count: float) -> AuditPage:
-    """Read pages, going back in time, until there are `count` records or no more."""
+    """Read pages, newest first, until `count` records are collected or the log is exhausted."""
     query = {name: getattr(args, name) for name in (*_FILTERS, "since", "until")}
     records: list[AuditRecord] = []
     warnings: dict[str, None] = {}
@@ -88,8 +88,11 @@ def _search(api: ApiClient, args: argparse.Namespace, count: float) -> AuditPage
 
 
 def _format_row(record: AuditRecord) -> list[str]:
-    is_plain = record.Operation.endswith(_PLAIN_SUFFIXES) or record.Operation in _EXECS
-    details = [] if is_plain and record.Kind != "access" else [record.Operation]
+    is_implied = (
+        record.Operation.endswith(_IMPLIED_OPERATION_SUFFIXES)
+        or record.Operation in _EXEC_OPERATIONS
+    )
+    details = [] if is_implied and record.Kind != "access" else [record.Operation]
     details += [f"{key}={_format_detail(value)}" for key, value in record.Details.items()]
     cells = (record.User, record.From, f"{record.Verb} {record.Kind}", record.Object, record.Stack)
     return [
