@@ -1,4 +1,4 @@
-"""`skep cluster verify`: read a whole backup, as a manager would when it restores it."""
+"""`skep cluster verify`: check a backup by reading all of it, as a restore would."""
 
 from __future__ import annotations
 

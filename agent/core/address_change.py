@@ -30,7 +30,7 @@ _DOCS_HINT = '"When an address changes" in docs/cluster-setup.md'
 class MachineNetwork(Struct, frozen=True, kw_only=True):
     """The machine's network state, used to choose a replacement for a lost address.
 
-    addresses, link_names:  these include the interfaces that are down.
+    addresses, link_names:  the addresses and names of all interfaces, whether up or down.
     source:                 the source address of the route to another manager, or "".
     """
 
@@ -144,7 +144,10 @@ def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -
 
 
 def describe_pending_restart(address: str) -> NodeProblem:
-    """Return the problem to report when a manager keeps a lost address to avoid being locked."""
+    """Return the problem to report when a manager postpones replacing a lost address.
+
+    The change requires a restart, which would leave the manager locked (autolock).
+    """
     return NodeProblem(
         reason="address-lost",
         message=f"the machine no longer has the node's address {address}, and the change would "
@@ -153,7 +156,7 @@ def describe_pending_restart(address: str) -> NodeProblem:
 
 
 def _find_replacement(machine: MachineNetwork, name: str, lost: str) -> str:
-    """Return the interface's address of the same family; "" unless there is exactly one."""
+    """Return the interface's address in the family of `lost`; "" if there is no clear choice."""
     candidates = [
         str(address)
         for interface in machine.host.interfaces
@@ -169,8 +172,9 @@ def _find_replacement(machine: MachineNetwork, name: str, lost: str) -> str:
 def _choose_fallback_address(state: SavedNodeState, machine: MachineNetwork) -> str:
     """Return an address on another interface, or "".
 
-    The original interface may just start late, or briefly lack its DHCP lease. So switch only if
-    the new interface reaches a manager, or if the only manager's interface no longer exists.
+    The original interface may just be slow to come up, or may briefly lose its DHCP lease. So
+    switch only if the new interface has a route to another manager, or if this node is the only
+    manager and the original interface no longer exists.
     """
     address = machine.source
     if not list_other_managers(state) and state.sources.advertise not in machine.link_names:

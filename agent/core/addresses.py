@@ -159,7 +159,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
 
 
 def join_host_port(host: str, port: int) -> str:
-    """Return `host:port`, with brackets around IPv6."""
+    """Return `host:port`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -194,7 +194,7 @@ def _resolve_host(host_interfaces: HostInterfaces, host: str, error_message: str
 def _choose_local_address(
     host_interfaces: HostInterfaces, listen: Address, advertise: Address, source: str
 ) -> str:
-    """Return an IP address of this machine: the listen, advertise, source or system address."""
+    """Return a local IP address: `listen`, `advertise`, `source` or an auto-detected address."""
     if not listen.is_unspecified:
         return str(listen)
     if advertise.is_loopback or any(
@@ -232,7 +232,7 @@ def detect_system_address(host_interfaces: HostInterfaces) -> Address:
 
 
 def _prefer_ipv4(addresses: Sequence[Address]) -> Sequence[Address]:
-    """Return the IPv4 addresses, or the IPv6 addresses if there are no others."""
+    """Return the IPv4 addresses if there are any, and otherwise the IPv6 addresses."""
     return [ip for ip in addresses if ip.version == 4] or addresses
 
 
@@ -258,7 +258,7 @@ def _parse_ip(host: str) -> Address | None:
 
 
 def is_usable(address: Address) -> bool:
-    """Return whether other machines could reach this one at an address."""
+    """Return whether other machines could use the address to reach this machine."""
     return not (
         address.is_unspecified
         or address.is_loopback

@@ -25,9 +25,9 @@ _TYPE_ERROR = re.compile(r"(.*) - at `\$\.([^.\[]+)(\[[^\]]*\])?(.*)`")
 
 
 def decode(content: bytes) -> dict[str, Any]:
-    """Return the keys and values of a file, {} for an empty one.
+    """Parse the content of daemon.json into a dictionary. An empty file yields {}.
 
-    Errors:  InvalidArgument `line 3, column 5: ...`.
+    Errors:  InvalidArgument, with a message such as `line 3, column 5: ...`.
     """
     text = _decode_text(content)
     if not text.strip():

@@ -1,7 +1,8 @@
 """Apply the service labels that give a task's container access to the host.
 
 The `skep.host.…` labels grant privileges, such as devices and host namespaces. The socket labels
-grant a limited socket, which serves the Engine API with one role in one scope.
+give the task a limited socket: an Engine API socket whose requests are restricted to one role and
+one access scope.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ def with_host_access(
     return replace(
         config,
         Privileged=access.is_privileged,
-        Devices=[_to_mapping(path) for path in paths] or None,
+        Devices=[_parse_device_mapping(path) for path in paths] or None,
         DeviceCgroupRules=list(access.device_rules) or None,
         DeviceRequests=list(_list_requests(cdi_names, access.gpus)) or None,
         PidMode=modes.get("pid", ""),
@@ -65,7 +66,7 @@ def with_host_access(
 
 
 def _list_devices(access: HostAccess, resources: Sequence[GenericResource]) -> Iterator[str]:
-    """Yield the label's devices, expanding `reserved` to the devices that the task reserved."""
+    """Yield the requested devices, expanding `reserved` to the devices that the task reserved."""
     yield from (device for device in access.devices if device != RESERVED_DEVICES)
     if RESERVED_DEVICES not in access.devices:
         return
@@ -79,8 +80,8 @@ def _list_devices(access: HostAccess, resources: Sequence[GenericResource]) -> I
     yield from reserved
 
 
-def _to_mapping(text: str) -> DeviceMapping:
-    """Convert `SOURCE[:TARGET][:PERMISSIONS]`."""
+def _parse_device_mapping(text: str) -> DeviceMapping:
+    """Parse a device mapping of the form `SOURCE[:TARGET][:PERMISSIONS]`."""
     parts = text.split(":")
     permissions = "rwm" if parts[-1].startswith("/") else parts.pop()
     return DeviceMapping(
@@ -112,7 +113,12 @@ def build_principal(task: AssignedTask, socket: LimitedSocket) -> Principal:
 
 
 def build_socket_labels(task: AssignedTask) -> dict[str, str]:
-    """Return the socket's role and scope as labels, to authorize execs. Errors: InvalidSpec."""
+    """Return container labels that record the role and scope of the task's socket.
+
+    They are used to authorize exec requests for the container.
+
+    Errors:  InvalidSpec.
+    """
     socket = limited_socket.parse_socket(task.ServiceLabels)
     if socket is None:
         return {}

@@ -24,7 +24,7 @@ def build_host_networks(
 ) -> HostNetworks:
     """Build the host's networks from its addresses and routes, given in CIDR notation.
 
-    The subnets of the engine's bridges are listed separately, without the routes into them.
+    The subnets of the engine's bridges are listed separately, and routes to them are omitted.
     """
     excluded = [*_RESERVED_RANGES, *bridge_subnets]
     subnets = _filter_networks(addresses, excluded)
@@ -36,12 +36,15 @@ def build_host_networks(
 
 
 def has_network_change(old: HostNetworks | None, new: HostNetworks | None) -> bool:
-    """Return whether subnets or routes changed, requiring a new session. Ignore bridge churn."""
+    """Return whether the subnets or routes changed, in which case the node needs a new session.
+
+    Changes to the engine's bridges are frequent, and are ignored.
+    """
     return (old and (old.subnets, old.routes)) != (new and (new.subnets, new.routes))
 
 
 def _filter_networks(cidrs: Iterable[str], excluded: Sequence[str]) -> tuple[str, ...]:
-    """Return the networks outside `excluded`. Nested networks are kept, up to the limit."""
+    """Return the networks outside `excluded`, merging them only if there are too many to report."""
     selected = {
         subnet
         for subnet in {str(ip_network(cidr, strict=False)) for cidr in set(cidrs)}
