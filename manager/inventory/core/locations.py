@@ -1,7 +1,7 @@
 """Find the nodes that hold a named volume, so that the scheduler can prefer them.
 
 Local volumes of the same name on different nodes are called *copies*; their data is not replicated.
-These functions read the volumes of all scopes. Pass only names that the caller may mount.
+These functions ignore access scopes, so pass only volume names that the caller may mount.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class VolumeCopy(Struct, frozen=True, kw_only=True):
     """A volume on one node.
 
     is_reported:  False if the copy is only inferred from a task that mounted it.
-    used_ns:      when the last of the given tasks started with it; 0 if none did.
+    used_ns:      the latest start time of a task that mounted this copy; 0 if none is known.
     """
 
     node_id: str
@@ -53,9 +53,9 @@ def locate_volume(
 ) -> list[VolumeCopy]:
     """Return a volume's copies, including those on down nodes, most recently used first.
 
-    stack:  the stack that mounts it. Another scope's volume with this name is ignored.
-    tasks:  the tasks of the slot or services that mount the volume. They order the copies, and
-            reveal unreported copies, for example on a node that runs release 0.3.0.
+    stack:  the stack that mounts the volume. Copies owned by another access scope are ignored.
+    tasks:  the tasks of the slot or services that mount the volume. They are used to sort the
+            copies, and to infer unreported copies, for example on a node that runs release 0.3.0.
     """
     state = state.unfiltered
     used = locate_used_copies(state, name, tasks)
@@ -83,7 +83,7 @@ def locate_used_copies(
 
 
 def has_volume(state: View | Transaction, node_id: str, name: str) -> bool | None:
-    """Return whether a node has reported a volume; None if its report may have left it out."""
+    """Return whether a node has a volume; None if its report is missing or incomplete."""
     state = state.unfiltered
     if node_volume_id(node_id, name) in state.node_volumes:
         return True

@@ -2,9 +2,9 @@
 
 A *source* is one stream from a node. Its *watermark* is a lower bound on its future timestamps. A
 line is released once all watermarks have reached its time. When the buffer is full, only the
-sources whose watermarks block the oldest line may add more, about one chunk per task.
+sources that hold back the oldest line may add more data, which comes to about one chunk per task.
 
-The merge stops waiting for a source that times out, whose lines may then appear out of order.
+If a source times out, the merge stops waiting for it, and its lines may then appear out of order.
 Live output has no watermarks, so in follow mode each line waits for a short window, in which older
 lines can arrive.
 """
@@ -46,7 +46,7 @@ class Source:
 
     @property
     def deadline_s(self) -> float:
-        """The time from which the merge no longer waits for this source."""
+        """The time at which the merge stops waiting for this source."""
         return math.inf if self.is_blocked else self.last_seen_s + self.timeout_s
 
 
@@ -84,14 +84,14 @@ class LogMerge:
         """Buffer a chunk split by `LineSplitter`. `position` is the log position at its end."""
         for number, (time_ns, data) in enumerate(runs, start=1):
             is_mid_chunk = position is not None and number < len(runs)
-            after = LogPosition(time_ns + 1, 0) if is_mid_chunk else position
-            heapq.heappush(self._heap, (time_ns, next(self._sequence), data, task_id, after))
+            end_position = LogPosition(time_ns + 1, 0) if is_mid_chunk else position
+            heapq.heappush(self._heap, (time_ns, next(self._sequence), data, task_id, end_position))
             self._size_bytes += len(data)
         if runs and self._follow:
             self._windows.append((now_s + WINDOW_S, runs[-1][0]))
 
     def release(self, now_s: float) -> tuple[bytes, dict[str, LogPosition]]:
-        """Remove and return the lines that are due, with the tasks' positions after them."""
+        """Remove and return the lines that are due, and each task's new log position."""
         while self._windows and self._windows[0][0] <= now_s:
             self._due_ns = max(self._due_ns, self._windows.popleft()[1])
         limit_ns = self._compute_limit_ns(now_s)
@@ -110,7 +110,7 @@ class LogMerge:
         return b"".join(parts), positions
 
     def compute_wake_time_s(self, now_s: float) -> float:
-        """Return when lines may become due without new input; infinity for never."""
+        """Return the next time at which lines may become due without new input, or infinity."""
         if not self._heap:
             return math.inf
         times_s = [source.deadline_s for source in self.sources]
