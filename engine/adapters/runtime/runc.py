@@ -117,7 +117,7 @@ class Runc:
                 os.kill(target, signal.SIGKILL)
 
     async def list_ids(self) -> set[str]:
-        """Return the ids of all containers with state in a runtime's shared root."""
+        """Return the ids of the containers that have a state directory under `runtime/`."""
         return await asyncio.to_thread(_list_ids, self._settings.current.exec_root / "runtime")
 
     async def _set_frozen(self, runtime: RuntimeBinary, container_id: str, *, frozen: bool) -> bool:
@@ -193,14 +193,14 @@ def _read_state(directory: Path) -> _State | None:
 
 
 def _delete_directly(directory: Path) -> bool:
-    """Delete the cgroups and the state of an exited container; return False if impossible."""
+    """Delete an exited container's cgroups and state; return False if the runtime must do it."""
     state = _read_state(directory)
     if state is None or state.has_hooks("poststop"):
         return False
     if pidfd.start_time(state.init_process_pid) == state.init_process_start:
         return False
     if any(path.endswith(".scope") for path in state.cgroup_paths.values()):
-        return False  # the runtime waits until systemd has stopped the scope, and freed its name
+        return False  # let the runtime wait for systemd to stop the scope and release its name
     if not state.cgroup_paths or not _remove_cgroups(state.cgroup_paths):
         return False
     shutil.rmtree(directory, ignore_errors=True)
@@ -208,7 +208,7 @@ def _delete_directly(directory: Path) -> bool:
 
 
 def _apply_block_io_limits(cgroup_paths: Mapping[str, str], block_io: Mapping[str, Any]) -> None:
-    """Write the block I/O limits directly, which runc before 1.2 does not update."""
+    """Write the block I/O limits to the cgroup, because runc before 1.2 does not update them."""
     cgroup = Path(cgroup_paths.get("blkio") or cgroup_paths.get("", ""))
     for name, line in iter_cgroup_writes(block_io, unified="blkio" not in cgroup_paths):
         try:

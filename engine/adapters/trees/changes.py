@@ -19,9 +19,10 @@ _MAX_DEPTH = 900
 
 
 class ChangeScanner:
-    """Collects `changes` as (path, kind), parents first and names sorted.
+    """Collects `changes` as (path, kind) pairs, sorted by name, with parents before children.
 
-    `included` also contains the parents of changed paths; `opaque` contains the opaque directories.
+    `included` holds the changed paths and their parent directories. `opaque` holds the directories
+    that overlayfs has marked as opaque, which hide the contents of the lower layers.
     `placeholders` are the mount points that the engine created, which do not count as changes.
     Scanning more than `limit` entries raises `SizeLimitExceeded`; 0 means no limit.
     """
@@ -122,7 +123,7 @@ class ChangeScanner:
 
 
 def pack_changes(packer: Packer, upper: int, scanner: ChangeScanner, path: bytes = b"") -> None:
-    """Write a layer: the scanned changes, whiteouts and opaque markers as in the OCI image spec."""
+    """Write the scanned changes as an OCI image layer, with whiteouts and opaque markers."""
     for filename, info in list_entries(upper):
         child_path = path + b"/" + os.fsencode(filename)
         if child_path not in scanner.included:

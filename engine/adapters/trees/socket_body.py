@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _BUFFER_BYTES = 1 << 20
-_MAX_FRAMING_BYTES = 64 << 10  # for a chunk's size line, and for all trailers
+_MAX_FRAMING_BYTES = 64 << 10  # limits a chunk's size line, and the total size of the trailers
 _DRAIN_TIMEOUT_S = 30.0
 _CRLF = b"\r\n"
 _HEX_DIGITS = b"0123456789abcdefABCDEF"
-_DAEMON_SOCKET = 0
+_DAEMON_SOCKET = 0  # the worker's stdin, which is connected to the daemon
 
 
 class BodyError(ValueError):
@@ -28,7 +28,8 @@ class BodyError(ValueError):
 class BodyDecoder:
     """Strips the HTTP transfer framing from a request body, in place.
 
-    `remaining_bytes` is the rest of the body, or of the current chunk and its CRLF if `is_chunked`.
+    `remaining_bytes` is the number of bytes left in the body. If `is_chunked` is true, it is the
+    number left in the current chunk, including the chunk's CRLF.
     """
 
     def __init__(self, remaining_bytes: int, *, is_chunked: bool) -> None:
@@ -88,9 +89,10 @@ def _parse_chunk_size(line: bytes) -> int:
 
 
 class SocketBody:
-    """The rest of a body, described as DESCRIPTOR:FRAMING:REMAINING_BYTES.
+    """Reads the part of a request body that the daemon has not yet read from the socket.
 
-    FRAMING is `chunked` or `sized`.
+    `description` has the form DESCRIPTOR:FRAMING:REMAINING_BYTES. FRAMING is `chunked`, or `sized`
+    for a body with a Content-Length.
     """
 
     def __init__(self, description: str) -> None:
