@@ -11,6 +11,6 @@ from manager.trust.admission import TrustEnv
 
 @dataclass(frozen=True, kw_only=True)
 class RolloutsEnv(TrustEnv):
-    """A `ClusterEnv` with the leader's rollout metrics."""
+    """Extends `TrustEnv` with access to the leader's rollout metrics."""
 
     rollout_collector: Callable[[], RolloutCollector | None] = lambda: None

@@ -101,7 +101,10 @@ def advance(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout,
 def _resume_if_enough_requests(
     rollout: Rollout, verdict: Verdict, now_ns: int
 ) -> tuple[Rollout, int]:
-    """Resume a rollout paused for too few requests once enough arrive, if `resume=auto`."""
+    """Resume a rollout that was paused for lack of traffic, once enough requests have arrived.
+
+    This applies only with `resume=auto`.
+    """
     if not rollouts.has_too_few_requests(rollout) or not _auto_resumes(rollout):
         return rollout, 0
     if verdict.inconclusive or verdict.is_pending:
@@ -116,7 +119,7 @@ def _auto_resumes(rollout: Rollout) -> bool:
 def _wait_for_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tuple[Rollout, int]:
     """Wait while no canary task can run; otherwise an untested version would pass its steps."""
     if desired_canaries(rollout, counts.replicas):
-        return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns  # restart the deadline
+        return _enter_state(rollout, RolloutState.STARTING, now_ns), now_ns  # reset the deadline
     if rollouts.awaits_capacity(rollout):
         return rollout, 0
     reason = rollouts.NO_NODES if rollout.is_global else rollouts.NO_REPLICAS
@@ -124,7 +127,7 @@ def _wait_for_replicas(rollout: Rollout, counts: TaskCounts, now_ns: int) -> tup
 
 
 def is_monitored(rollout: Rollout) -> bool:
-    """Return whether the rollout is holding, baking, or paused but not by a failure."""
+    """Return whether the rollout is holding, baking, or paused for a reason other than failure."""
     if rollout.state is RolloutState.PAUSED:
         return not is_kept_for_inspection(rollout)
     return rollout.state in (RolloutState.HOLDING, RolloutState.BAKING)
@@ -171,7 +174,7 @@ def _increase_global_share(rollout: Rollout, counts: TaskCounts) -> Rollout:
 
 
 def apply_analysis(rollout: Rollout, verdict: Verdict, now_ns: int) -> Rollout:
-    """Return the rollout after the result of an analysis.
+    """Apply the verdict of an analysis, and return the updated rollout.
 
     A failure takes effect immediately. Success and missing data are evaluated only at the end of a
     step, because canary tasks have no metrics at first. At a gate or a manual pause, missing data
@@ -268,7 +271,7 @@ def has_step_elapsed(rollout: Rollout, now_ns: int) -> bool:
 def _wait_for_requests(
     rollout: Rollout, verdict: Verdict, now_ns: int
 ) -> tuple[Rollout, int] | None:
-    """Extend a step until it has had enough HTTP requests; return None if it may end."""
+    """Extend a step until the canary has served enough HTTP requests; return None if it may end."""
     if verdict.failure:
         return _fail(rollout, verdict.failure, now_ns), 0
     if verdict.is_pending:
@@ -303,7 +306,7 @@ def _gate_reason(rollout: Rollout) -> str:
 
 
 def apply_command(rollout: Rollout, command: RolloutCommand, now_ns: int) -> Rollout:
-    """Return the rollout after a user's command. Errors: InvalidTransition."""
+    """Apply a user's command, and return the updated rollout. Errors: InvalidTransition."""
     state, last_step = rollout.state, len(rollout.steps) - 1
     match command:
         case RolloutCommand.ABORT if not rollout.is_finished:
@@ -342,7 +345,7 @@ def _start_step(rollout: Rollout, step: int, now_ns: int) -> Rollout:
 
 
 def _fail(rollout: Rollout, reason: str, now_ns: int) -> Rollout:
-    """Shift all traffic back to the stable tasks, and abort, or pause with `on-fail=pause`."""
+    """Shift all traffic back to the stable tasks, then abort (or pause, if `on-fail=pause`)."""
     state = RolloutState.PAUSED if rollout.pauses_on_failure else RolloutState.ABORTED
     return _enter_state(rollout, state, now_ns, share=0, reason=reason)
 

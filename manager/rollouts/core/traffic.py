@@ -29,7 +29,7 @@ from skep.api.types.gateway import Split
 from skep.api.types.overlay import canary_side_id
 
 _SEPARATOR: Final = "+"
-_STABLE: Final = "old"  # part of the ids that nodes receive
+_STABLE: Final = "old"  # the suffix of the stable side's id, which is sent to the nodes
 _MAX_TOTAL_WEIGHT: Final = 5100
 """The limit for the sum of a service's weights: each unit is an entry in a node's backend table."""
 _MAX_MEAN_WEIGHT: Final = 5
@@ -40,7 +40,7 @@ _TOLERANCE: Final = 0.002
 def compute_target_weights(
     view: View, service: Service, targets: Collection[Task]
 ) -> Mapping[str, int]:
-    """Map each target's task id to its load-balancing weight; 1 outside of a rollout."""
+    """Return the weight of each load balancer target, by task id; 1 if no rollout is active."""
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {task.id: 1 for task in targets}
@@ -67,7 +67,7 @@ def side_ids(service_id: str) -> tuple[str, str]:
 
 
 def split_side_id(endpoint_id: str) -> tuple[str, str]:
-    """Split an id from `side_ids` into service id and side; the side is "" for a plain id."""
+    """Split an id from `side_ids` into service id and side ("" for an ordinary service id)."""
     service_id, _, side = endpoint_id.partition(_SEPARATOR)
     return service_id, side
 
@@ -86,7 +86,7 @@ def get_side_name_and_tasks(
 
 
 def compute_side_weights(share: int, canary_count: int, stable_count: int) -> tuple[int, int]:
-    """Return the smallest weights of a canary task and a stable task that yield `share`.
+    """Return the smallest (canary, stable) task weights that give the canary `share` percent.
 
     The result is within 0.2 percentage points, or as close as the limits allow. Tasks without
     traffic have weight 0. If only canary or only stable tasks exist, they get all traffic.

@@ -1,8 +1,9 @@
 """Canary analysis: compare the rates of HTTP status classes other than 5xx.
 
 A version with missing files, broken logins or a redirect loop is faulty, although it returns no
-5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as a
-scanner's, reach stable and canary tasks in proportion to their weights, and so cancel out.
+5xx. Each class has its own sequential test, as in `comparison.py`. Invalid requests, such as those
+of a vulnerability scanner, reach stable and canary tasks in proportion to their weights, so they do
+not bias the comparison.
 """
 
 from __future__ import annotations
