@@ -33,7 +33,7 @@ def build_hosts_file(
 
     `extra_hosts` are "name:address" or "name=address"; the special address "host-gateway" is
     replaced by `gateway`.
-    Errors:  InvalidArgument as `parse_extra_host`, and for host-gateway without a `gateway`.
+    Errors:  InvalidArgument if an entry is invalid, or uses host-gateway while `gateway` is empty.
     """
     lines = list(_LOOPBACK_HOSTS)
     alias_lines: list[str] = []
@@ -71,7 +71,7 @@ def remove_host_entries(text: str, addresses: Iterable[str]) -> str:
 
 
 def parse_extra_host(entry: str) -> tuple[str, str]:
-    """Return (name, address) of an --add-host entry. Errors: InvalidArgument."""
+    """Parse an --add-host entry into (name, address). Errors: InvalidArgument."""
     name, separator, address = entry.partition("=")
     if not separator:
         name, separator, address = entry.partition(":")
@@ -86,7 +86,7 @@ def parse_extra_host(entry: str) -> tuple[str, str]:
 
 
 def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
-    """Reject entries that are invalid, or would inject fields or lines into the file.
+    """Reject entries that are invalid, or would inject text into /etc/hosts or resolv.conf.
 
     Errors:  InvalidArgument.
     """
@@ -102,7 +102,8 @@ def check_etc_entries(extra_hosts: Sequence[str], dns: Sequence[str]) -> None:
 def uses_only_systemd_stub(host_resolv_conf: str) -> bool:
     """Return whether systemd-resolved, on its loopback address, is the host's only resolver.
 
-    Source:  systemd-resolved.service(8): the upstream servers are listed in another file.
+    Source:  systemd-resolved.service(8). In this case, the upstream servers are listed in
+             /run/systemd/resolve/resolv.conf.
     """
     servers, _, _ = _parse_resolv_conf(host_resolv_conf)
     return servers == [_SYSTEMD_STUB]
@@ -119,8 +120,9 @@ def build_resolv_conf(
 ) -> str:
     """Return /etc/resolv.conf: the host's file, overridden by the requested settings.
 
-    A container with its own network cannot reach a resolver on the host's loopback or in a
-    link-local zone. Such servers are omitted; if none is left, Docker's public defaults are used.
+    A container in its own network namespace cannot reach a resolver on the host's loopback, or at
+    an IPv6 address with a zone. Such servers are omitted; if none is left, Docker's default public
+    DNS servers are used.
     The search domain "." clears the search list. If set, `resolver` is the address of the embedded
     DNS server, which needs ndots:0. It becomes the only server in the file, and forwards queries to
     the upstream servers (see `nameservers`).

@@ -1,6 +1,7 @@
 """Legacy `--link` on the default bridge: parse links, and build their environment variables.
 
-The owner of a link is the container that declares it. A link's name is `owner/alias`: `web/db`.
+The owner of a link is the container that declares it. A link's name has the form `owner/alias`,
+such as `web/db`.
 """
 
 from __future__ import annotations
@@ -14,21 +15,21 @@ _EXCLUDED_VARIABLES = ("HOME=", "PATH=")
 
 
 def parse_link(text: str) -> tuple[str, str]:
-    """Return (container, alias) of "db:sql", "db" or, as inspect shows it, "/db:/web/sql"."""
+    """Parse "db:sql", "db" or the inspect format "/db:/web/sql" into (target container, alias)."""
     target, _, alias = text.partition(":")
     target = target.removeprefix("/")
     return target, alias.rpartition("/")[2] or target
 
 
 def parse_links(host_config: HostConfig) -> list[tuple[str, str]]:
-    """Return (target container, alias) of each link; [] unless on the default bridge."""
+    """Parse the links into (target container, alias); only the default bridge supports links."""
     if host_config.NetworkMode not in _DEFAULT_BRIDGE_MODES:
         return []
     return [parse_link(text) for text in host_config.Links or []]
 
 
 def split_link_name(ref: str) -> tuple[str, str]:
-    """Return (owner, alias) of a link's name, "web/db" or "/web/db"; ("", "") for other names."""
+    """Split a link name such as "/web/db" into (owner, alias); return ("", "") for other names."""
     owner, _, alias = ref.removeprefix("/").rpartition("/")
     return (owner, alias) if owner else ("", "")
 
