@@ -58,11 +58,11 @@ def to_api(task: StoredTask, view: View) -> Task:
 
 
 def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
-    """Return the last reported status, but PENDING for a task that is stuck on a down node.
+    """Return the status to show to clients, which is normally the last reported status.
 
-    The task may still be running there, but clients would wrongly count it as available. The error
-    of an unschedulable task also says why its update is blocked. The error of a running task says
-    why its reload failed or its secret is not synced.
+    A task that is stuck on a down node is shown as PENDING: it may still be running there, but
+    clients would wrongly count it as available. For an unschedulable task, `Err` also explains why
+    the update is blocked. For a running task, it reports a failed reload or secret sync.
     """
     if is_refused_by_scheduler(task) and task.desired_state is TaskState.RUNNING:
         service = view.services.get(task.service_id)
@@ -89,12 +89,14 @@ def get_displayed_status(task: StoredTask, view: View) -> TaskStatus:
 
 
 def _explain_stuck(view: View, task: StoredTask) -> str:
-    """Return why a task of a down node has no replacement; "" if it has one."""
+    """Explain why a task on a down node has not been replaced; return "" if it has been."""
     others = view.tasks.by(slot=slot_key(task.service_id, task.slot))
     if any(other.id != task.id and other.desired_state <= TaskState.RUNNING for other in others):
         return ""
-    if anchor := find_anchors(view, [task]).get(task.id):
-        return f", and the task shares a network with {anchor.slot_name}, which cannot leave it"
+    if pinned_peer := find_anchors(view, [task]).get(task.id):
+        return (
+            f", and the task shares a network with {pinned_peer.slot_name}, which cannot leave it"
+        )
     return ", and the task fits no other node"
 
 

@@ -1,6 +1,7 @@
 """The swarm's image trust policy: verify and pin the image of a service when it changes.
 
-A service keeps the results for its last images (`Service.image_checks`). So a change that keeps the
-image, and a rollback to an image that was verified, need no registry. Registries are queried before
-the transaction, never inside it. Nodes get the policy in their sessions, and enforce it themselves.
+Each service stores the verification results for its most recent images (`Service.image_checks`).
+An update that leaves the image unchanged, or a rollback to a verified image, therefore does not
+contact the registry. Registries are queried before the transaction, never inside it. Nodes receive
+the policy over their sessions, and enforce it themselves.
 """

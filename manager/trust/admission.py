@@ -1,4 +1,4 @@
-"""Verify and pin the images of services before a change is stored, and keep the verifier ready."""
+"""Verify the signatures of service images, and pin them by digest, before a change is stored."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class ImageChanged(NotDone):
 
 
 class ImageChange(Struct, frozen=True):
-    """A new spec, the credentials for its image, and the service as it is stored, if it exists."""
+    """A new spec, the registry credentials for its image, and the existing service, if any."""
 
     spec: ServiceSpec
     auth: str
@@ -101,7 +101,7 @@ class ImageAdmission(Struct, frozen=True):
 
     policy:     the policy at the time of the decision.
     requested:  the image in the spec.
-    check:      the result; its image is pinned if a signature was accepted.
+    check:      the verification result; its image is pinned by digest if a signature was accepted.
     unchanged_image:    the image that was not checked, because the service already uses it.
     unchanged_warning:  set if that image has failed a check, or its signature has expired.
     """
@@ -125,7 +125,7 @@ class ImageAdmission(Struct, frozen=True):
         return bool(self.violation) and self.rule.mode is TrustMode.REFUSE
 
     def pin(self, spec: ServiceSpec) -> ServiceSpec:
-        """Return a spec with the verified digest, if it has the requested image."""
+        """Pin the spec's image to the verified digest; leave a spec with another image as is."""
         if self.check is None or get_image(spec) != self.requested:
             return spec
         return with_image(spec, self.check.image)
@@ -151,9 +151,13 @@ async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[I
     policy = get_policy(env.store.view())
     if policy is None:
         return [ImageAdmission(None)] * len(changes)
-    new = {index: change for index, change in enumerate(changes) if has_new_image(change)}
-    admissions = await check_images(env, policy, [*new.values()]) if new else []
-    by_index = dict(zip(new, admissions, strict=True))
+    new_image_changes = {
+        index: change for index, change in enumerate(changes) if has_new_image(change)
+    }
+    admissions = (
+        await check_images(env, policy, [*new_image_changes.values()]) if new_image_changes else []
+    )
+    by_index = dict(zip(new_image_changes, admissions, strict=True))
     mirrors, now_ns = await list_mirrors(env), env.store.now_ns()
     return [
         by_index.get(index)
@@ -177,7 +181,7 @@ async def list_mirrors(env: TrustEnv) -> Sequence[str]:
 async def check_images(
     env: TrustEnv, policy: TrustPolicy, changes: Sequence[ImageChange]
 ) -> list[ImageAdmission]:
-    """Return the decision for each image. Equal images with equal credentials are verified once."""
+    """Return the decision for each image. Each (image, credentials) pair is verified only once."""
     verifier = await env.open_image_verifier()
     for change in changes if env.rights is not UNRESTRICTED else ():
         reference = parse_image(change.spec)
@@ -238,7 +242,10 @@ def has_new_image(change: ImageChange) -> bool:
 async def run_verifier_standby(
     store: ReplicatedStore, keep_ready: Callable[[], Awaitable[None]]
 ) -> None:
-    """Run `keep_ready` whenever the policy has a keyless signer, and cancel it otherwise."""
+    """Keep the keyless verifier process running while the policy has a keyless signer.
+
+    keep_ready: runs that process until it is cancelled.
+    """
     while True:
         await wait_for_object(store, CLUSTERS, _has_keyless_signer)
         await wait_first(

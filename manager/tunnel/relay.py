@@ -1,7 +1,8 @@
-"""Relay one request of a client over a stream: its body, and its response or hijacked connection.
+"""Relay a client's request over a tunnel stream, including its response or hijacked connection.
 
-A broken stream must never look like a complete one. Before the response, the client gets an error;
-in the middle of a body, its connection is aborted. A multiplexed stream also gets the reason.
+A broken stream must never look complete. If it breaks before the response has started, the client
+receives an error response. If it breaks in the middle of the body, the client's connection is
+aborted; a multiplexed (stdout/stderr) response first gets an error frame with the reason.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from skep.process.tasks import cancel
 
 _BODY_LIMIT_BYTES = 2 << 20  # Linux's usual limit for a command's arguments and environment
 _BUFFERED_RESPONSE_LIMIT_BYTES = 16 << 20
-# The engine reads no other headers, so credentials in them never reach a node.
+# The engine needs only these headers. Dropping the rest keeps credentials from reaching a node.
 _REQUEST_HEADERS = frozenset({b"content-type", b"user-agent"})
 _RESPONSE_HEADERS = frozenset({"content-type", "x-docker-container-path-stat"})
 
@@ -91,7 +92,7 @@ class RequestRelay:
     ) -> Response:
         """Return the response for the client.
 
-        on_broken: called if a hijacked connection is cut, before the client notices it.
+        on_broken: called if a hijacked connection breaks, before the client is told about it.
         Errors:    ConnectionLost, Internal.
         """
         received = {header.name: header.value for header in head.headers}

@@ -36,7 +36,7 @@ _FILE_VERSION = 1
 
 
 class UnlockFile(Struct, frozen=True, kw_only=True):
-    """unlock.json: ciphertexts by the digest of their unlock key; two only during a rotation."""
+    """The content of unlock.json: the encrypted unlock key by digest (two during a rotation)."""
 
     version: int = _FILE_VERSION
     ciphertexts: dict[str, bytes]
@@ -90,9 +90,9 @@ class AutoUnlock:
     async def unlock(
         self, use_key: Callable[[str], Awaitable[None]], on_failure: Callable[[str], None]
     ) -> None:
-        """Recover the key and pass it to `use_key`; retry until the keys are open.
+        """Recover the key and pass it to `use_key`; retry until the manager is unlocked.
 
-        `on_failure` gets each new reason for a failure.
+        `on_failure` is called with the error message whenever it differs from the previous one.
         """
         failures, last_reason = 0, ""
         while not self._keys.is_open:
@@ -107,7 +107,7 @@ class AutoUnlock:
                 await self._clock.sleep(_BACKOFF.delay_s(failures, 0))
 
     async def run(self) -> None:
-        """Keep the file up to date with the unlocked keys, until cancelled."""
+        """Keep unlock.json in sync with the current unlock key, until cancelled."""
         failures = 0
         while True:
             async with self._lock:
@@ -137,7 +137,8 @@ class AutoUnlock:
             )
         plaintext = await _within_timeout(self._cipher.decrypt(ciphertext))
         text = plaintext.decode(errors="replace").strip()
-        # Trying a wrong key would start the back-off that also refuses the operator's key.
+        # Verify the key first: a wrong key would trigger the back-off after a failed unlock, which
+        # also blocks the operator's own attempts.
         with suppress(InvalidUnlockKey):
             if kek_digest(parse_unlock_key(text)) == digest:
                 return text
@@ -161,7 +162,7 @@ class AutoUnlock:
             self._set_error("")
 
     async def _encrypt(self, key: bytes) -> bytes:
-        # In its text form, so that an operator can decrypt it by hand for `docker swarm unlock`.
+        # Encrypt the text form, so that an operator can decrypt it for `docker swarm unlock`.
         plaintext = format_unlock_key(key).encode()
         ciphertext = await self._cipher.encrypt(plaintext)
         if plaintext in ciphertext:
