@@ -86,15 +86,15 @@ def _add_update_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _update_ticks(args: argparse.Namespace) -> None:
-    given = {"ElectionTick": args.election_tick, "HeartbeatTick": args.heartbeat_tick}
-    ticks = {name: value for name, value in given.items() if value is not None}
+    flag_values = {"ElectionTick": args.election_tick, "HeartbeatTick": args.heartbeat_tick}
+    ticks = {name: value for name, value in flag_values.items() if value is not None}
     if not ticks:
         raise InvalidArgument("nothing to update: give --election-tick or --heartbeat-tick")
     api = connect(args)
     swarm = api.get("/swarm", dict[str, Any])
     raft = {**swarm["Spec"]["Raft"], **ticks}
     # Reject 0 too, which the API would treat as "unchanged".
-    for name, _, rule in list_tick_violations(*(raft[name] or -1 for name in given)):
+    for name, _, rule in list_tick_violations(*(raft[name] or -1 for name in flag_values)):
         raise InvalidArgument(f"{name} cannot be {raft[name]}: {rule}")
     if api.get("/cluster/status", dict[str, Any]).get("Schema", 0) < TIMING_SCHEMA:
         raise Conflict(
@@ -108,9 +108,9 @@ def _update_ticks(args: argparse.Namespace) -> None:
 def _show_level(args: argparse.Namespace) -> None:
     level = fetch_compatibility_level(connect(args))
     lines = [f"The compatibility level is {level}."]
-    if withheld := [change for change in CHANGES if change.is_disabled_at(level)]:
+    if disabled_changes := [change for change in CHANGES if change.is_disabled_at(level)]:
         lines.append(f"After `skep compatibility set {NEWEST_LEVEL}`:")
-        lines += (f"- {change.describe()}" for change in withheld)
+        lines += (f"- {change.describe()}" for change in disabled_changes)
     print_object(args, Compatibility(level), [level.value] if args.quiet else lines)
 
 
@@ -121,9 +121,9 @@ def _add_set_level_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _set_level(args: argparse.Namespace) -> None:
     api = connect(args)
-    path, owner = (CLUSTER_PATH, "cluster") if _is_in_swarm(api) else (NODE_PATH, "node")
+    path, scope = (CLUSTER_PATH, "cluster") if _is_in_swarm(api) else (NODE_PATH, "node")
     result = api.post(path, Compatibility, body=Compatibility(CompatibilityLevel(args.level)))
-    print_lines([f"This {owner} now has the compatibility level {result.Level}."])
+    print_lines([f"This {scope} now has the compatibility level {result.Level}."])
 
 
 def _is_in_swarm(api: ApiClient) -> bool:

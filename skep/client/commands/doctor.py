@@ -38,7 +38,7 @@ P = ParamSpec("P")
 
 
 class DoctorReport(Struct, frozen=True):
-    """The output of --format."""
+    """The structured result that --format renders."""
 
     Problems: Sequence[str]
 
@@ -97,7 +97,7 @@ def _diagnose(api: ApiClient) -> list[str]:
 def _run_probe(
     subject: str, diagnose: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs
 ) -> list[str]:
-    """Return the problems that a probe finds. If the probe fails, return that as a problem."""
+    """Return the problems that a probe finds. A failure of the probe is reported as a problem."""
     try:
         return diagnose(*args, **kwargs)
     except (SkepError, OSError) as error:
@@ -156,12 +156,14 @@ def _diagnose_networks(api: ApiClient) -> list[str]:
 def _merge_daemon_problems(api: ApiClient, problems: Sequence[str]) -> list[str]:
     """Merge the daemon's errors into `problems` without duplicates, and print its warnings."""
     findings = _fetch_problems_if_permitted(api)
-    known = [explain_disk_problem(problem, findings) for problem in problems]
-    findings = [finding for finding in findings if not is_duplicate(finding, known)]
+    explained_problems = [explain_disk_problem(problem, findings) for problem in problems]
+    findings = [finding for finding in findings if not is_duplicate(finding, explained_problems)]
     for finding in findings:
         if finding.Level is not FindingLevel.ERROR:
             print_warning(format_node_problem(finding))
-    return known + [format_node_problem(f) for f in findings if f.Level is FindingLevel.ERROR]
+    return explained_problems + [
+        format_node_problem(f) for f in findings if f.Level is FindingLevel.ERROR
+    ]
 
 
 def _fetch_problems_if_permitted(api: ApiClient) -> list[Finding]:

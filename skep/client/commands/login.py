@@ -1,4 +1,7 @@
-"""`skep login` and `skep logout`: store a client certificate in a Docker context, or revoke it."""
+"""`skep login` and `skep logout`: store a client certificate in a Docker context, or revoke it.
+
+A *worker context* is an additional Docker context that uses the same login to reach another node.
+"""
 
 from __future__ import annotations
 
@@ -124,8 +127,8 @@ def _plan_worker_contexts(
     workers = dict(existing) if is_renewal else {}
     for endpoint in map(_parse_address, args.worker):
         name = f"{login.name}-{_derive_context_name(endpoint)}"
-        is_foreign = LoginContext(get_config_dir(args), name).exists() and name not in existing
-        if is_foreign and not args.force:
+        is_name_taken = LoginContext(get_config_dir(args), name).exists() and name not in existing
+        if is_name_taken and not args.force:
             raise Conflict(f'the context "{name}" exists: replace it with --force')
         workers[name] = str(endpoint)
     return workers
@@ -193,17 +196,19 @@ def _find_providers(
     api: ApiClient, args: argparse.Namespace, previous: LoginRecord
 ) -> list[LoginProvider] | None:
     """Return the cluster's providers, or None if this login uses a cluster token."""
-    is_requested = bool(args.provider or args.flow or args.id_token_file)
+    is_oidc_requested = bool(args.provider or args.flow or args.id_token_file)
     if args.provider and args.token_stdin:
         raise UsageError("--token-stdin reads a token of the cluster, which needs no --provider")
     previously_used_token = bool(previous.Host) and not previous.Provider
-    if not is_requested and (args.token_stdin or previously_used_token or read_token_variable()):
+    if not is_oidc_requested and (
+        args.token_stdin or previously_used_token or read_token_variable()
+    ):
         return None
     from skep.client.oidc.id_token import is_ci_job  # noqa: PLC0415 - slow to import
 
     providers = api.get("/cluster/access/login/providers", list[LoginProvider])
-    is_usable = any(provider.ClientID or is_ci_job() for provider in providers)
-    return providers if is_requested or is_usable else None
+    has_usable_provider = any(provider.ClientID or is_ci_job() for provider in providers)
+    return providers if is_oidc_requested or has_usable_provider else None
 
 
 def _read_token(args: argparse.Namespace) -> str:
@@ -231,7 +236,10 @@ def _prompt_for_token() -> str:
 
 
 def _choose_target(args: argparse.Namespace) -> tuple[LoginContext, Endpoint, LoginRecord]:
-    """Return the context to write, the manager's endpoint, and the login to renew (or empty)."""
+    """Return the context to write, the manager's endpoint, and the previous login.
+
+    The previous login is an empty `LoginRecord` unless this command renews it.
+    """
     if args.address and args.host:
         raise UsageError("name the manager once: either as ADDRESS or with --host")
     address = args.address or args.host
@@ -272,11 +280,11 @@ def _parse_address(address: str) -> Endpoint:
     return endpoint
 
 
-def _choose_ca_file(args: argparse.Namespace, renewed: LoginContext | None) -> Path | None:
+def _choose_ca_file(args: argparse.Namespace, existing_context: LoginContext | None) -> Path | None:
     """Return the CA bundle that verifies the manager, or None to use the system CAs."""
     if args.tlscacert:
         return Path(args.tlscacert)
-    directory = renewed.tls_dir if renewed else os.environ.get("DOCKER_CERT_PATH")
+    directory = existing_context.tls_dir if existing_context else os.environ.get("DOCKER_CERT_PATH")
     return Path(directory, "ca.pem") if directory and Path(directory, "ca.pem").exists() else None
 
 

@@ -59,7 +59,7 @@ def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _find_nodes(api: ApiClient, refs: list[str]) -> dict[str, Node]:
-    """Resolve all node references up front, so that a mistyped name changes nothing."""
+    """Resolve all node references up front, so that a typo fails before any node is changed."""
     return {ref: api.get(api_path("nodes", ref), Node) for ref in refs}
 
 
@@ -69,7 +69,7 @@ def _drain(args: argparse.Namespace) -> int:
     request = DrainRequest(Deadline=None if args.deadline is None else round(args.deadline * 1e9))
     if args.dry_run:
         return _show_plan(_fetch_plan(api, nodes, request), is_quiet=args.quiet)
-    _warn_of_hazards(api, nodes, request)
+    _warn_about_hazards(api, nodes, request)
     for name, node in nodes.items():
         status = _start_drain(api, node, request)
         if args.detach and not args.quiet:
@@ -118,12 +118,12 @@ def _format_move(move: DrainMove) -> tuple[str, ...]:
     return str(move.Step), move.Name, move.From, move.To or "-", how
 
 
-def _warn_of_hazards(api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest) -> None:
+def _warn_about_hazards(api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest) -> None:
     """Print the plan's hazards. A drain may be urgent, so it proceeds even if planning fails."""
     try:
         plan = _fetch_plan(api, nodes, request)
     except ErrorResponse as error:
-        if error.http_status >= 500:  # the drain itself reports a bad request
+        if error.http_status >= 500:  # a 4xx error is reported by the drain request itself
             print_warning(f"the drain's hazards are unknown: {error.message}")
     else:
         print_hazards(() if plan is None else plan.Hazards)
