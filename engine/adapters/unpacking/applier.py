@@ -81,7 +81,7 @@ class LayerApplier:
     def finish(self) -> None:
         """Set the mtimes of directories. This runs last, because creating entries changes them.
 
-        Whiteouts in opaque directories are deleted, since overlayfs would list them.
+        Whiteouts in opaque directories are deleted, since overlayfs would show them in listings.
         """
         for path in self._whiteouts if self._opaque else ():
             if any(ancestor in self._opaque for ancestor in _ancestors(path)):
@@ -93,7 +93,10 @@ class LayerApplier:
                 continue
 
     def iter_implicit_parents(self) -> Iterator[bytes]:
-        """Yield the implicit parent directories, except those inside an opaque directory."""
+        """Yield the parent directories that were created without a tar entry of their own.
+
+        Directories inside an opaque directory are omitted.
+        """
         for path in self._implicit_parents - self._directory_times.keys():
             if not any(ancestor in self._opaque for ancestor in _ancestors(path)):
                 yield path
@@ -210,7 +213,7 @@ class LayerApplier:
             self._create_whiteout(parent + b"/" + name if parent != b"." else name)
 
     def _create_whiteout(self, path: bytes) -> None:
-        """Hide the lower layers' entry at a path; an entry of this layer stays visible."""
+        """Hide a path in the lower layers. If this layer has an entry there, it stays visible."""
         self._whiteouts.add(path)
         try:
             info = os.lstat(path)
@@ -259,7 +262,7 @@ def clean_path(name: bytes) -> bytes:
 
 
 def _ancestors(path: bytes) -> Iterator[bytes]:
-    """Yield the parent directories of a path, the uppermost first."""
+    """Yield the parent directories of a path, from the top down."""
     position = path.find(b"/")
     while position > 0:
         yield path[:position]
@@ -361,7 +364,7 @@ def _create_node(path: bytes, entry: TarEntry) -> None:
 def _set_xattrs(file: int | bytes, entry: TarEntry) -> None:
     for name, value in entry.xattrs.items():
         if name.startswith(_OVERLAY_XATTR_PREFIXES):
-            continue  # these would control overlayfs itself
+            continue  # a layer must not set overlayfs's own metadata
         try:
             if isinstance(file, int):
                 os.setxattr(file, name, value)
