@@ -47,7 +47,7 @@ _GRACE_AGE = 1
 async def delete_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
     """Delete flows to targets that left a network, so that clients are rebalanced or reset.
 
-    Namespaces without an open UDP socket, and idle TCP connections, are skipped here;
+    This function skips idle TCP connections and namespaces that have no open UDP socket;
     `age_flows` deletes their flows later.
     """
     state = env.state
@@ -84,9 +84,10 @@ def retire_targets(
 async def retire_published_targets(
     env: OverlayEnv, port: Port, previous: Collection[str], current: Collection[str]
 ) -> None:
-    """Retire the targets ("address . port") that were removed from a published port of the host.
+    """Retire the targets that were removed from a published port in the host's nftables table.
 
-    Flows to containers that no longer exist are deleted immediately.
+    `previous` and `current` hold targets in the nftables form "address . port". Flows to containers
+    that no longer exist are deleted immediately.
     """
     protocol, port_number = port
     removed_targets = [_parse_host_target(target) for target in {*previous} - {*current}]
@@ -102,7 +103,8 @@ async def retire_published_targets(
         for target in removed_targets
         if target.address in _list_ingress_addresses(env)
     ]:
-        # The ingress sandbox would refuse pending connections, but local tasks may accept them.
+        # The ingress sandbox is no longer a target and would refuse pending connections. Delete
+        # their flows, so that the retransmitted SYNs can reach a local task.
         await _delete_in_namespaces(
             env, [HOST_NETNS], via_ingress, FlowKind.UNANSWERED, port_number
         )
@@ -116,7 +118,7 @@ async def retire_published_targets(
 
 
 async def rebalance_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Delete UDP flows and unanswered connections to unreachable targets, to rebalance them."""
+    """Rebalance the clients of unreachable targets by deleting UDP and unanswered TCP flows."""
     await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.UNANSWERED)
     if not addresses or (mesh := env.state.host_mesh) is None:
         return
@@ -287,7 +289,7 @@ async def reset_zero_weight_connections(env: OverlayEnv) -> None:
 async def _reset_on_network(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
     sandboxes = env.store.sandboxes_on(network_id)
     paths = [env.links.namespace_path(sandbox.container_id) for sandbox in sandboxes]
-    # The host sends clients of published ports to its own tasks over `docker_gwbridge`.
+    # The host forwards traffic from published ports to local tasks over `docker_gwbridge`.
     gwbridge_addresses = [
         address
         for sandbox in sandboxes

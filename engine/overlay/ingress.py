@@ -1,8 +1,8 @@
-"""The node's part of the routing mesh: its ingress sandbox, and the services' published ports.
+"""The routing mesh on this node: the ingress sandbox and the services' published ports.
 
 The host forwards a client's connection either to a local task, which sees the client's address, or
 through the ingress sandbox and the ingress network to a remote task, which sees the sandbox's
-address.
+address. A target is a destination to which a published port forwards connections.
 """
 
 from __future__ import annotations
@@ -179,7 +179,7 @@ async def _apply_tables(
         has_sandbox=sandbox is not None,
     )
     if not env.settings.current.iptables:
-        return  # Without rules on the host, this node publishes no services.
+        return  # With `--iptables=false`, this node does not publish service ports.
     subnets = {
         port: port_subnets
         for service in state.published.values()
@@ -268,7 +268,7 @@ def compute_published_targets(
 def _iter_eligible_targets(
     env: OverlayEnv, service: OverlayService, members: Mapping[str, Member]
 ) -> Iterator[tuple[str, int]]:
-    """Yield the addresses and weights of the targets that this node may send clients to."""
+    """Yield the addresses and weights of the targets that this node may forward traffic to."""
     for member_id, weight in service.targets.items():
         member = members.get(member_id)
         if member is None or (service.is_local_only and member.node_id != env.state.node_id):
@@ -279,7 +279,7 @@ def _iter_eligible_targets(
 def map_gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
     """Map containers' addresses on a network to their addresses on `docker_gwbridge`.
 
-    Covers this node's containers; both addresses belong to the same IP family.
+    Only local containers are included. Each address maps to an address of the same IP family.
     """
     return {
         address: gwbridge_ips[version]

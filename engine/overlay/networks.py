@@ -1,8 +1,10 @@
 """Apply the managers' description of overlay networks: networks, members and services.
 
 A member is an endpoint on the network, on any node; a target is a member that receives a service's
-traffic. Calls for one network are serialized. A network's state stays in memory only, and is
-programmed into the kernel when the first local container joins.
+traffic. A service's usable targets exclude the targets on unreachable nodes.
+
+Calls for one network are serialized. A network's state is kept only in memory until the first local
+container joins, and is then programmed into the kernel.
 """
 
 from __future__ import annotations
@@ -157,7 +159,8 @@ async def set_services(
                 new_targets |= targets_by_address(service, net_state.members)
         env.state.record_change(net_state)
         retire_targets(env, network_id, old_targets, new_targets)
-        # Filter only after storing all services: the filter also reads a rollout's canary service.
+        # Store all services before computing their usable targets, because during a rollout the
+        # result also depends on the canary service.
         for service_id in changes:
             _update_usable_service(env, network_id, net_state, service_id)
             if (usable := net_state.filtered.get(service_id)) is not None:
@@ -219,8 +222,8 @@ async def set_unreachable_nodes(
 ) -> set[str]:
     """Withdraw the targets on these nodes from VIPs and DNS, and restore all other targets.
 
-    Returns the ids of the services that have changed. Unlike retired targets, unreachable ones keep
-    their established connections.
+    Returns the ids of the services that have changed. Established connections to unreachable
+    targets are kept, unlike connections to retired targets (see `flows.py`).
     """
     async with env.state.lock(network.id):
         net_state = env.state.find(network.id)

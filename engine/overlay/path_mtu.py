@@ -2,6 +2,9 @@
 
 The MTU is set on the containers' routes, not on their interfaces: an interface would also drop
 oversized incoming packets, and other nodes may not have lowered their MTU yet.
+
+The link MTU is the path MTU between nodes, or 0 if no limit applies. The route MTU is the link MTU
+minus the tunnel overhead.
 """
 
 from __future__ import annotations
@@ -29,7 +32,8 @@ def get_route_mtu(network: NetworkRecord, link_mtu: int) -> int:
 async def set_link_mtu(env: OverlayEnv, link_mtu: int, *, may_increase: bool) -> bool:
     """Apply a link MTU to current and future sandboxes; return whether all updates succeeded.
 
-    Unless `may_increase` is set, a lower existing MTU is kept, such as the previous daemon's.
+    Unless `may_increase` is set, a route keeps its current MTU if that is lower, for example
+    because the previous daemon had lowered it.
     """
     env.state.link_mtu = link_mtu
     if not link_mtu and not may_increase:

@@ -88,8 +88,8 @@ class NetworkState:
     """Members and services of one network, from the managers' updates.
 
     `is_open` is set while the namespace exists, and `is_synced` once all services are known.
-    `services` is unfiltered. Load balancing uses `get_usable_service` instead, which omits targets
-    on unreachable nodes. `unreachable` holds the addresses of those nodes.
+    `unreachable` holds the addresses of unreachable nodes, whose targets are withdrawn from load
+    balancing. `services` still includes these targets, but `get_usable_service` omits them.
     """
 
     def __init__(self, tunnels: tuple[VxlanTunnel, ...]) -> None:
@@ -103,7 +103,7 @@ class NetworkState:
         self.is_synced = False
         self.version = 0  # incremented on each member or service change
         self.unreachable: frozenset[str] = frozenset()
-        # Copies of the services that have unreachable targets, without these "withdrawn" targets.
+        # For each service with withdrawn targets, a copy of the service that omits them.
         self.filtered: dict[str, OverlayService] = {}
 
     def get_usable_service(self, service_id: str) -> OverlayService | None:
@@ -150,7 +150,7 @@ class OverlayState:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         # Serializes updates from the managers with updates triggered by path probes.
         self.update_lock = asyncio.Lock()
-        # Set when networks, members or services change; the prober clears it.
+        # Set when networks, members or services change; the path probing loop clears it.
         self.changed = asyncio.Event()
         # The path MTU between nodes; 0 if no limit applies.
         self.link_mtu = 0
@@ -167,7 +167,7 @@ class OverlayState:
         self.published_ports: set[Port] = set()
         self.host_mesh: MeshTable | None = None
         self.sandbox_mesh: MeshTable | None = None
-        # The HTTP gateway is created lazily, when the node gets its first route.
+        # The HTTP gateway is created lazily, when the node gets its first HTTP route.
         self.gateway: NodeGateway | None = None
         self.create_gateway: Callable[[], NodeGateway] | None = None
         self.tunnel_filter: TunnelFilter | None = None
