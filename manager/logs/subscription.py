@@ -1,4 +1,8 @@
-"""One reader's log subscription: the nodes' streams write to a merge, and the reader drains it."""
+"""One reader's log subscription, which merges the log streams of several nodes by time.
+
+Each stream is a *source*. It sends its backlog of existing lines first, and in follow mode then
+sends live output. Sources write to a `LogMerge` buffer, from which the reader takes the lines.
+"""
 
 from __future__ import annotations
 
@@ -107,7 +111,7 @@ class Subscription:
         self._unclaimed.setdefault(node_id, []).append(source)
 
     def claim_source(self, node_id: str) -> Source:
-        """Return the source for a stream that a node has opened."""
+        """Match a stream that a node has opened to an expected source, or else to a new source."""
         if not self._unclaimed.get(node_id):
             self.expect_source(node_id, is_legacy=False)
         return self._unclaimed[node_id].pop(0)

@@ -9,19 +9,19 @@ Each feature has its loops in its own folder, and `leader/` starts them.
 Invariants:
 - A loop keeps only state that it can read from the store again. It resyncs when it starts, after a
   failure, and after it fell behind.
-- Plans are checked again in the transaction: the service still has that spec, the task is still
+- Plans are checked again in the transaction: the service's spec is unchanged, the task is still
   pending, and states only move forward.
 - `run_controller` does not debounce. Changes that arrive during a reconciliation are processed
   together.
 - The cost of a change is proportional to its size: a loop enqueues only the affected slots, nodes
   or services, and works in time slices. A new leader's initial full read is time-sliced too.
 - Under load, the dispatcher serves nodes at a limited rate, so that a message carries many tasks.
-- After a service is reconciled, it cools down for four times as long as that took
+- After a service is reconciled, it cools down for four times as long as the reconciliation took
   (`delay_queue.py`), so that no service can monopolise the CPU.
-- A task without anything to allocate becomes pending in the transaction that creates it, which
-  saves a log entry.
+- A task that needs no allocation becomes pending in the transaction that creates it, which
+  saves a Raft log entry.
 - A status report changes only its own node's tasks, and only advances their state. Its timestamp
-  is the node's, clamped between the last report and the leader's current time.
+  comes from the node, and is clamped between the previous report's and the leader's current time.
 
 To add a loop for services, write a class with `resync`, `on_event`, `reconcile` and `run`, register
 it in leader/service_loops.py, and test it in test_service_loops.py, which runs all loops with

@@ -8,9 +8,10 @@ from heapq import heapify, heappop, heappush
 
 from manager.loops.controller import NEVER
 
-# A key cools down for this many times as long as its last run took, while changes accumulate.
+# After a key is processed, it is held back for this multiple of the processing time. Changes
+# accumulate during this cooldown.
 _COOLDOWN_FACTOR = 4.0
-# Shorter runs cause no cooldown.
+# A key that is processed faster than this gets no cooldown.
 _MIN_DURATION_S = 0.001
 
 
@@ -51,7 +52,7 @@ class DelayQueue:
         return list(self.iter_due(now_s))
 
     def cool_down(self, key: str, started_s: float, now_s: float) -> None:
-        """Delay the next `add` of a key in proportion to the run that has just ended."""
+        """Start a key's cooldown, in proportion to the time that it just took to process."""
         if now_s - started_s >= _MIN_DURATION_S:
             self._cooldowns[key] = now_s + (now_s - started_s) * _COOLDOWN_FACTOR
 
@@ -67,7 +68,7 @@ class DelayQueue:
         heappush(self._heap, (at_s, key))
 
     def _get_next_time_s(self) -> float:
-        """Return the earliest time of a delayed key, whose entry is then at the top of the heap."""
+        """Drop stale entries from the top of the heap, and return the earliest due time."""
         while self._heap:
             at_s, key = self._heap[0]
             if self._delayed.get(key) == at_s:

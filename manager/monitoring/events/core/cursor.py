@@ -1,9 +1,10 @@
 """Cursors of the event stream: a reader's position in the Raft log and in each node's history.
 
-A position on a node is a time on that node's clock. The stream resumes at the same event for any
-time between the node's last delivered event and the end of its last batch. Most nodes can therefore
-share one recent timestamp, and a cursor lists only the exceptions: nodes that have newer events,
-have a skewed clock, or are unreachable.
+A position in a node's history is a timestamp on that node's clock. All timestamps between the
+node's last delivered event and the end of its last batch are equivalent, because the stream would
+resume at the same event. Most nodes can therefore use one recent timestamp, the *shared time*. A
+cursor lists only the exceptions: nodes that have newer events, have a skewed clock, or are
+unreachable.
 """
 
 from __future__ import annotations
@@ -94,7 +95,10 @@ class CursorTracker:
             self._update_node_time(key)
 
     def compact(self, node_ids: Collection[str], shared_time_ns: int) -> None:
-        """Keep only `node_ids`, and advance the shared time. Call `add_node` first for new ids."""
+        """Stop tracking nodes that are not in `node_ids`, and advance the shared time.
+
+        Every node in `node_ids` must already have been added with `add_node`.
+        """
         self._shared_time_ns = max(self._shared_time_ns, shared_time_ns)
         self._resume_ranges = {key: self._resume_ranges[key] for key in map(to_short_id, node_ids)}
         self._node_times_ns = {}

@@ -1,4 +1,8 @@
-"""Filter a reader's events. As in Docker, a key's values are ORed; keys and labels are ANDed."""
+"""Filter events by a reader's filters and access rights.
+
+As in Docker, an event must match every filter key, and any one of that key's values. The exception
+is `label`, where all values must match.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ _TYPES = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamQuery:
-    """The start and the filters of a stream. Without `follow`, it ends after the history."""
+    """The parameters of a stream request. Without `follow`, only past events are sent."""
 
     start: Cursor
     event_filter: EventFilter
@@ -91,7 +95,8 @@ class EventFilter:
             return event
         if event.Type != "container":
             return redact_owned(event, self._rights, "service", [event.Stack])
-        # Only the node knows the owner. It redacts the event too, unless it runs an older release.
+        # Only the node knows which stack owns a container. The node also redacts the event, unless
+        # it runs an older release.
         watched = self._rights.list_granted_stacks("watch", "container")
         return redact_owned(
             event, self._rights, "container", [event.Stack] if event.Stack else watched
