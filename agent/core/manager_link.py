@@ -88,13 +88,13 @@ def _adjust_weight(weight: int, *, succeeded: bool) -> int:
     return min(weight * 2, _MAX_WEIGHT) if succeeded else max(weight // 4, _MIN_WEIGHT)
 
 
-# Choose how a node reaches the leader: directly, or through the follower that sent the redirect.
+# Choose how a node reaches the leader: directly, or relayed by the follower that redirected it.
 #
 #     DIRECT ── the attempt times out ────────────────────────► RELAYED
 #        └───── it fails in another way ──► SUSPECT ── retry ──────┘
 #
 # After a relayed attempt, the next attempt is DIRECT again. A leader that refuses the connection
-# has probably just exited, so the relay is not requested until the next attempt.
+# has probably just exited, so the node falls back to the relay only on the next attempt.
 
 
 class LinkState(Enum):
@@ -147,12 +147,13 @@ _STATE_BY_FAILURE = {
 
 # Choose the ping interval of a session, and the reconnect backoff after a failure.
 #
-# The leader replaces a node's tasks some seconds after its last contact, so a node reconnects
-# quickly. In a large cluster, the leader sets a reconnect window, which spreads the nodes' attempts
-# and extends the leader's timeout.
+# The leader reschedules a node's tasks within seconds of losing contact, so the node must reconnect
+# quickly. In a large cluster, the leader announces a reconnect window: the nodes spread their
+# attempts over that period, and the leader waits longer for them.
 
 _PING_INTERVAL_S = 1.5
-# With this factor, the nodes together send about as many pings as the leader would send to them.
+# The ping interval as a multiple of the reconnect window. With this factor, the nodes together send
+# about as many pings as the leader would if it pinged them instead.
 _PING_INTERVAL_FACTOR = 2
 _INITIAL_DELAY_S, _FAST_MAX_DELAY_S, _SLOW_MAX_DELAY_S = 0.1, 1.0, 8.0
 _FAST_RETRY_PERIOD_S = 120.0

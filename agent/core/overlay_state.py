@@ -23,7 +23,8 @@ class _Network:
     network: ClusterNetwork
     members: dict[str, Member] = field(default_factory=dict)
     services: dict[str, OverlayService] = field(default_factory=dict)
-    # Stored separately, so that the cost of a target change is independent of the service's size.
+    # The load balancer targets of each service. They are stored apart from `services`, so that the
+    # cost of changing a target does not depend on the size of the service.
     targets: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def apply(self, update: NetworkUpdate) -> None:
@@ -46,7 +47,7 @@ class _Network:
 
 
 class AppliedUpdates:
-    """Merges updates into one equivalent complete update."""
+    """Merges a sequence of updates into one complete update: a snapshot of the resulting state."""
 
     def __init__(self) -> None:
         self._networks: dict[str, _Network] = {}
@@ -81,7 +82,7 @@ class AppliedUpdates:
 
 
 def remove_secrets(update: OverlayUpdate) -> OverlayUpdate:
-    """Return the update without encryption keys, and with only the names of its certificates."""
+    """Return the update without encryption keys or PEM data. Certificates keep their names."""
 
     def strip(_service_id: str, route: HttpRoute) -> HttpRoute:
         names = tuple(replace(certificate, pem=b"") for certificate in route.certificates)
@@ -95,7 +96,8 @@ def add_certificates(
 ) -> OverlayUpdate:
     """Restore the certificates that `remove_secrets` stripped, using `list_certificates`.
 
-    If a certificate is missing, the service loses its host names rather than serve plain HTTP.
+    If a certificate is missing, the route's host names are removed, so that the service is not
+    exposed over plain HTTP.
     """
 
     def restore(service_id: str, route: HttpRoute) -> HttpRoute:

@@ -20,9 +20,10 @@ _SharedResource = tuple[str, str]  # kind (container, volume or network) and nam
 
 
 def group_containers(containers: Sequence[Json], inventory: Inventory) -> list[ContainerGroup]:
-    """Group containers that share a volume, a namespace, a link or, while running, a network.
+    """Group containers that are linked, or that share a volume, a namespace or a network.
 
-    Each group is sorted by start time, but a container comes after its dependencies.
+    Networks count only for running containers. Each group is sorted by start time, except that
+    a container always comes after its dependencies.
     """
     groups: list[tuple[set[_SharedResource], list[Json]]] = []
     for container in containers:

@@ -10,7 +10,7 @@ from agent.core.migration.inventory import Inventory
 
 
 class MovedContainer(msgspec.Struct, frozen=True, kw_only=True):
-    """A container's state before the move, with the id of its replacement once that is known."""
+    """A container's state before migration. `new_id` is the id of its replacement, once known."""
 
     name: str
     old_id: str
@@ -36,8 +36,8 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
     """The accumulated progress of all migration runs from one daemon.
 
     `images` maps old image ids to new ids, which differ if Docker uses the containerd image store.
-    `volumes` maps each copied volume to the latest start time of its containers when it was copied,
-    or to None if the copy is incomplete. `switch` is the switchover in progress, if any.
+    `volumes` maps each copied volume to its `get_last_start_time` at the time of the copy, or to
+    None if the copy is incomplete. `switch` is the switchover in progress, if any.
     """
 
     images: dict[str, str] = {}

@@ -63,11 +63,11 @@ def plan_migration(
     kinds: Collection[str] = KINDS,
     journal: MigrationJournal | None = None,
 ) -> MigrationPlan:
-    """Plan the transfer of all objects that the new daemon lacks.
+    """Plan the transfer of all objects that do not yet exist on the target.
 
     The volumes of a migrated container are always included, even if `kinds` omits volumes.
 
-    Errors:  InvalidArgument if files would get wrong owners.
+    Errors:  InvalidArgument if copied files would have the wrong owners (user mappings differ).
     """
     copies_files = "volumes" in kinds or "containers" in kinds
     if copies_files and source.userns_mapping != target.userns_mapping:
@@ -151,7 +151,7 @@ def _plan_images(
         tags = tuple(name for name in image.get("RepoTags") or [] if name != "<none>:<none>")
         new_id = journal.images.get(image["Id"], image["Id"])
         if image["Id"] in journal.images:
-            # Keep tags that were moved to another image on Skep since the transfer.
+            # Do not overwrite tags that were moved to another image on Skep since the transfer.
             tags = tuple(name for name in tags if name not in existing_tags)
         if new_id in existing_ids and all(existing_tags.get(name) == new_id for name in tags):
             continue
@@ -184,7 +184,7 @@ def _has_volume(inventory: Inventory, name: str) -> bool:
 
 
 def _needs_copy(name: str, target: Inventory, journal: MigrationJournal) -> bool:
-    """Return whether the new daemon lacks a volume, or has an unused and unfinished copy."""
+    """Return whether the target lacks the volume, or has only a partial copy that is not in use."""
     is_unfinished = name in journal.volumes and journal.volumes[name] is None
     return not _has_volume(target, name) or (is_unfinished and not target.containers_using(name))
 
@@ -192,7 +192,7 @@ def _needs_copy(name: str, target: Inventory, journal: MigrationJournal) -> bool
 def _find_volume_blocker(
     volume: Json, source: Inventory, target: Inventory, journal: MigrationJournal
 ) -> str:
-    """Return why a volume cannot be migrated; "" if it can."""
+    """Return the reason why a volume cannot be migrated, or "" if it can."""
     name = get_name(volume)
     if volume.get("Driver", "local") != "local":
         return f"it belongs to the plugin {volume['Driver']}, and is not copied"
@@ -253,7 +253,7 @@ def _find_container_blocker(
     existing_names: Collection[str],
     blocked_volumes: Mapping[str, str],
 ) -> str:
-    """Return why a container cannot be migrated; "" if it can."""
+    """Return the reason why a container cannot be migrated, or "" if it can."""
     if _is_task(container):
         return "it is a task of the swarm; see --save-swarm"
     if get_name(container) in existing_names:

@@ -79,7 +79,7 @@ def build_volume_request(volume: Json) -> dict[str, Any]:
 
 
 def build_container_request(container: Json, inventory: Inventory) -> dict[str, Any]:
-    """Return the request that creates the container; names replace the ids of other objects."""
+    """Return the request that creates the container, referring to other objects by name."""
     host_config = _build_host_config(container, inventory)
     config = dict(container["Config"])
     shares_network = host_config["NetworkMode"].startswith("container:")
@@ -111,7 +111,7 @@ def _build_host_config(container: Json, inventory: Inventory) -> dict[str, Any]:
         kind, _, ref = (host_config.get(key) or "").partition(":")
         if kind == "container":
             host_config[key] = f"container:{inventory.resolve_container_name(ref)}"
-    # Inspect shows the link `db:alias` of the container web as `/db:/web/alias`.
+    # For a container named `web`, `docker inspect` shows the link `db:alias` as `/db:/web/alias`.
     links = [link.partition(":") for link in host_config.get("Links") or []]
     host_config["Links"] = [
         f"{ref.lstrip('/')}:{alias.rpartition('/')[2]}" for ref, _, alias in links
@@ -120,7 +120,7 @@ def _build_host_config(container: Json, inventory: Inventory) -> dict[str, Any]:
 
 
 def _choose_network_mode(container: Json, inventory: Inventory) -> str:
-    """Return the primary network; the container may have been disconnected from the original."""
+    """Return the container's network mode, or another of its networks if it was disconnected."""
     mode = inventory.resolve_network_name(container["HostConfig"].get("NetworkMode") or "default")
     endpoints = get_endpoints(container)
     is_connected = ("bridge" if mode == "default" else mode) in endpoints
@@ -193,5 +193,5 @@ def select_changed_paths(changes: Sequence[Json], mount_points: Collection[str] 
 
 
 def select_deleted_paths(changes: Sequence[Json]) -> list[str]:
-    """Return the image's paths that the container deleted."""
+    """Return the paths that exist in the image but were deleted in the container."""
     return sorted(change["Path"] for change in changes if change["Kind"] == _CHANGE_DELETED)

@@ -16,7 +16,7 @@ _NETWORK_KEYS = ("Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Labe
 
 
 class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A swarm's objects as its API shows them.
+    """A swarm's objects, as returned by the Engine API.
 
     secret_data:     maps the name of each readable secret to its base64 content.
     completed_jobs:  the names of jobs that have a completed task.
@@ -42,7 +42,7 @@ class SavedSwarm(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class MissingObject(LookupError):
-    """The new swarm lacks an object that a service needs; the message names it."""
+    """A service refers to an object that does not exist in the new swarm."""
 
 
 def get_network_attachments(spec: Json) -> Sequence[dict[str, Any]]:
@@ -62,7 +62,7 @@ def list_completed_jobs(services: Sequence[Json], tasks: Sequence[Json]) -> list
 
 
 def get_hostname(node: Json) -> str:
-    """Return a node's hostname, which matches a node of the old swarm to one of the new swarm."""
+    """Return a node's hostname, which is used to match nodes between the old and the new swarm."""
     return str((node.get("Description") or {}).get("Hostname", ""))
 
 
@@ -92,7 +92,8 @@ def build_service_spec(
 ) -> dict[str, Any]:
     """Return a spec that refers to the new swarm's objects, and is otherwise unchanged.
 
-    `ids` maps a kind (`network`, `secret`, `config`, `node`) and a name to the id on the new swarm.
+    `ids[kind][name]` is an object's id in the new swarm. The kinds are `network`, `secret`,
+    `config` and `node`.
     Errors:  MissingObject.
     """
 
