@@ -38,24 +38,24 @@ def check_not_ambiguous(reference: Reference) -> Reference:
 
 # Image namespaces, which isolate each scope's image names from other scopes.
 #
-# A name in a namespace is stored as an ordinary reference in a registry that cannot exist:
+# A namespaced name is stored as an ordinary reference under a reserved, unresolvable domain:
 #
-#     web:1 in the namespace shop  ->  scope.invalid/shop/docker.io/library/web:1
+#     web:1 in the namespace "shop"  ->  scope.invalid/shop/docker.io/library/web:1
 #
 # Administrators and older releases can therefore list, run and remove it like any other name.
 
 CLUSTER_NAMESPACE: Final = "all__scopes"
-"""The namespace of users with a cluster-wide grant."""
+"""The namespace for users with cluster-wide access."""
 
 _NAMESPACE_DOMAIN: Final = "scope.invalid/"
 _MULTI_SCOPE_PREFIX: Final = "scopes__"
 _HEX_PREFIX: Final = "hex__"
-# Matches a repository path component without a double underscore, which marks encoded names.
+# Matches a repository path component, except that "__" is reserved for encoded names.
 _PLAIN_COMPONENT: Final = re.compile(r"[a-z0-9]+(?:(?:[._]|-+)[a-z0-9]+)*")
 
 
 def get_namespace(scope_names: Collection[str]) -> str:
-    """Return the namespace of a single scope, or of users granted exactly this set of scopes."""
+    """Return the namespace for a set of scopes; each distinct set has its own namespace."""
     joined = "\0".join(sorted(scope_names))
     if _PLAIN_COMPONENT.fullmatch(joined):
         return joined

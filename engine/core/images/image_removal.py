@@ -1,4 +1,4 @@
-"""Plan the removal of an image by name or id: untag, delete, or conflict.
+"""Decide whether removing an image by name or id untags it, deletes it, or fails with a conflict.
 
 Source:  the rules that `docker rmi` documents, with the messages that clients match.
 """
@@ -41,7 +41,7 @@ def plan_removal(
     """Plan the removal of an image.
 
     `ref` is the name or id that the user gave. `requested_reference` is the stored reference
-    that matches `ref`, or None if `ref` is an id.
+    that matches `ref`, or None if `ref` is an id. `uses` lists the containers that use the image.
 
     Errors:  Conflict.
     """
@@ -81,12 +81,12 @@ def is_single_reference(references: Sequence[Reference]) -> bool:
 def _check_conflicts(
     image_id: str, references: Sequence[Reference], uses: Sequence[ContainerUse], *, force: bool
 ) -> None:
-    running_use = next((use for use in uses if use.running), None)
-    if running_use is not None:
+    running_container = next((use for use in uses if use.running), None)
+    if running_container is not None:
         raise _conflict_error(
             image_id,
             "cannot be forced",
-            f"image is being used by running container {short_id(running_use.container_id)}",
+            f"image is being used by running container {short_id(running_container.container_id)}",
         )
     if force:
         return

@@ -6,8 +6,10 @@ Record format:  `2024-01-01T00:00:00.000000000+00:00 stdout F text` and a newlin
                 which continues in the stream's next record.
 Source:         Kubernetes' CRI log format; conmon's `k8s-file`.
 
-For speed, a fast path renders a whole block at once. The slow path handles one record at a time,
-for blocks that need filtering or contain partial lines.
+A record's "kind" is its stream together with its F or P flag.
+
+A fast path renders a whole block at once. The slow path handles one record at a time, for blocks
+that need filtering or contain partial lines.
 """
 
 from __future__ import annotations
@@ -39,9 +41,10 @@ class LogQuery(Struct, frozen=True, kw_only=True):
     """A client's request for a log; times are nanoseconds since the epoch, or 0 if unset.
 
     `tail` is a number of lines, or None for all lines. `raw` omits the stream frame headers.
-    `details` is a prefix for each line; partial lines are then joined. `skip` is the number of
-    records to skip whose timestamp equals `since_ns`. `block_bytes` limits the size of each read.
-    `reports_end` requests an empty chunk whenever a follower catches up with the end of the log.
+    `details` is a prefix for each line; if it is set, partial lines are joined first. Of the
+    records whose timestamp equals `since_ns`, the first `skip` are omitted. `block_bytes` limits
+    the size of each read. With `reports_end`, an empty chunk is yielded whenever a client that is
+    following the log catches up with its end.
     """
 
     stdout: bool = True
