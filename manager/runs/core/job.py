@@ -27,7 +27,7 @@ _FIRST_TASK_GRACE_NS = 5 * SECOND_NS
 
 
 def require_run(service: Service) -> JobRun:
-    """Return a job's current run. Errors: InvalidArgument for another kind of service."""
+    """Return a job's current run. Errors: InvalidArgument if the service is not a job."""
     if service.job is None:
         name = service.spec.Name
         raise InvalidArgument(
@@ -37,10 +37,10 @@ def require_run(service: Service) -> JobRun:
 
 
 def start_run(service: Service, tasks: Iterable[Task], now_ns: int) -> Service | None:
-    """Return the job with a new run; None if the new run must wait for the current run.
+    """Return the service with a new job run started; None if it must wait for the current run.
 
-    The spec does not change, and the next scheduled run keeps its time.
-    Errors:  InvalidArgument; Conflict if the job still runs.
+    Neither the spec nor the time of the next scheduled run changes.
+    Errors:  InvalidArgument; Conflict if the job is still running.
     """
     run, schedule = require_run(service), find_schedule(service)
     overlap = OverlapPolicy.SKIP if schedule is None else schedule.overlap

@@ -27,8 +27,8 @@ from skep.api.types.runs import ONE_OFF_LABEL, OneOffRequest, RunTask
 from skep.api.types.tasks import RestartCondition, RestartPolicy, TaskSpec, TaskState, TaskStatus
 from skep.process.times import to_api_time
 
-# Replica labels are stripped, because they would route requests to the task, make it wait for a
-# port, or pin its slot to a node.
+# These labels are meant for the service's replicas. They are stripped from a one-off task, because
+# they would route requests to it, make it wait for a port, or pin its slot to a node.
 _REPLICA_LABELS: Final = (HTTP.prefix, STATEFUL.name, "traefik.")
 # Disable logging: the output may be a database dump or a secret, meant only for the client.
 _NONE_LOG_DRIVER: Final = Driver(Name="none")
@@ -38,7 +38,7 @@ _RELEASES_WITHOUT_STDIN_EOF: Final = ("0.1.", "0.2.", "0.3.")
 def check_request(request: OneOffRequest) -> None:
     """Reject a request that cannot run. Errors: InvalidArgument."""
     if not request.Cmd and not any(request.Entrypoint):
-        # The service's own command would be a second server on the same data.
+        # The service's own command would start a second server on the same data.
         raise InvalidArgument("a one-off task needs a command")
     if any(not entry.partition("=")[0] or "=" not in entry for entry in request.Env):
         raise InvalidArgument("each variable must have the form NAME=VALUE")
@@ -52,7 +52,7 @@ def check_request(request: OneOffRequest) -> None:
 
 
 def check_node(task: Task, node: Node) -> None:
-    """Reject piped input on an older node, which never closes stdin. Errors: Conflict."""
+    """Reject piped input if the node's release never closes stdin. Errors: Conflict."""
     container, version = task.spec.ContainerSpec, node.description.Engine.EngineVersion
     is_piped = container is not None and container.OpenStdin and not container.TTY
     if is_piped and version.startswith(_RELEASES_WITHOUT_STDIN_EOF):
@@ -171,9 +171,10 @@ def _get_exit_code(task: Task) -> int | None:
 
 
 def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
-    """Return a one-off task, marked to stop if necessary; None if it should be deleted.
+    """Return a one-off task with its desired state updated; None if it should be deleted.
 
-    A task stopped by the managers is kept until its client leaves, so it can read the stop reason.
+    A task that the managers have stopped is kept until its client is gone, so that the client can
+    still read the stop reason.
     """
     if is_abandoned or task.desired_state is TaskState.REMOVE:
         return None if _may_delete(view, task) else replace(task, desired_state=TaskState.REMOVE)

@@ -1,4 +1,8 @@
-"""Choose the slot and the node of a one-off task, so that it mounts its service's data."""
+"""Choose the slot and the node of a one-off task, so that it mounts its service's data.
+
+A *claim* records which node holds a slot's volumes. For volumes without a claim, the node is
+inferred from the service's earlier tasks and from the nodes that have a volume of that name.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +90,7 @@ def _locate_unclaimed_data(
 ) -> TaskLocation | None:
     """Locate the service's unclaimed volumes or writable bind mounts; None if any node will do.
 
-    Errors:  Conflict if several nodes have a volume, and no task shows which one is in use.
+    Errors:  Conflict if a volume exists on several nodes, and it is unknown which copy is in use.
     """
     volumes = _list_node_volumes(service, slot)
     if (
@@ -182,7 +186,7 @@ def _has_writable_bind_mount(service: Service) -> bool:
 
 
 def _has_started(task: Task) -> bool:
-    """Return whether a task has run. A task that waits for its predecessor has written nothing."""
+    """Return whether a task's container was started, and so may have written data."""
     was_started = task.running_ns or task.status.State in _STARTED_STATES
     return task.status.ContainerStatus is not None and bool(was_started)
 

@@ -8,15 +8,16 @@ Invariants:
 - Placing a task takes O(log nodes), regardless of the number of services: only the nodes that have
   tasks or failures of the task's service are visited.
 - A change of a node costs O(log nodes) in each cached node tree, when that tree is next used.
-- Keys in the heaps only grow while tasks are placed; an outdated key is corrected when it reaches
-  the top.
+- Candidate nodes are kept in heaps. Their keys only increase while tasks are placed, so a stale key
+  is corrected lazily, when it reaches the top.
 - The heaps choose the same node as a scan of all nodes (test_scheduler_properties.py).
-- Among the nodes that spreading allows, a task prefers a node that has its volumes. It waits for
-  that node only while the slot's old task is stopping there, or while the node is reconnecting.
-- A task avoids the nodes that are cut off from its networks, unless it is bound to them.
+- Among the nodes that the spread strategy allows, a task prefers one that has its volumes. It waits
+  for that node only while the slot's old task is stopping there, or while the node is reconnecting.
+- A task avoids nodes that are partitioned from its networks, unless they hold its data or no other
+  node is eligible.
 - After a registry outage, image locality takes precedence over spreading for a task without data.
-- A task holds its resources and ports until it has ended; for spreading, only tasks that should run
-  count.
+- A task holds its resources and ports until it has ended, but the spread strategy counts only
+  tasks that are meant to be running.
 
 To add a filter: write its class in filters.py, list it in `pipeline.FILTERS`, and add its input to
 requirements.py.
