@@ -82,7 +82,7 @@ class AutoUnlock:
         self.error = ""
 
     async def try_unlock(self, use_key: Callable[[str], Awaitable[None]]) -> None:
-        """Make one short attempt, so that clients normally never see a locked manager."""
+        """Make one quick attempt to unlock, so that clients normally never see a locked manager."""
         with suppress(SkepError, TimeoutError):
             async with asyncio.timeout(_FIRST_ATTEMPT_TIMEOUT_S):
                 await use_key(await self._recover_key())

@@ -16,7 +16,7 @@ _MAX_FILE_BYTES = 1 << 20
 
 
 class TransitCipher:
-    """Implements `UnlockKeyCipher`. It reads its files at each use, since tokens get replaced."""
+    """Implements `UnlockKeyCipher`. Credential files are reread on each call, as tokens rotate."""
 
     def __init__(self, settings: TransitSettings) -> None:
         self._settings = settings
@@ -35,7 +35,7 @@ class TransitCipher:
 
     @asynccontextmanager
     async def _connect(self) -> AsyncIterator[tuple[VaultClient, str]]:
-        """Yield a client and a token. The token of a login is revoked afterwards."""
+        """Yield a client and a token. A token obtained by logging in is revoked on exit."""
         settings = self._settings
         ca_pem = await _read_text(settings.ca_file) if settings.ca_file else ""
         async with VaultClient(settings.address, ca_pem.encode(), settings.namespace) as client:
@@ -49,7 +49,7 @@ class TransitCipher:
             try:
                 yield client, token.value
             finally:
-                with suppress(VaultError):  # it expires anyway
+                with suppress(VaultError):  # the token will expire anyway
                     await client.revoke_self(token.value)
 
 

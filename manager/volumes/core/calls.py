@@ -6,8 +6,9 @@ therefore follow the next leader's detach. To rule that out, `Volume.open_call` 
     none ── begin ──► open ── response, or CALL_EXPIRY_S ──► none
                         └── begin the same call ──► repeated ── CALL_EXPIRY_S ──► none
 
-The caller's deadline counts from before the commit of `begin`. The expiry counts from the moment
-at which a leader first sees the open call, on its own clock.
+A call is *open* while it may still take effect. The caller's timeout starts before `begin` is
+committed. The expiry timer starts when a leader first sees the open call, and runs on that leader's
+own clock.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def list_calls(volume: Volume) -> list[CsiCall]:
     calls, open_call = _list_needed_calls(volume), volume.open_call
     if open_call is None:
         return calls
-    # Calls are idempotent. Only one repeat is made, since each postpones the expiry.
+    # Calls are idempotent, but an open call is repeated only once: each repeat delays its expiry.
     return [open_call.call] if open_call.call in calls and not open_call.is_repeat else []
 
 
@@ -61,7 +62,7 @@ def is_open(volume: Volume, call_id: str) -> bool:
 
 
 def expire(volume: Volume, call_id: str) -> Volume:
-    """Return the volume without a call that can no longer take effect."""
+    """Clear the volume's open call, if it has this id, once it can no longer take effect."""
     return replace(volume, open_call=None) if is_open(volume, call_id) else volume
 
 
@@ -77,7 +78,7 @@ def finish(volume: Volume, call_id: str, result: CsiResult) -> Volume:
 
 
 def with_error(volume: Volume, call: CsiCall, error: str) -> Volume:
-    """Return the volume with the reason why a call has failed, or "" after a success."""
+    """Return the volume with a call's error recorded; an empty `error` clears it."""
     if publication := volume.publications.get(call.node_id):
         return put_publication(volume, replace(publication, controller_error=error))
     return replace(volume, error=error)

@@ -27,7 +27,7 @@ _MAX_VOLUME_SECRET_BYTES: Final = 16 << 10
 
 
 def check_name(noun: str, name: str) -> None:
-    """Reject an invalid name of a volume or a group. Errors: InvalidSpec."""
+    """Reject an invalid volume or group name. Errors: InvalidSpec."""
     if not _NAME.fullmatch(name):
         raise InvalidSpec(
             f"invalid {noun} name {quoted(name)}: use 1 to 128 letters, digits, '_', '.' and '-', "
@@ -36,7 +36,7 @@ def check_name(noun: str, name: str) -> None:
 
 
 def normalize_spec(spec: ClusterVolumeSpec) -> ClusterVolumeSpec:
-    """Return a valid spec with its defaults. Errors: InvalidSpec."""
+    """Validate a spec, and return it with defaults filled in. Errors: InvalidSpec."""
     if spec.Group:
         check_name("group", spec.Group)
     capacity = spec.CapacityRange or CapacityRange()
@@ -57,7 +57,10 @@ def normalize_spec(spec: ClusterVolumeSpec) -> ClusterVolumeSpec:
 
 
 def resolve_secrets(tx: Transaction, name: str, spec: ClusterVolumeSpec) -> ClusterVolumeSpec:
-    """Return the spec with its secrets' names, which survive rotations. Errors: InvalidSpec."""
+    """Return the spec with each secret referenced by name, since a rotation changes its id.
+
+    Errors:  InvalidSpec.
+    """
     resolved: dict[str, VolumeSecret] = {}
     for reference in spec.Secrets:
         key = reference.Key
