@@ -113,9 +113,11 @@ def _show_plan(plan: DrainPlan | None, *, is_quiet: bool) -> int:
 
 
 def _format_move(move: DrainMove) -> tuple[str, ...]:
-    how = _ACTIONS.get(move.Action, move.Action) + (" at the deadline" if move.IsForced else "")
-    how += f": {move.Reason}" if move.Reason else ""
-    return str(move.Step), move.Name, move.From, move.To or "-", how
+    action_text = _ACTIONS.get(move.Action, move.Action) + (
+        " at the deadline" if move.IsForced else ""
+    )
+    action_text += f": {move.Reason}" if move.Reason else ""
+    return str(move.Step), move.Name, move.From, move.To or "-", action_text
 
 
 def _warn_about_hazards(api: ApiClient, nodes: Mapping[str, Node], request: DrainRequest) -> None:

@@ -49,7 +49,7 @@ def watch_rollout(api: ApiClient, args: argparse.Namespace) -> ExitCode:
 
 
 def print_status_lines(api: ApiClient, service: str, *, should_watch: bool) -> ExitCode:
-    """Print a rollout's state as 0.2.0 did: one line, or a line per change when watching."""
+    """Print a rollout's state in the 0.2.0 format: one line, or one per change when watching."""
     last_line = ""
     while True:
         status = api.get(api_path("services", service, "rollout"), RolloutStatus)
@@ -71,7 +71,7 @@ def watch_rollback(api: ApiClient, args: argparse.Namespace) -> ExitCode:
 
 
 class _RolloutWatch:
-    """Watches the first revision that it sees, and stops if an update replaces that revision."""
+    """Follows the rollout found by the first poll, until it ends or a newer update replaces it."""
 
     def __init__(self, api: ApiClient, args: argparse.Namespace) -> None:
         self._api = api
@@ -98,8 +98,8 @@ class _RolloutWatch:
             return ExitCode.OK if status.StableRevision == self._revision else ExitCode.FAILED
         exit_code = self._get_exit_code(status)
         # The metrics change constantly, so print them only with the final state.
-        has_metrics = exit_code is not None and not self._is_formatted
-        metrics = format_metrics(status.Sides, status.Checks) if has_metrics else ()
+        should_print_metrics = exit_code is not None and not self._is_formatted
+        metrics = format_metrics(status.Sides, status.Checks) if should_print_metrics else ()
         progress.report(status, format_summary(status), *metrics)
         return exit_code
 
@@ -121,9 +121,9 @@ def _poll_service(
     path: str,
     progress: Progress,
     job_error: SkepError,
-    failures: Mapping[str, ExitCode] = _UPDATE_EXIT_CODES,
+    failure_exit_codes: Mapping[str, ExitCode] = _UPDATE_EXIT_CODES,
 ) -> ExitCode | None:
-    """Poll a service that changed without a rollout; return None until all its tasks run.
+    """Poll a service update that is not a rollout; return None while it is in progress.
 
     Raises `job_error` if the service is a job, which cannot be watched.
     """
@@ -142,8 +142,8 @@ def _poll_service(
     summary = f"{running} of {desired_count} tasks are up to date"
     message = "; ".join(filter(None, ("no rollout", update.Message, summary)))
     progress.report({"Service": service.Spec.Name, "Message": message}, message)
-    if update.State in failures:
-        return failures[update.State]
+    if update.State in failure_exit_codes:
+        return failure_exit_codes[update.State]
     is_done = update.State not in _IN_PROGRESS_STATES and running >= desired_count
     return ExitCode.OK if is_done else None
 

@@ -125,16 +125,16 @@ def _build_request(
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
-    pinned, denied = pin_images(
+    pinned_spec, denied_services = pin_images(
         api, stack, args.resolve_image, auth, partial(_suggest_registry_auth, args)
     )
     request = StackDeployRequest(
-        Spec=pinned,
+        Spec=pinned_spec,
         Prune=args.prune,
         RegistryAuth=auth,
         Defaults=args.defaults,
         RestoreSecrets=args.restore_secrets,
-        DeniedServices=denied,
+        DeniedServices=denied_services,
         Project=loaded.project,
     )
     return request, loaded
@@ -297,12 +297,15 @@ def _start_and_wait(
 
 
 def _list_flags_since_0_4(args: argparse.Namespace) -> list[str]:
-    """Return the command-line flags in use that a 0.3.0 manager would ignore."""
+    """Return the flags on the command line that a 0.3.0 manager would ignore."""
     return [f"--{name.replace('_', '-')}" for name in _FLAGS_SINCE_0_4 if getattr(args, name, None)]
 
 
 def _check_reachable(api: ApiClient, stack: str) -> None:
-    """Fail early if no manager or leader responds; failing later leaves the outcome unknown."""
+    """Check that a manager and the leader respond before the request is sent.
+
+    If the request itself failed, the client could not tell whether the deploy had started.
+    """
     try:
         api.call("GET", api_path("stacks", stack, "revisions"))
     except ErrorResponse as error:

@@ -1,6 +1,6 @@
 """The flags that name a stack's compose files, `skep stack config` and `skep stack schema`.
 
-A stack's *defaults* name the release whose default settings apply to its services.
+A stack's *defaults* setting selects the Skep release whose default behaviour its services use.
 """
 
 from __future__ import annotations
@@ -57,11 +57,11 @@ def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) 
         # A manager that is newer than its leader responds with 409.
         if error.http_status not in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
             raise
-        if requested is StackDefaults.V0_4:  # an older manager would ignore the request's field
+        if requested is StackDefaults.V0_4:  # an older manager would ignore `Defaults`
             raise SkepError(
                 f"--defaults {requested} needs Skep {requested} on all managers"
             ) from error
-        settings = StackSettings(IsNew=_is_missing(api, stack))
+        settings = StackSettings(IsNew=_is_stack_missing(api, stack))
     if settings.IsNew and settings.Defaults is StackDefaults.V0_3 and requested is None:
         print_warning(
             f"a manager runs a release before 0.4.0, so the new stack {stack} gets the defaults "
@@ -71,7 +71,7 @@ def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) 
     return msgspec.structs.replace(settings, Defaults=requested or settings.Defaults)
 
 
-def _is_missing(api: ApiClient, stack: str) -> bool:
+def _is_stack_missing(api: ApiClient, stack: str) -> bool:
     try:
         api.call("GET", api_path("stacks", stack))
     except ErrorResponse as error:
@@ -82,7 +82,7 @@ def _is_missing(api: ApiClient, stack: str) -> bool:
 def load_from_arguments(
     args: argparse.Namespace, get_settings: Callable[[str], StackSettings]
 ) -> LoadedStack:
-    """Read the stack that the arguments name, and print the warnings. Errors: ComposeError."""
+    """Load the stack given on the command line, and print any warnings. Errors: ComposeError."""
     from skep.client.compose.load import load_stack  # noqa: PLC0415 - slow to import
 
     loaded = load_stack(

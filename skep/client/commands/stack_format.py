@@ -25,12 +25,12 @@ from skep.api.types.stacks import (
 )
 from skep.client.output.terminal import Color, colored
 
-_MARKS: Mapping[str, tuple[str, Color]] = {
+_ACTION_SYMBOLS: Mapping[str, tuple[str, Color]] = {
     "create": ("+", "green"),
     "update": ("~", "yellow"),
     "remove": ("-", "red"),
 }
-_RESULTS = {
+_STATE_PHRASES = {
     DeployState.DEPLOYING: "is being deployed",
     DeployState.PAUSED: "is paused",
     DeployState.ROLLING_BACK: "has failed, and the stack is being rolled back",
@@ -39,7 +39,7 @@ _RESULTS = {
     DeployState.ROLLBACK_FAILED: "has failed, and so has its rollback",
     DeployState.SUPERSEDED: "was superseded, and not rolled back",
 }
-_ABORTED_RESULTS = _RESULTS | {
+_ABORTED_STATE_PHRASES = _STATE_PHRASES | {
     DeployState.ROLLING_BACK: "is being rolled back",
     DeployState.ROLLED_BACK: "was rolled back",
     DeployState.ROLLBACK_FAILED: "could not be rolled back",
@@ -58,12 +58,12 @@ def format_plan(plan: StackPlan) -> Iterator[str]:
     counts = Counter(change.Action for change in plan.Changes)
     if plan.Errors:
         return
-    totals = ", ".join(f"{counts[action]} to {action}" for action in _MARKS)
+    totals = ", ".join(f"{counts[action]} to {action}" for action in _ACTION_SYMBOLS)
     yield f"Plan {plan.ID}: {totals}." if counts else f"Stack {plan.Stack} has no changes."
 
 
 def format_rollback_plan(plan: StackRollbackPlan) -> Iterator[str]:
-    """Yield a rollback's changes, and a line that names its revision."""
+    """Yield a rollback's changes, followed by a summary line with its revision."""
     yield from format_changes(plan.Changes)
     if plan.Errors:
         return
@@ -75,11 +75,11 @@ def format_rollback_plan(plan: StackRollbackPlan) -> Iterator[str]:
 def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
     """Yield one line for each changed object, and one for each of its changed fields."""
     for change in changes:
-        mark, color = _MARKS[change.Action]
+        symbol, color = _ACTION_SYMBOLS[change.Action]
         effects = [*_describe_tasks(change.Tasks or TaskForecast())]
         effects += [f"as a {change.Strategy} rollout"] if change.Strategy else []
         suffix = f" ({', '.join(effects)})" if effects else ""
-        yield colored(f"{mark} {change.Kind} {change.Name}", color) + suffix
+        yield colored(f"{symbol} {change.Kind} {change.Name}", color) + suffix
         is_new_image = any(field.Path.endswith("Spec.Image") for field in change.Fields)
         for field in change.Fields:
             if not (is_new_image and field.Path == f"Labels.{IMAGE_LABEL}"):
@@ -102,8 +102,8 @@ def format_phases(phases: Sequence[PlannedPhase]) -> Iterator[str]:
 
 def format_state(stack: str, revision: StackHistoryEntry) -> str:
     """Return the state of a revision, as the start of a sentence."""
-    results = _ABORTED_RESULTS if revision.Reason.startswith(ABORTED_BY) else _RESULTS
-    text = f"Revision {revision.Number} of stack {stack} {results[revision.State]}"
+    phrases = _ABORTED_STATE_PHRASES if revision.Reason.startswith(ABORTED_BY) else _STATE_PHRASES
+    text = f"Revision {revision.Number} of stack {stack} {phrases[revision.State]}"
     has_phase = revision.State is DeployState.DEPLOYING and revision.Phase
     return f"{text} (phase {revision.Phase})" if has_phase else text
 
@@ -153,15 +153,15 @@ def _format_value(path: str, text: str | None) -> str:
 def _format_failures(revision: StackHistoryEntry, tasks: Sequence[FailedTask]) -> Iterator[str]:
     """Yield details of a revision's failed tasks and errors, omitting duplicate error messages."""
     names = {task.Name for task in tasks}
-    shown = [revision.Reason]
+    shown_errors = [revision.Reason]
 
-    def with_error(subject: str, error: str) -> str:
-        is_new = not any(error in text for text in shown)
-        shown.append(error)
+    def format_error_line(subject: str, error: str) -> str:
+        is_new = not any(error in text for text in shown_errors)
+        shown_errors.append(error)
         return f"  {subject}: {error}" if is_new else f"  {subject}"
 
     for task in tasks:
-        yield with_error(f"{task.Name} on {task.Node}", task.Error)
+        yield format_error_line(f"{task.Name} on {task.Node}", task.Error)
         if HIDDEN in (task.Log, task.HealthOutput):
             yield "    its output is hidden: you lack the right to read logs"
             continue
@@ -172,7 +172,7 @@ def _format_failures(revision: StackHistoryEntry, tasks: Sequence[FailedTask]) -
     for line in revision.Errors:
         name, _, error = line.partition(": ")
         if name not in names:
-            yield with_error(name, error)
+            yield format_error_line(name, error)
 
 
 def _quote(title: str, text: str) -> Iterator[str]:

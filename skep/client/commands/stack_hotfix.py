@@ -16,7 +16,7 @@ from skep.client.exit_codes import ExitCode
 from skep.client.output.progress import Progress
 from skep.client.waiting import wait
 
-# Managers of release 0.3.0 use this message too.
+# Matches the error for a stack with a deploy in progress. Release 0.3.0 uses the same text.
 _IN_PROGRESS = re.compile(r"revision \d+ of stack \S+ is still [^:]+")
 _MIN_TIMEOUT_S = 0.001
 
@@ -46,10 +46,10 @@ def apply_hotfix_flags(request: StackDeployRequest, args: argparse.Namespace) ->
 
 def downgrade_busy_error(plan: StackPlan, args: argparse.Namespace) -> StackPlan:
     """Downgrade a plan's "deploy in progress" error to a warning under --queue or --replace."""
-    busy = _IN_PROGRESS.match(plan.Errors[0]) if plan.Errors else None
-    if busy is None or not (args.queue or args.replace):
+    busy_match = _IN_PROGRESS.match(plan.Errors[0]) if plan.Errors else None
+    if busy_match is None or not (args.queue or args.replace):
         return plan
-    warning = f"{busy[0]}: the deploy would wait for that, and its changes may then be others"
+    warning = f"{busy_match[0]}: the deploy would wait for that, and its changes may then be others"
     return replace(plan, Errors=plan.Errors[1:], Warnings=[warning, *plan.Warnings])
 
 
@@ -64,15 +64,15 @@ def send_when_idle(
     may_wait = getattr(args, "queue", False) or getattr(args, "replace", False)
     while True:
         # Fetch the status before sending, so that a change right after a rejection is not missed.
-        before = _fetch_status(api, stack) if may_wait else None
+        old_status = _fetch_status(api, stack) if may_wait else None
         try:
             return send()
         except ErrorResponse as error:
-            busy = _IN_PROGRESS.match(error.message)
-            if busy is None or not may_wait:
+            busy_match = _IN_PROGRESS.match(error.message)
+            if busy_match is None or not may_wait:
                 raise
         started_s = time.monotonic()
-        poll = partial(_poll, api, stack, busy[0], before if args.replace else None)
+        poll = partial(_poll, api, stack, busy_match[0], old_status if args.replace else None)
         exit_code = wait(args, poll, on_timeout="this deploy has not started, and will not")
         if exit_code is not ExitCode.OK:
             return exit_code
@@ -81,14 +81,14 @@ def send_when_idle(
 
 
 def _poll(
-    api: ApiClient, stack: str, reason: str, before: StackStatus | None, progress: Progress
+    api: ApiClient, stack: str, reason: str, old_status: StackStatus | None, progress: Progress
 ) -> ExitCode | None:
-    """Succeed once the deploy has ended, or the stack's status differs from `before`."""
+    """Return OK once the deploy has ended, or the stack's status differs from `old_status`."""
     status = _fetch_status(api, stack)
     if status is None or status.Revision is None or status.Revision.State.is_final:
         return ExitCode.OK
     progress.update(f"Waiting, because {reason}.")
-    return ExitCode.OK if before is not None and status != before else None
+    return ExitCode.OK if old_status is not None and status != old_status else None
 
 
 def _fetch_status(api: ApiClient, stack: str) -> StackStatus | None:
