@@ -1,6 +1,6 @@
 """Decide whether removing an image by name or id untags it, deletes it, or fails with a conflict.
 
-Source:  the rules that `docker rmi` documents, with the messages that clients match.
+Source:  the documentation of `docker rmi`. Error messages are Docker's, since clients match them.
 """
 
 from __future__ import annotations
