@@ -1,8 +1,9 @@
 """Find third-party nftables rules on the host that drop traffic to published ports.
 
-Published ports are forwarded, so input chains do not see them. Only simple port rules are reported.
-A drop is assumed to be intentional if its rule has other conditions, or if an earlier rule may
-accept the packet.
+Traffic to published ports is forwarded, so it never passes through input chains. Only simple port
+rules are reported: rules that match a port, and optionally a protocol, interface or connection
+state. A drop is assumed to be intentional if its rule has other conditions, or if an earlier rule
+may accept the packet.
 After destination NAT, `dport` is the translated port, and only `ct original proto-dst` is the
 published one.
 Source: libnftables-json(5).
@@ -51,11 +52,12 @@ def select_foreign_chains(listing: _Json) -> list[_Json]:
 
 
 def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> set[PortFlow]:
-    """Return the flows that a chain certainly drops. `listing` is from `nft -j list chain`."""
+    """Return the flows that a chain is certain to drop. `listing` is from `nft -j list chain`."""
     is_forward, priority = chain["hook"] == "forward", chain["prio"]
     is_tracked = is_forward or priority > _CONNTRACK_PRIORITY
     dropped = set(flows)
-    # A chain at NAT's own priority may run before or after NAT, so it must drop in both cases.
+    # A chain with the same priority as NAT may run before or after it, so report a flow only if
+    # it is dropped in both cases.
     if not is_forward and priority <= _DSTNAT_PRIORITY:
         ports = {flow: flow.published for flow in flows}
         dropped &= _evaluate_rules(listing, ports, is_tracked=is_tracked)
@@ -68,7 +70,7 @@ def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> se
 def _evaluate_rules(
     listing: _Json, packet_ports: Mapping[PortFlow, int], *, is_tracked: bool
 ) -> set[PortFlow]:
-    """Return the dropped flows, given each flow's destination port in this chain."""
+    """Return the dropped flows. `packet_ports` holds the destination ports that the chain sees."""
     undecided, dropped = set(packet_ports), set()
     for rule in (item["rule"]["expr"] for item in listing["nftables"] if "rule" in item):
         matches = [statement["match"] for statement in rule if "match" in statement]
@@ -106,7 +108,7 @@ def _get_matched_field(match: _Json) -> str:
 
 
 def _excludes(match: _Json, flow: PortFlow, packet_port: int) -> bool:
-    """Return whether a condition certainly fails for a new connection of a flow."""
+    """Return whether a condition can never match a new connection of the flow."""
     protocol = flow.protocol
     match _get_matched_field(match):
         case "port":

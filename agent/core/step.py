@@ -1,4 +1,4 @@
-r"""The task state machine: the agent's next step, from the observed and the desired state.
+r"""The task state machine: choose the agent's next step from the observed and desired states.
 
     state \ desired    … ready      … complete   shutdown …
     new … assigned     accept       accept       shut down
@@ -36,7 +36,7 @@ class ControllerCall(Enum):
 
 
 class TaskStep(Struct, frozen=True):
-    """A controller call, and the state and status message that the task has if it succeeds."""
+    """A controller call, with the task's new state and status message if the call succeeds."""
 
     call: ControllerCall
     state: TaskState
@@ -65,7 +65,10 @@ def next_step(state: TaskState, desired_state: TaskState) -> TaskStep | None:
 
 
 def should_stop(desired_state: TaskState) -> bool:
-    """Return whether a task must shut down. COMPLETE, the desired state of job tasks, means run."""
+    """Return whether a task must shut down.
+
+    Job tasks have the desired state COMPLETE, which means that they should run to completion.
+    """
     return desired_state > TaskState.COMPLETE
 
 

@@ -1,4 +1,4 @@
-"""A node's swarm status, and the API states and errors that follow from it."""
+"""A node's swarm status, and the API states and errors that are derived from it."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class SwarmStatus(Struct, frozen=True, kw_only=True):
     """A node's swarm status; outside a swarm, all fields have their defaults.
 
     `role` is the role in the node's certificate, or None without a certificate. `has_session` means
-    that the node has registered with the managers.
+    that the node has registered with the managers, and `is_expired` that its certificate expired.
     """
 
     in_swarm: bool = False

@@ -1,7 +1,7 @@
 """Convert a task's secrets and configs to files: path, owner, mode and content.
 
 Source:  docker service create, `--secret` and `--config`: targets, owners and modes. Templates in
-         their content can use `secret`, `config` and `env`, besides the placeholders of services.
+         their content can use `secret`, `config` and `env`, as well as the service placeholders.
 """
 
 from __future__ import annotations
@@ -84,12 +84,12 @@ def build_task_files(
 ) -> list[TaskFile]:
     """Return a task's secret and config files, with their templates expanded.
 
-    Errors:  MissingDependency, TemplateError, InvalidArgument for an owner that is not a number.
+    Errors:  MissingDependency, TemplateError, InvalidArgument for a non-numeric UID or GID.
     """
     spec = expand_container_spec(task, node)
     task_secrets: dict[str, bytes] = {}
     task_configs: dict[str, bytes] = {}
-    # For each file: its owner and mode, its path, and its content.
+    # For each file: its owner and mode, its path, and the secret or config that it holds.
     unexpanded_files: list[tuple[FileTarget, str, AssignedSecret | AssignedConfig]] = []
     for secret_ref in spec.Secrets:
         secret = secrets.get(secret_ref.SecretID)
@@ -167,9 +167,10 @@ def _parse_env(env: list[str]) -> dict[bytes, bytes]:
 
 
 def _make_lookup(kind: str, values: Mapping[str, bytes], public_text: bytes) -> Lookup:
-    """Return a lookup by target. Errors name a missing target only if it is in `public_text`.
+    """Return a template function that looks up a secret or config by its target.
 
-    Otherwise the error could leak a secret: a template can compute the target from its value.
+    Its error message includes a missing target only if that name appears in `public_text`. A
+    template can compute the name from a secret's value, so the message could otherwise leak it.
     """
     by_name = {name.encode(): value for name, value in values.items()}
 

@@ -102,7 +102,7 @@ def build_task_container(
 
 
 def _as_one_off(container: TaskContainer, host_config: HostConfig, size: str) -> TaskContainer:
-    """Configure a one-off (`run`) task: close stdin when the client does, and let Ctrl-C work."""
+    """Configure a one-off (`run`) task, so that the client's EOF and Ctrl-C reach the process."""
     if match := re.fullmatch("([0-9]{1,5}),([0-9]{1,5})", size):
         host_config = replace(host_config, ConsoleSize=[int(match[1]), int(match[2])])
     request = replace(container.request, StdinOnce=True, HostConfig=host_config)
@@ -138,7 +138,7 @@ def build_template_context(task: AssignedTask, node: TemplateNodeInfo) -> Templa
 
 
 def get_http_port(task: AssignedTask) -> int:
-    """Return the port to which the gateway or a proxy sends a task's requests; 0 for none."""
+    """Return the port on which a task receives requests from the gateway or a proxy, or 0."""
     label = task.ServiceLabels.get(HTTP_TARGET_PORT.name) or task.ServiceLabels.get(
         READY_PORT_LABEL, ""
     )
@@ -284,10 +284,10 @@ def is_predefined(network: ClusterNetwork) -> bool:
 
 
 def _choose_network_mode(task: AssignedTask, networks: Mapping[str, ClusterNetwork]) -> str:
-    """Return the network mode: a predefined network's name, else the first network's.
+    """Return the network mode: the first network's id, or its name if it is predefined.
 
     The ingress network is chosen only if the task has no other network.
-    Errors:  NoSuchNetwork: the network was removed, and the task must not use another one instead.
+    Errors:  NoSuchNetwork if a network was removed; the task must not fall back to another one.
     """
     if missing_ids := [
         attachment.NetworkID for attachment in task.Networks if attachment.NetworkID not in networks
@@ -308,7 +308,7 @@ def _build_networking_config(
     endpoints: dict[str, EndpointSettings | None] = {}
     for attachment in task.Networks:
         network = networks[attachment.NetworkID]
-        # No aliases here: they resolve to the service's VIP, and arrive with overlay updates.
+        # Aliases are omitted: they resolve to the service's VIP, and are set by overlay updates.
         endpoints[network.ID] = EndpointSettings(
             IPAMConfig=_build_ipam_config(attachment.Addresses),
             DriverOpts=attachment.DriverOpts or None,

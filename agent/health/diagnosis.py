@@ -30,12 +30,12 @@ class NoAnswer(Unavailable):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiagnosisEnv:
-    """The node's state and its probes.
+    """The node state and the connectivity check that a diagnosis needs.
 
     address:            the address of this node's overlay tunnel endpoint.
     manager_addresses:  host:port of the other managers.
-    check_port:         returns when host:port accepts a connection. Errors: SkepError.
-    session_error:      why the node has no session; "" if it has one.
+    check_port:         raises SkepError unless host:port accepts a connection.
+    session_error:      the reason why the node has no session, or "" if it has one.
     """
 
     health: HealthMonitor
@@ -47,7 +47,10 @@ class DiagnosisEnv:
 
 
 async def diagnose(env: DiagnosisEnv, *, probes_paths: bool) -> list[NodeProblem]:
-    """Return the node's problems, including any manager that it cannot connect to."""
+    """Return the node's problems, including any manager that it cannot connect to.
+
+    If `probes_paths` is set, the network paths to other nodes are probed first.
+    """
     async with asyncio.TaskGroup() as group:
         checks = [group.create_task(_check_manager(env, a)) for a in env.manager_addresses]
         report = await env.health.probe() if probes_paths else env.health.build_report()
@@ -104,7 +107,10 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
 
 
 async def raise_after(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
-    """Raise NoAnswer after a timeout. It sleeps in steps, so a local stall costs only one."""
+    """Raise NoAnswer after a timeout.
+
+    The wait is split into short sleeps, so that a stall of this process counts as only one of them.
+    """
     for _ in range(round(timeout_s / _SLEEP_STEP_S)):
         await clock.sleep(_SLEEP_STEP_S)
     raise NoAnswer
