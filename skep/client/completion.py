@@ -28,7 +28,7 @@ _TIMEOUT_S = 2.0
 _FILE_METAVARS = ("FILE", "DIR", "DIRECTORY", "PATH")
 _CONNECTION_FLAGS = {**{flag: text for flag, (_, text) in VALUE_FLAGS.items()}, **SWITCHES}
 # Maps an argument's metavar to the route that lists the objects and the key path of their names.
-_LISTINGS = {
+_LIST_ROUTES = {
     "SERVICE": ("/services", ("Spec", "Name")),
     "SECRET": ("/secrets", ("Spec", "Name")),
     "CONFIG": ("/configs", ("Spec", "Name")),
@@ -37,7 +37,7 @@ _LISTINGS = {
     "USER": ("/cluster/access/users", ("Name",)),
     "SCOPE": ("/cluster/access/scopes", ("Name",)),
 }
-_WORDS: Mapping[str, Sequence[str]] = {
+_STATIC_VALUES: Mapping[str, Sequence[str]] = {
     "FORMAT": ("json", "table"),
     "VERB": VERBS,
     "KIND": KINDS,
@@ -47,26 +47,26 @@ _WORDS: Mapping[str, Sequence[str]] = {
 
 def print_candidates(words: Sequence[str]) -> None:
     """Print the completions of the last word. On an error, offer no candidates."""
-    *before, current = words or [""]
+    *previous_words, current = words or [""]
     if current.startswith("--") and "=" in current:
         flag, _, current = current.partition("=")
-        before.append(flag)
+        previous_words.append(flag)
     try:
-        candidates = _list_candidates(before, current)
+        candidates = _list_candidates(previous_words, current)
     except SkepError:
         candidates = {}
-    typed = current.rpartition("=")[2]  # for LABEL=VALUE, as for a flag, complete only the value
+    prefix = current.rpartition("=")[2]  # for LABEL=VALUE, as for flags, complete only the value
     lines = [
         f"{word}\t{text}".rstrip()
         for word, text in (candidates or {}).items()
-        if word.startswith(typed)
+        if word.startswith(prefix)
     ]
     is_partial = any(line.partition("\t")[0].endswith(("=", ".")) for line in lines)
     print_lines([*lines, ":0" if candidates is None else ":6" if is_partial else ":4"])
 
 
-def _list_candidates(before: Sequence[str], current: str) -> Candidates:
-    entry, flags, remaining = find_command(before)
+def _list_candidates(previous_words: Sequence[str], current: str) -> Candidates:
+    entry, flags, remaining = find_command(previous_words)
     if entry.name == "help":
         return _complete_help(remaining, current)
     if entry.target:
@@ -136,10 +136,10 @@ def _list_values(metavar: str, words: Sequence[str]) -> Candidates:
         return {}
     if metavar == "CONTEXT":
         names = list_context_names(get_config_dir(args))
-    elif metavar in _LISTINGS:
-        names = _fetch_names(args, *_LISTINGS[metavar])
+    elif metavar in _LIST_ROUTES:
+        names = _fetch_names(args, *_LIST_ROUTES[metavar])
     else:
-        names = list(_WORDS.get(metavar, ()))
+        names = list(_STATIC_VALUES.get(metavar, ()))
     return dict.fromkeys(names, "")
 
 

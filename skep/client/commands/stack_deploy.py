@@ -47,7 +47,7 @@ from skep.client.commands.stack_secrets import (
     check_plan_keeps_secrets,
     fetch_rollback_plan,
     redact_result,
-    require_keep_secrets,
+    require_keep_secrets_support,
 )
 from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
@@ -119,7 +119,7 @@ def _build_request(
 ) -> tuple[StackDeployRequest, LoadedStack]:
     """Load the compose files, and return the deploy request and the loaded stack."""
     from skep.client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
-    from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - the same
+    from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - also slow
 
     loaded = load_from_arguments(args, partial(fetch_settings, api, args.defaults))
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
@@ -259,7 +259,7 @@ def _start_and_wait(
     """Start a deploy or a rollback, show its changes, and wait for its result."""
     _check_reachable(api, stack)
     if args.restore_secrets is False:
-        require_keep_secrets(api, stack, body)
+        require_keep_secrets_support(api, stack, body)
     require_flag_support(api, _list_flags_since_0_4(args))
     send = partial(api.post, api_path("stacks", stack, verb), StackDeployResponse, body=body)
     try:

@@ -50,7 +50,7 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
-    """Return a stack's settings, with `--defaults` applied. Errors: SkepError."""
+    """Return a stack's settings, applying `requested` (from --defaults). Errors: SkepError."""
     try:
         settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
     except ErrorResponse as error:

@@ -42,7 +42,7 @@ class _RemoteImage(Struct, frozen=True):
 
 
 def get_image(service: ServiceSpec) -> str:
-    """Return a service's image; "" if it is missing or invalid, which the manager reports."""
+    """Return a service's image; "" if it is missing or invalid (the manager reports that)."""
     container = service.TaskTemplate.ContainerSpec
     with suppress(InvalidReference):
         if container is not None and parse_normalized(container.Image):
@@ -55,12 +55,13 @@ def pin_images(
     stack: StackSpec,
     policy: str,
     auth_by_service: dict[str, str],
-    advise: Callable[[str], str] = lambda _image: "",
+    get_hint: Callable[[str], str] = lambda _image: "",
 ) -> tuple[StackSpec, list[str]]:
-    """Pin digests and platforms; return the stack and the services denied registry access.
+    """Pin each service's image to its digest and platforms.
 
-    policy: `always`, `changed` or `never`. The manager keeps the stored digest of a tag that is
-    sent without one.
+    Returns the updated stack, and the names of the services whose registry denied access.
+    policy: when to resolve digests: `always`, `changed` or `never`. If a tag is sent without a
+    digest, the manager keeps the digest that it has stored.
     advise: returns a hint for an image whose digest could not be resolved, or "".
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
@@ -79,27 +80,31 @@ def pin_images(
     for image, remote in lookups.items():
         if isinstance(remote, str):
             print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")
-            if advice := advise(image):
-                print_warning(advice)
+            if hint := get_hint(image):
+                print_warning(hint)
     services = [
-        _pin(service, found)
-        if isinstance(found := lookups.get(image_by_service.get(service.Name, "")), _RemoteImage)
+        _pin(service, remote_image)
+        if isinstance(
+            remote_image := lookups.get(image_by_service.get(service.Name, "")), _RemoteImage
+        )
         else service
         for service in stack.Services
     ]
-    denied = [
+    denied_services = [
         name
         for name, image in image_by_service.items()
         if isinstance(reason := lookups.get(image), str) and _AUTH_ERROR.search(reason)
     ]
-    return replace(stack, Services=services), denied
+    return replace(stack, Services=services), denied_services
 
 
 def _list_unchanged_services(api: ApiClient, stack: StackSpec) -> set[str]:
     """Return the services whose image name is unchanged since their last deploy."""
     filters = {"label": [f"{NAMESPACE_LABEL}={stack.Name}"]}
-    stored = api.get("/services", list[Service], query={"filters": filters})
-    images = {service.Spec.Name: service.Spec.Labels.get(IMAGE_LABEL) for service in stored}
+    deployed_services = api.get("/services", list[Service], query={"filters": filters})
+    images = {
+        service.Spec.Name: service.Spec.Labels.get(IMAGE_LABEL) for service in deployed_services
+    }
     return {s.Name for s in stack.Services if images.get(s.Name) == s.Labels.get(IMAGE_LABEL, "")}
 
 

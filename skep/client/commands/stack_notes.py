@@ -23,7 +23,7 @@ _MAX_IMAGES = 3
 
 
 def add_message_flag(parser: argparse.ArgumentParser) -> None:
-    """Add -m."""
+    """Add the -m/--message flag."""
     parser.add_argument(
         "-m",
         "--message",
@@ -58,13 +58,13 @@ def with_notes(request: StackDeployRequest, args: argparse.Namespace) -> StackDe
     if args.commit is not None:
         return replace(request, Message=args.message, Commit=args.commit)
     separator = os.environ.get("COMPOSE_PATH_SEPARATOR") or os.pathsep
-    first = (args.compose_file or os.environ.get("COMPOSE_FILE", "").split(separator))[0]
-    commit = "" if first == "-" else describe_checkout(Path(first).parent)
+    first_file = (args.compose_file or os.environ.get("COMPOSE_FILE", "").split(separator))[0]
+    commit = "" if first_file == "-" else describe_checkout(Path(first_file).parent)
     return replace(request, Message=args.message, CheckoutCommit=commit)
 
 
 def format_notes(revision: StackHistoryEntry) -> Iterator[str]:
-    """Yield the lines with a revision's commit and its whole message."""
+    """Yield the lines that show a revision's commit and its full message."""
     if revision.Commit:
         yield f"Commit: {revision.Commit}"
     for number, line in enumerate(revision.Message.splitlines()):
@@ -83,21 +83,24 @@ def format_note_cells(
 
 
 def _format_images(revision: StackHistoryEntry, history: Sequence[StackHistoryEntry]) -> str:
-    releases = [entry.Images for entry in history if entry.Images]
+    image_maps = [entry.Images for entry in history if entry.Images]
     images = [
         image
         for service, image in revision.Images.items()
-        if any(release.get(service, image) != image for release in releases)
+        if any(image_map.get(service, image) != image for image_map in image_maps)
     ]
-    known = {image for release in releases for image in release.values()}
-    names = [_shorten(image, known) for image in dict.fromkeys(images or revision.Images.values())]
+    known_images = {image for image_map in image_maps for image in image_map.values()}
+    names = [
+        _shorten_image(image, known_images)
+        for image in dict.fromkeys(images or revision.Images.values())
+    ]
     more = f" and {len(names) - _MAX_IMAGES} more" if len(names) > _MAX_IMAGES else ""
     return ", ".join(names[:_MAX_IMAGES]) + more
 
 
-def _shorten(image: str, known: set[str]) -> str:
+def _shorten_image(image: str, known_images: set[str]) -> str:
     """Shorten an image to its name and tag, plus the digest if the tag has had several digests."""
     tag, _, digest = image.partition("@")
-    has_moved = any(other != image and other.partition("@")[0] == tag for other in known)
+    has_moved = any(other != image and other.partition("@")[0] == tag for other in known_images)
     suffix = f"@{digest.partition(':')[2][:12]}" if digest and has_moved else ""
     return tag.rpartition("/")[2] + suffix

@@ -48,7 +48,10 @@ def add_show_values_flag(parser: argparse.ArgumentParser) -> None:
 def redact_result(
     result: _Result, args: argparse.Namespace, loaded: LoadedStack | None = None
 ) -> _Result:
-    """Redact a result's values, except for 0.3.0 stacks, whose scripts may depend on them."""
+    """Hide the values that may come from env files in the changes of a plan or deploy response.
+
+    Stacks with the 0.3.0 defaults are exempt, since existing scripts may depend on the values.
+    """
     if args.show_values or result.Defaults in (None, StackDefaults.V0_3):
         return result
     return replace(result, Changes=hide_values(result.Changes, loaded.private if loaded else None))
@@ -59,7 +62,7 @@ def fetch_rollback_plan(api: ApiClient, stack: str, request: object) -> StackRol
     return api.post(api_path("stacks", stack, "rollback", "plan"), StackRollbackPlan, body=request)
 
 
-def require_keep_secrets(api: ApiClient, stack: str, request: object) -> None:
+def require_keep_secrets_support(api: ApiClient, stack: str, request: object) -> None:
     """Fail if the leader would ignore --keep-secrets, as release 0.3.0 does."""
     if not isinstance(request, StackDeployRequest):
         fetch_rollback_plan(api, stack, request)

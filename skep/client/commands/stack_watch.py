@@ -40,7 +40,7 @@ def watch_deploy(
     number: int = 0,
     goal: DeployState = DeployState.DEPLOYED,
 ) -> ExitCode:
-    """Show the progress of a revision, by default the newest; succeed if it ends in `goal`."""
+    """Watch a revision (by default the newest), and return OK if it ends in the state `goal`."""
     watch = _DeployWatch(api, args, stack, number, goal)
     on_timeout = f"the deploy continues: see `skep stack status --watch {stack}`"
     exit_code = wait(args, watch.poll, on_timeout=on_timeout)
@@ -52,7 +52,10 @@ def watch_deploy(
 
 
 class _DeployWatch:
-    """Polls one revision, pinned on the first poll. `result` holds the final output lines."""
+    """Polls the deploy of one revision; `result` holds the lines to print when the wait ends.
+
+    If `number` is 0, the watch follows the revision that is newest at the first poll.
+    """
 
     def __init__(
         self, api: ApiClient, args: argparse.Namespace, stack: str, number: int, goal: DeployState
@@ -89,8 +92,8 @@ class _DeployWatch:
         exit_code = self._get_exit_code(status, revision.State)
         if exit_code is not None:
             errors = [revision.Reason, *revision.Errors]
-            is_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
-            self.result = [*summary, *hints, *([_AUTH_HINT] if is_denied else [])]
+            is_pull_denied = exit_code is ExitCode.FAILED and any(map(_PULL_DENIED.search, errors))
+            self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]
         elif revision.State is DeployState.ROLLING_BACK:
             self.result = summary  # printed if the wait ends before the rollback finishes
             lines.insert(0, f"{format_state(self._stack, revision)}.")

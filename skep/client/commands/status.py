@@ -34,7 +34,7 @@ _COLORS: Mapping[Level, Color] = {
 _MAX_HAZARDS = 5
 _LEVEL_WIDTH = max(map(len, Level))
 _SLOW_RESPONSE_S = 1.0
-_HANGING_MANAGER_S = 3.0  # grace period once the daemon reports its manager unresponsive
+_MANAGER_GRACE_PERIOD_S = 3.0  # extra wait once the daemon reports its manager unresponsive
 _EMPTY_OVERVIEW = Overview(
     IsStale=True, Nodes=0, Services=0, Counts=dict.fromkeys(Level, 0), Problems=[], Changes=[]
 )
@@ -61,20 +61,20 @@ def _show_status(args: argparse.Namespace) -> int:
 
 def _fetch_overview(api: ApiClient) -> Overview:
     """Return the managers' overview. If there is no leader, add the node's own problems."""
-    request = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
+    overview_future = _start_in_thread(partial(api.get, "/cluster/overview", Overview))
     get_local_problems: Callable[[], list[Finding]] = partial(_fetch_local_problems, api)
-    if not wait([request], _SLOW_RESPONSE_S).done:
+    if not wait([overview_future], _SLOW_RESPONSE_S).done:
         diagnosis = _start_in_thread(partial(_fetch_local_problems, api))
         get_local_problems = diagnosis.result
-        both_futures: list[Future[Any]] = [request, diagnosis]
+        both_futures: list[Future[Any]] = [overview_future, diagnosis]
         wait(both_futures, return_when=FIRST_COMPLETED)
-        is_hanging = not request.done() and any(
+        is_unresponsive = not overview_future.done() and any(
             f.Reason == MANAGER_SILENT for f in get_local_problems()
         )
-        if is_hanging and not wait([request], _HANGING_MANAGER_S).done:
+        if is_unresponsive and not wait([overview_future], _MANAGER_GRACE_PERIOD_S).done:
             return add_node_problems(_EMPTY_OVERVIEW, get_local_problems())
     try:
-        overview = request.result()
+        overview = overview_future.result()
     except ErrorResponse as error:
         if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
             raise

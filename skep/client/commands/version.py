@@ -27,7 +27,7 @@ def add_version_flag(parser: argparse.ArgumentParser) -> None:
 
 
 def print_plugin_metadata(_words: Sequence[str]) -> None:
-    """Print Docker CLI plugin metadata, so that a docker-rollout link to `skep` is a plugin."""
+    """Print the Docker CLI plugin metadata, for when `skep` is symlinked as `docker-rollout`."""
     metadata = {
         "SchemaVersion": "0.1.0",
         "Vendor": "Skep",
