@@ -2,7 +2,7 @@
 
 The gRPC status carries the message. The trailing metadata `skep-error` lists the error's class and
 its base classes, most derived first. The caller raises the first class that its version defines.
-`skep-retry-after` has the seconds that an overloaded manager asks the caller to wait.
+An overloaded manager also sets `skep-retry-after` to the number of seconds to wait before a retry.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ _ERROR_CLASS_BY_CODE: dict[str, type[SkepError]] = {
 
 @contextmanager
 def translate_rpc_errors() -> Iterator[None]:
-    """Convert errors of grpcio's calls in the block to the SkepErrors that the manager raised.
+    """Convert grpcio errors raised in the block back to the SkepErrors that the manager raised.
 
-    Other errors are converted by their code: Unavailable without a connection, Expired after the
-    caller's timeout. Cancellation is not converted.
+    Other gRPC errors are mapped by status code: for example, a connection failure becomes
+    Unavailable, and a timeout becomes Expired. Cancellation is not converted.
     """
     try:
         yield
@@ -63,7 +63,7 @@ def translate_rpc_errors() -> Iterator[None]:
 
 
 def from_status(code: str, details: str, metadata: Mapping[str, str]) -> SkepError:
-    """Return the SkepError of a failed call; `code` is a name such as NOT_FOUND."""
+    """Return the SkepError for a failed call; `code` is a status code name such as NOT_FOUND."""
     names = metadata.get(_METADATA_KEY, "")
     message = details or code.lower().replace("_", " ")
     failure = _recreate_error(_find_error_class(names, code), message)

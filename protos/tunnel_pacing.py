@@ -12,7 +12,7 @@ from collections import deque
 _TARGET_DELAY_S = 0.3
 _MIN_LIMIT_BYTES = 32 << 10
 _MAX_LIMIT_BYTES = 8 << 20
-# No acknowledgement is requested for fewer bytes, which saves a message on short requests.
+# Request an acknowledgement only after this many bytes, which saves a message on short requests.
 _ACK_THRESHOLD_BYTES = _MIN_LIMIT_BYTES // 2
 
 
@@ -24,7 +24,8 @@ class Pacer:
         self._sent_bytes = 0
         self._acked_bytes = 0
         self._requested_bytes = 0
-        # For each requested acknowledgement: the bytes sent and in flight then, and the time.
+        # (total bytes sent, bytes in flight, send time) for each unacknowledged packet that has
+        # requested an acknowledgement.
         self._requests: deque[tuple[int, int, float]] = deque()
 
     @property
@@ -42,7 +43,7 @@ class Pacer:
         return True
 
     def on_acks(self, count: int, now_s: float) -> None:
-        """Record the acknowledgements of the oldest requests. Each at most doubles the limit."""
+        """Process `count` acknowledgements, oldest first. Each can at most double the limit."""
         for _ in range(min(count, len(self._requests))):
             self._acked_bytes, in_flight_bytes, sent_s = self._requests.popleft()
             bytes_per_s = in_flight_bytes / max(now_s - sent_s, 1e-6)

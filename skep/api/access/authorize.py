@@ -29,14 +29,20 @@ class RoleCheck:
 
     @property
     def index(self) -> GrantIndex:
-        """The current policy's grants. Without a policy, limited sockets use built-in roles."""
+        """The index of the current policy's grants.
+
+        Without a policy, limited sockets (restricted per-task API sockets) use the built-in roles.
+        """
         policy = self._source.get_policy() or NO_POLICY
         if self._index.policy is not policy:
             self._index = GrantIndex(policy)
         return self._index
 
     def authorize(self, request: AccessRequest, now_s: float) -> None:
-        """Fill in the request's user, rights and object. Errors: Unauthenticated, Forbidden."""
+        """Authorize a request, and record its user, rights and target object on it.
+
+        Errors:  Unauthenticated, Forbidden.
+        """
         try:
             rights = self._authenticate(request, now_s)
         except Unauthenticated:
@@ -64,7 +70,7 @@ class RoleCheck:
             return False
         if rights.is_admin or request.rights is UNRESTRICTED:
             return rights.is_admin
-        # A pending write would be checked against outdated scope limits, so deny it on a change.
+        # Deny a pending write if the scopes have changed: it would be checked against old limits.
         scopes, initial_scopes = rights.scopes, request.rights.scopes
         is_stream = request.operation.transfer is not Transfer.BUFFERED
         if (
@@ -89,7 +95,7 @@ class RoleCheck:
         request.user, request.expires_s = identity.user, identity.expires_s
         if principal.kind is PrincipalKind.SERVICE:
             return index.get_service_rights(identity.user, principal.role, principal.scope)
-        if principal.credential_id:  # tokens carry no name, so add it for revision histories
+        if principal.credential_id:  # tokens carry no user name, but revisions record the author
             request.principal = replace(principal, name=identity.user)
         return index.get_rights(identity.user, identity.groups)
 

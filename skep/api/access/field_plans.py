@@ -1,4 +1,4 @@
-"""Compute, once for each type, which of its fields must be redacted for a reader."""
+"""Compute and cache redaction plans: the fields of a response type to hide from a given reader."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 Clearance = frozenset[Visibility]
 """The visibility levels that a reader may see unredacted."""
 Plan = tuple[tuple[str, Callable[[Any, Any], Any] | None], ...]
-"""Pairs of field name and mask; the mask is None if only nested fields may need redaction."""
+"""(field name, masking function) pairs. The function is None if only nested fields may need it."""
 
 _NON_TEXT_TYPES: Final = (Struct, Enum, int, float, UnsetType, type(None))
 
@@ -34,7 +34,7 @@ def find_field_class(struct_type: type, name: str) -> FieldClass | None:
 
 @cache
 def find_object_kind(struct_type: type) -> ObjectKind | None:
-    """Return the object kind of a type whose instances each have an owner."""
+    """Return the kind of owned object, such as a network, that a type represents; else None."""
     return OBJECT_KINDS.get(f"{struct_type.__module__}.{struct_type.__name__}")
 
 
