@@ -48,7 +48,7 @@ class SwarmStatus(Struct, frozen=True, kw_only=True):
 
     @property
     def is_worker(self) -> bool:
-        """Whether the node is a worker, and its manager has stopped if it was demoted."""
+        """Whether the node is a worker. A demoted node counts only once its manager stops."""
         return self.role is NodeRole.WORKER and self.manager is ManagerPhase.ABSENT
 
 
