@@ -22,7 +22,7 @@ from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 
-# Warn only after repeated failures: opening also fails while a network is removed or repaired.
+# Warn only after repeated failures: sockets cannot be opened during a network's removal or repair.
 _FAILURES_TO_WARN = 3
 
 
@@ -45,7 +45,7 @@ class ProbedNetworks:
 
     @property
     def member_count(self) -> int:
-        """The number of members on all networks, which determines the cost of `refresh`."""
+        """The number of endpoints on all networks, which determines the cost of `refresh`."""
         return sum(len(network.state.members) for network in self._networks.values())
 
     @property
@@ -89,7 +89,7 @@ class ProbedNetworks:
                 self._lost_tunnel_networks.add(route.network_id)
 
     def receive(self) -> tuple[Iterable[int], set[PathKey]]:
-        """Return the tokens of probe replies, and the paths that carried replies to clients."""
+        """Return the tokens of probe replies, and the paths on which client traffic was seen."""
         probe_replies, traffic_samples = self._sockets.receive()
         senders = {(network_id, parse_source_mac(frame)) for network_id, frame in traffic_samples}
         return map(parse_token, probe_replies), set(self._find_paths(senders))
@@ -108,7 +108,8 @@ class ProbedNetworks:
 
     async def _open(self, record: NetworkRecord) -> int:
         """Open a network's sockets, and return its tunnels' MTU; 0 after a failure."""
-        # Set the mark here: probes bypass the bridge table that marks frames for encryption.
+        # Set `SO_MARK` on the sockets, because probes bypass the nftables bridge table that marks
+        # frames for encryption.
         mark = MARK if is_encrypted(record) else 0
         try:
             await self._sockets.open(

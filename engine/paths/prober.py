@@ -1,7 +1,7 @@
 """Probe the tunnel paths to other nodes, report failed paths, and stop load-balancing over them.
 
-A task behind a failed path is *withdrawn*: it gets no new connections. The prober works without a
-manager, using the endpoints (members) and services that the node already knows.
+A load-balancing target behind a failed path is *withdrawn*: it gets no new connections. The prober
+works without a manager, using the endpoints (members) and services that the node already knows.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from skep.process.tasks import wait_first
 
 log = structlog.get_logger(__name__)
 
-# Listing the paths gets slower with more members, so the refresh interval grows with their number.
+# The cost of listing the paths grows with the number of members, so the refresh interval does too.
 _MEMBERS_PER_REFRESH_TICK = 200
 _REFRESH_TICKS = 20
 _RETRY_S = 2.0
@@ -146,7 +146,7 @@ class Prober:
         self._ticked.notify()
 
     def _describe(self, path: Path) -> BrokenPath | None:
-        """Return a path's report; None until the peer host has been checked."""
+        """Describe a broken path. Return None if it failed and its host is not yet checked."""
         key, mtu_bytes = path.key, 0
         is_withdrawn = self._monitor.is_outage_reportable(path)
         if path.loss.is_high and not (is_withdrawn and path.is_failed):
@@ -179,7 +179,7 @@ class Prober:
                 self._apply_needed.set()
 
     async def _check_hosts(self) -> None:
-        """Check failed peers in batches, to tell a host that is down from a blocked tunnel."""
+        """Check unreachable hosts in batches, to distinguish a dead host from a blocked tunnel."""
         while True:
             await self._withdrawn_changed.wait_for(lambda: bool(self._withdrawn))
             failed = {path.key: path for path in self._monitor.list_failed()}

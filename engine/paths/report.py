@@ -1,4 +1,4 @@
-"""Report which tunnel paths to other nodes are broken, for the rest of the daemon."""
+"""Let other parts of the daemon query which tunnel paths to other nodes are broken."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from skep.api.types.node_health import BrokenPath
 
 
 def list_broken_paths(env: OverlayEnv) -> tuple[BrokenPath, ...]:
-    """Return the paths that have failed their probes for some seconds, in a stable order."""
+    """Return the paths that have been failing probes for several seconds, in a stable order."""
     return env.state.broken_paths
 
 

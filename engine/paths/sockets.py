@@ -37,7 +37,8 @@ _MAX_REPLIES_PER_READ, _MAX_SAMPLES_PER_READ = 2048, 128
 _FRAME_BYTES = 128
 _DEVICE_GONE_ERRNOS = {errno.ENXIO, errno.ENODEV, errno.ENETDOWN}
 
-# The managers' port, which firewalls between nodes leave open. A worker refuses the connection.
+# The managers' port, which firewalls between nodes leave open. A worker refuses the connection,
+# which also proves that it is up.
 _MANAGER_PORT = 2377
 _HOST_CHECK_TIMEOUT_S = 0.7
 
@@ -144,7 +145,7 @@ def _open_socket(undo: ExitStack, vni: int, program: Program, buffer_bytes: int)
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK)
     )
     attach_filter(sock, program)
-    with suppress(OSError):  # since Linux 4.20; it saves a copy of each outgoing packet
+    with suppress(OSError):  # requires Linux 4.20; avoids copying each outgoing packet
         sock.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
     # Size the send buffer too: a probe to a dead machine occupies it while ARP is unresolved.
     for option in socket.SO_RCVBUF, socket.SO_SNDBUF:
@@ -160,9 +161,11 @@ def _close_tunnels(tunnels: list[_Tunnel]) -> None:
         tunnel.traffic.close()
 
 
-def _read_mtu(bound: socket.socket) -> int:
-    name = bound.getsockname()[0]  # empty once the device is deleted
-    mtu: int = _IFREQ.unpack(fcntl.ioctl(bound, _SIOCGIFMTU, _IFREQ.pack(name.encode(), 0)))[1]
+def _read_mtu(bound_socket: socket.socket) -> int:
+    name = bound_socket.getsockname()[0]  # empty once the device is deleted
+    mtu: int = _IFREQ.unpack(fcntl.ioctl(bound_socket, _SIOCGIFMTU, _IFREQ.pack(name.encode(), 0)))[
+        1
+    ]
     return mtu
 
 
@@ -190,7 +193,7 @@ async def _ping(address: str) -> None:
         raw.send(build_echo_request(version))
         while True:
             packet = await asyncio.get_running_loop().sock_recv(raw, 128)
-            start = 4 * (packet[0] & 0x0F) if version == 4 else 0  # IPv4 includes its header
+            start = 4 * (packet[0] & 0x0F) if version == 4 else 0  # skip the IPv4 header
             if packet[start] == ECHO_REPLY[version]:
                 return
 

@@ -24,11 +24,12 @@ class TargetWithdrawal:
 
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
-        self._failed_updates: dict[str, set[str]] = {}  # services with a failed port update
+        # The ids of the services whose published ports could not be updated, by network id.
+        self._failed_updates: dict[str, set[str]] = {}
 
     @property
     def has_failed(self) -> bool:
-        """Whether part of the last change failed and must be retried."""
+        """Whether part of the last `apply` call failed and must be retried."""
         return bool(self._failed_updates)
 
     async def apply(self, paths: Collection[PathKey]) -> None:
@@ -47,7 +48,8 @@ class TargetWithdrawal:
         for network_id, service_ids in changed.items():
             if env.state.gateway is not None:
                 await env.state.gateway.refresh_routes(network_id, service_ids)
-        # Move flows last: until the tables are updated, they could be sent to the same target.
+        # Delete conntrack flows last: until the nftables tables are updated, their clients could be
+        # sent to the same unreachable target again.
         for network_id in changed:
             if (net_state := env.state.find(network_id)) is not None:
                 await rebalance_flows(env, network_id, net_state.list_withdrawn_addresses())

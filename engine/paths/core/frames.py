@@ -1,8 +1,9 @@
 """Build the Ethernet frames that probe overlay tunnels, and parse the replies.
 
-The responder's kernel replies to both kinds of probe, so no process has to listen: an ICMP echo
-request gets an echo reply, and a stray TCP segment gets a reset. TCP probes are for containers that
-ignore pings. ARP and neighbour discovery won't work: VXLAN devices answer or drop them locally.
+A probe is addressed to a *responder*, an endpoint on the other node. The kernel replies, so no
+process has to listen: an ICMP echo request gets an echo reply, and a stray TCP segment gets a
+reset. TCP probes are for containers that ignore pings. ARP and neighbour discovery cannot serve as
+probes, because VXLAN devices answer or drop them locally.
 
 A probe carries a token, which the reply echoes. It also carries the token's bitwise complement, so
 that the checksum is the same for all tokens.
@@ -55,12 +56,12 @@ def build_probe(route: Route, kind: ProbeKind, size: int, token: int) -> bytes:
     head, tail_bytes = _build_template(route.source, route.responder, kind, size)
     if kind is ProbeKind.ECHO:
         return head + _TOKENS.pack(token, token ^ TOKEN_MASK) + bytes(tail_bytes)
-    # A reset takes its sequence number from the acknowledgement number.
+    # Put the token in the acknowledgement number, which the reset echoes as its sequence number.
     return head[:-16] + _TOKENS.pack(token ^ TOKEN_MASK, token) + head[-8:] + bytes(tail_bytes)
 
 
 def parse_token(frame: bytes) -> int:
-    """Return the token of an echo reply or a reset; arbitrary if the frame is truncated."""
+    """Return the token of an echo reply or a reset. A truncated frame gives an arbitrary value."""
     version = 4 if frame[12:14] == b"\x08\x00" else 6
     start = ETHERNET_BYTES + IP_HEADER_BYTES[version]
     protocol_offset = ETHERNET_BYTES + PROTOCOL_OFFSETS[version]
@@ -112,7 +113,7 @@ def _build_ip_header(version: int, protocol: int, length: int, addresses: bytes)
     return _with_checksum(header, 10, header)
 
 
-def _with_checksum(header: bytes, offset: int, covered: bytes) -> bytes:
+def _with_checksum(header: bytes, offset: int, checksummed_data: bytes) -> bytes:
     # The one's complement sum of the 16-bit words equals the data, as one integer, modulo 0xFFFF.
-    checksum = -int.from_bytes(covered) % 0xFFFF
+    checksum = -int.from_bytes(checksummed_data) % 0xFFFF
     return header[:offset] + checksum.to_bytes(2) + header[offset + 2 :]

@@ -1,7 +1,8 @@
 """Schedule probes of the tunnel paths to other nodes within a fixed budget, and match the replies.
 
-Regular probes are sent together, in *rounds*. While the budget suffices, each round probes every
-path in use. Otherwise, paths with recent traffic have priority and the rest are probed round-robin.
+Regular probes are sent together, in *rounds*. The budget is `PATHS_PER_ROUND`: up to that number,
+each round probes every path in use. If there are more paths, paths with recent traffic have
+priority and the rest are probed round-robin.
 Observed traffic counts as a reply, and moves its path to the back of the queue. Time is counted in
 ticks of the prober; a *withdrawn* path is excluded from load balancing (see `path.py`).
 """
@@ -36,7 +37,11 @@ class _SentProbe(NamedTuple):
 
 
 class PathMonitor:
-    """All paths of this node. Tokens count up from `first_token`, which should be random."""
+    """Tracks the state of all paths from this node, and decides which probes to send.
+
+    Each probe carries a token, which its reply echoes. Tokens count up from `first_token`, which
+    should be random.
+    """
 
     def __init__(self, first_token: int) -> None:
         self.tick = 0
@@ -46,7 +51,7 @@ class PathMonitor:
         self._unused: list[Path] = []
         # Maps each recently active path to the tick at which it last carried traffic.
         self._busy: OrderedDict[Path, int] = OrderedDict()
-        self._waiting: dict[Path, None] = {}
+        self._waiting: dict[Path, None] = {}  # paths with unanswered probes
         self._withdrawn: dict[Path, None] = {}
         self._impaired: dict[Path, None] = {}
         self._sent: OrderedDict[int, _SentProbe] = OrderedDict()

@@ -6,9 +6,10 @@
             │  └────────── an answer ──────────┘         4 rounds are overdue │   ▼
             └──────────────────────────────── the hold time has passed ────── held
 
-The tasks behind a failed or held path are *withdrawn* from load balancing; the hold-down time damps
-flapping. Time is counted in *ticks*, the prober's wake-ups. The prober reads all replies before
-each tick, so a local stall cannot time out a probe.
+The tasks behind a failed or held path are *withdrawn* from load balancing; the hold time dampens
+flapping. A *round* is a set of probes sent together. Each probe takes a *route*, from a local
+address to a *responder*, an endpoint on the other node. Time is counted in *ticks* of the prober,
+which reads all replies before each tick, so that a local stall cannot cause a probe to time out.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ _MTU_FLOOR_BYTES: Final = 400
 class MtuDiscovery:
     """Path MTU discovery for one path. Sizes refer to the IP packets inside the tunnel.
 
-        idle ──► checking ── 3 attempts lost ──► searching ── 3 attempts without gain ──► idle
+        idle ──► checking ── 3 attempts lost ──► searching ── 3 attempts, no progress ──► idle
           ▲         │                               │                                (with limit)
           └─────────┴───── the full size arrives ───┘
 
@@ -58,7 +59,7 @@ class MtuDiscovery:
     def __init__(self, full_bytes: int) -> None:
         self.full_bytes = full_bytes
         self.limit_bytes = 0
-        self._largest_bytes = 0  # 0 unless searching
+        self._largest_bytes = 0  # the lower bound of the search; 0 if no search is in progress
         self._attempts = 0
 
     @property
@@ -98,8 +99,8 @@ class MtuDiscovery:
 class LossMeter:
     """Measures packet loss over the most recent probes.
 
-    A probe counts as lost only once a later, identical probe gets a reply. So late replies do not
-    count as loss, and neither does silence from a responder that has exited or ignores pings.
+    A probe counts as lost only once a later, identical probe gets a reply. As a result, late
+    replies do not count as loss, nor does silence from a responder that exited or ignores pings.
     """
 
     def __init__(self) -> None:
@@ -161,7 +162,7 @@ class Path:
 
     @property
     def is_about_to_fail(self) -> bool:
-        """Whether a retry burst also went unanswered, so random loss is an unlikely cause."""
+        """Whether the retries also went unanswered, so random loss is an unlikely cause."""
         return len(self._unanswered) >= _ROUNDS_TO_FAIL - 1
 
     @property
@@ -206,7 +207,7 @@ class Path:
         return [preferred._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
-        """Return a retry burst on other routes if a probe is overdue; fail after several rounds."""
+        """Return retries on other routes if a probe is overdue, or finally mark the path failed."""
         overdue = sum(tick - sent_at >= self._timeout_ticks for sent_at in self._unanswered)
         if not self.spec.routes:
             self._unanswered.clear()

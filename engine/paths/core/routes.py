@@ -2,7 +2,7 @@
 
 A *path* leads to another node, over either plaintext or encrypted tunnels. A *route* is one way to
 probe it: from the address of a local member to a *responder*, a member on the peer. A member is an
-endpoint on an overlay network.
+endpoint on an overlay network, and a *target* is a member that receives a service's traffic.
 
 A tunnel only carries frames between members that both nodes know. All nodes on a network know its
 tasks. A node learns of other nodes' ingress sandboxes and HTTP gateways once it runs a task on the
@@ -23,7 +23,7 @@ from skep.api.addresses import get_ip_version
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, probe_partner_id
 
-# Send probes from the oldest local tasks: a peer whose daemon is down does not know newer ones.
+# Send probes from the oldest local tasks: a peer whose daemon is down has not learned of new tasks.
 _MAX_SOURCE_TASKS: Final = 2
 
 
@@ -91,7 +91,7 @@ class PathSpec:
 
     @cached_property
     def routes(self) -> list[Route]:
-        """All routes, best first: the largest MTU, then Skep's own sandboxes before tasks."""
+        """All routes, sorted by descending MTU, with Skep's own sandboxes preferred over tasks."""
         ranked = [ranked for shared in self.shared for ranked in self._list_routes(shared)]
         return [route for _, route in sorted(ranked, key=lambda pair: pair[0])]
 
