@@ -19,7 +19,7 @@ import msgspec
 
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import StackDefaults, StackProject, StackSettings, StackSpec
-from skep.client.compose.core.binds import BindPlacer, iterate_local_binds
+from skep.client.compose.core.binds import BindConverter, iterate_local_binds
 from skep.client.compose.core.env_secrets import (
     SecretCommand,
     attach_env_secrets,
@@ -218,7 +218,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         trees = {source: read_tree(source) for source in sources}
         home_sources = {mount["source"] for mount in iterate_local_binds(model, "home")}
         empty_sources = set(filter(is_missing_or_empty, home_sources))
-        binds = BindPlacer(
+        binds = BindConverter(
             namespace, scope.directory, settings.Project, trees, empty_sources, contents
         )
         binds.place()

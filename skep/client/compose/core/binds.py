@@ -1,11 +1,14 @@
 """Convert a project's bind mounts so that they work on nodes that lack the client's files.
 
+The conversion depends on the mount's source:
+
     an absolute path                    a path on the node; the short syntax creates it
     a missing or empty directory        created on the node, in the stack's own directory
     small files that tasks only read    configs and secrets; a tmpfs masks the image's directory
     anything else                       must exist on the node; reported as a hazard (a warning)
 
-The files become ordinary config and secret definitions, so later steps need no special cases.
+Files that are sent with the stack are *embedded*. They become ordinary config and secret
+definitions, so later steps need no special cases.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Sec
 
 
 @dataclass(slots=True)
-class BindPlacer:
+class BindConverter:
     """Converts the bind mounts of one model to node paths, configs and secrets.
 
     directory:  the project directory on the client.
@@ -66,7 +69,7 @@ class BindPlacer:
 
     @property
     def node_directory(self) -> str:
-        """The project path on nodes, fixed at the first deploy so other checkouts share data."""
+        """The project's path on the nodes. The first deploy sets it, so all checkouts share it."""
         return self.stored.Directory or _to_posix(self.directory)
 
     @property
@@ -163,7 +166,7 @@ class BindPlacer:
             self._data_directories.add(path)
 
     def _try_reserve_embedding(self, path: str, tree: LocalTree) -> str:
-        """Count the files towards the limits; return "", or why they cannot be embedded."""
+        """Reserve room for the files within the stack's limits; return the error, or ""."""
         if tree.unsendable_reason:
             return tree.unsendable_reason
         # Do not send a copy if a writable mount overlaps the path: readers must see its writes.
@@ -227,7 +230,9 @@ class BindPlacer:
         if not tree.is_directory:
             return []
         names = [*tree.files, *tree.subdirectories]
-        empty = [f for f in tree.subdirectories if not any(_contains(f, name) for name in names)]
+        empty_directories = [
+            f for f in tree.subdirectories if not any(_contains(f, name) for name in names)
+        ]
         # Default to read-only, so that writes fail instead of being lost with the task.
         # Directories like `conf.d` stay writable, because entrypoints generate files there.
         is_read_only = mount.get("read_only", not target.endswith(".d"))
@@ -239,7 +244,7 @@ class BindPlacer:
                 read_only=is_read_only,
                 tmpfs={"mode": 0o755 if is_read_only else 0},
             )
-            for name in ("", *empty)
+            for name in ("", *empty_directories)
             if not is_shadowed(name)
         ]
 
@@ -257,7 +262,8 @@ class BindPlacer:
             file=key,
             template_driver="" if file.data else "golang",
         )
-        # Normalize the mode: owner and umask differences between checkouts must not replace tasks.
+        # Normalize the mode, so that a checkout with another owner or umask does not cause the
+        # tasks to be replaced.
         reference = Section(mount.location, source=key, target=target, mode=file.mode & 0o755)
         if file.is_private:
             uid, _, gid = service.get("user", "").partition(":")

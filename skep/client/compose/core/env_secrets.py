@@ -1,6 +1,7 @@
 """The keys that Skep adds for secrets: `env_file: {secret: NAME}`, and a secret's `command`.
 
-Neither key selects a dialect, so adding one does not change how the rest of the file is parsed.
+Neither key affects the choice of dialect (the rules of Compose or of `docker stack deploy`), so
+adding one does not change how the rest of the file is parsed.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ def read_secret_command(value: Value) -> SecretCommand:
     return SecretCommand(tuple(arguments), value.scope.directory, value.location)
 
 
-def secret_or(read_file: r.Reader) -> r.Reader:
+def secret_or_file_reader(read_file: r.Reader) -> r.Reader:
     """Return a reader for an `env_file` entry, which names either a secret or a file."""
 
     def read(value: Value) -> object:
@@ -50,7 +51,7 @@ def secret_or(read_file: r.Reader) -> r.Reader:
 
 
 def split_secrets(entries: list[Section], report: Report) -> tuple[list[Section], list[Section]]:
-    """Return the secrets and the plain files among the entries of `env_file`."""
+    """Split the entries of `env_file` into secrets and plain files."""
     secrets = [entry for entry in entries if "secret" in entry]
     for entry in entries[len(secrets) :]:
         # Variables from plain files always override those from secrets, so secrets must come first.
@@ -64,7 +65,7 @@ def attach_env_secrets(model: Section, report: Report) -> None:
     services = model.get("services", {})
     for name, service in services.items():
         if any("secret" in entry for entry in service.get("env_file", ())):
-            services[name] = _attach(service, report)
+            services[name] = _attach_to_service(service, report)
 
 
 def list_secret_commands(namespace: Namespace) -> dict[str, SecretCommand]:
@@ -76,9 +77,9 @@ def list_secret_commands(namespace: Namespace) -> dict[str, SecretCommand]:
     }
 
 
-def _attach(service: Section, report: Report) -> Section:
-    attached = service.copy()
-    references = attached["secrets"] = [*service.get("secrets", ())]
+def _attach_to_service(service: Section, report: Report) -> Section:
+    converted = service.copy()
+    references = converted["secrets"] = [*service.get("secrets", ())]
     secrets, files = split_secrets(service["env_file"], report)
     targets = []
     for entry in secrets:
@@ -87,12 +88,12 @@ def _attach(service: Section, report: Report) -> Section:
         if reference is None:
             references.append(reference := Section(entry.location, source=source))
         targets.append(reference.get("target") or source)
-    attached["env_file"] = files
+    converted["env_file"] = files
     if not files:
-        del attached["env_file"]
-    deploy = attached["deploy"] = service.get("deploy", Section(service.location)).copy()
+        del converted["env_file"]
+    deploy = converted["deploy"] = service.get("deploy", Section(service.location)).copy()
     labels = deploy["labels"] = deploy.get("labels", Dictionary(service.location)).copy()
     labels[SECRET_ENV_FILES.name] = ",".join(
         filter(None, [labels.get(SECRET_ENV_FILES.name), *targets])
     )
-    return attached
+    return converted

@@ -24,13 +24,15 @@ _NAMESPACES: Final = {
     "cgroup": "cgroup", "cgroupns_mode": "cgroup",
 }  # fmt: skip
 _CDI_REASON: Final = "the node's CDI specification describes the device"
-_TEXTS: Final = r.list_of(r.read_text)
-_DEVICE_PARTS: Final = ("source", "target", "permissions")
-_LONG_DEVICE: Final = r.section_of(dict.fromkeys(_DEVICE_PARTS, r.read_text), required=["source"])
+_read_strings: Final = r.list_of(r.read_text)
+_DEVICE_FIELDS: Final = ("source", "target", "permissions")
+_read_long_device: Final = r.section_of(
+    dict.fromkeys(_DEVICE_FIELDS, r.read_text), required=["source"]
+)
 
 
 def read_namespace(value: Value) -> Any:
-    """Read `pid`, `ipc` or another namespace's mode."""
+    """Read a namespace mode, such as the value of `pid` or `ipc`."""
     if value.as_text() == "host":
         return ignored_by_docker(r.read_text)(value)
     return refused("a task has its own namespaces, or those of the host", "private")(value)
@@ -39,8 +41,8 @@ def read_namespace(value: Value) -> Any:
 def read_device(value: Value) -> str:
     """Read an item of `devices`, and return its short form."""
     if value.is_mapping:
-        parts = _LONG_DEVICE(value)
-        text = ":".join(filter(None, map(parts.get, _DEVICE_PARTS)))
+        parts = _read_long_device(value)
+        text = ":".join(filter(None, map(parts.get, _DEVICE_FIELDS)))
     else:
         text = value.as_text()
     if not DEVICE.fullmatch(text):
@@ -54,13 +56,13 @@ def _read_count(value: Value) -> str:
 
 _REQUEST_KEYS: Final[dict[str, r.Reader]] = {
     "count": _read_count,
-    "device_ids": _TEXTS,
+    "device_ids": _read_strings,
     "options": refused(_CDI_REASON),
 }
 DEVICE_REQUESTS: Final = r.list_of(
-    r.section_of({**_REQUEST_KEYS, "driver": r.read_text, "capabilities": _TEXTS})
+    r.section_of({**_REQUEST_KEYS, "driver": r.read_text, "capabilities": _read_strings})
 )
-_GPU_REQUESTS: Final = r.list_of(
+_read_gpu_requests: Final = r.list_of(
     r.section_of(
         {
             **_REQUEST_KEYS,
@@ -74,7 +76,7 @@ _GPU_REQUESTS: Final = r.list_of(
 def read_gpus(value: Value) -> Any:
     """Read `gpus`: `all`, or a list of requests."""
     if value.is_list:
-        return _GPU_REQUESTS(value)
+        return _read_gpu_requests(value)
     return [Section(value.location)] if r.one_of("all")(value) else []
 
 

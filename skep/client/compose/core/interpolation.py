@@ -1,4 +1,7 @@
-"""Replace `$NAME`, `${NAME}` and `${NAME:-default}` with the values of variables."""
+"""Replace `$NAME`, `${NAME}` and `${NAME:-default}` with the values of variables.
+
+As in the POSIX shell, the text after an operator such as `:-` is called the *word*.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,12 @@ _TOKEN: Final = re.compile(
 _DOCKER_TOKEN: Final = re.compile(
     rf"\$(?:\$|(?P<brace>\{{)?(?P<name>{_NAME})(?:(?P<operator>:?[-?])(?P<word>[^}}]*))?(?(brace)\}}))"
 )
-_ONLY_COMPOSE: Final = re.compile(rf"\$\{{{_NAME}(?::?\+|:?[-?][^}}$]*\$\{{)")
+_COMPOSE_ONLY_SYNTAX: Final = re.compile(rf"\$\{{{_NAME}(?::?\+|:?[-?][^}}$]*\$\{{)")
 _SYNTAX_HINT: Final = "write ${NAME} or ${NAME:-default}, or $$ for a dollar sign"
 
 
 def overlay(*variables: Mapping[str, str]) -> Mapping[str, str]:
-    """Return a view in which earlier variables take precedence.
+    """Return a combined view of the mappings, in which earlier mappings take precedence.
 
     Unlike a copy, the view keeps environment variable names case-insensitive on Windows.
     """
@@ -40,20 +43,20 @@ def interpolate(text: str, variables: Mapping[str, str], location: Location, rep
 def interpolate_as_docker(text: str, variables: Mapping[str, str]) -> str | None:
     """Expand variables as `docker stack deploy` does. The text must be valid for `interpolate`.
 
-    Returns None if the text has a nested default or an alternative, which only Compose supports.
+    Returns None if the text has a nested default or `${NAME:+word}`, which only Compose supports.
     """
 
     def substitute(match: re.Match[str]) -> str:
         if match["name"] is None:
             return "$"
         value, operator = variables.get(match["name"]), match["operator"] or ""
-        is_default = operator.endswith("-") and not _is_present(value, operator)
+        is_default = operator.endswith("-") and not _is_set(value, operator)
         return match["word"] if is_default else value or ""
 
-    return None if _ONLY_COMPOSE.search(text) else _DOCKER_TOKEN.sub(substitute, text)
+    return None if _COMPOSE_ONLY_SYNTAX.search(text) else _DOCKER_TOKEN.sub(substitute, text)
 
 
-def _is_present(value: str | None, operator: str) -> bool:
+def _is_set(value: str | None, operator: str) -> bool:
     """Return whether an operator counts a variable as set; with a colon, it must not be empty."""
     return bool(value) if operator.startswith(":") else value is not None
 
@@ -101,10 +104,10 @@ class _Expansion:
             if value is None and is_used:
                 self._warn_unset(token)
             return value or ""
-        is_present = _is_present(value, operator)
-        needs_word = is_present == operator.endswith("+")
+        is_set = _is_set(value, operator)
+        needs_word = is_set == operator.endswith("+")
         word = self.expand(depth + 1, is_used and needs_word)
-        if operator.endswith("?") and is_used and not is_present:
+        if operator.endswith("?") and is_used and not is_set:
             reason = self._text[token.end() : self._position - 1]  # unexpanded, to hide secrets
             raise InvalidValue(f"the variable {name} is required: {reason or 'set it'}")
         return word if needs_word else value or ""

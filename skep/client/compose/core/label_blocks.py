@@ -1,6 +1,7 @@
 """Read the `x-skep` block of a service or another object, and turn it into `skep.*` labels.
 
 Blocks are merged across files like any other mapping, and are converted to labels afterwards.
+A *group* is a dotted prefix that several labels share; a block may write it as a nested mapping.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ def list_block_keys(kind: str, prefix: str = PREFIX) -> Mapping[str, Label[Any] 
 
 
 def label_block_of(kind: str) -> r.Reader:
-    """Return a reader for an `x-skep` block. It groups the labels by their definition's name."""
+    """Return a reader for an `x-skep` block, whose result is keyed by label definition name."""
 
     def read(value: Value) -> Dictionary:
         reader = _BlockReader(kind, value)
@@ -72,20 +73,24 @@ def apply_label_blocks(model: Section, report: Report) -> None:
                 continue
             converted = model[kind][name] = definition.copy()
             for definition_name, labels in converted.pop(LABEL_BLOCK).items():
-                row = LABELS[definition_name]
-                path = next(paths[scope] for scope in row.scopes if scope in paths)
-                _add_labels(converted, path, row, labels, report)
+                label_def = LABELS[definition_name]
+                path = next(paths[scope] for scope in label_def.scopes if scope in paths)
+                _add_labels(converted, path, label_def, labels, report)
 
 
 def _add_labels(
-    section: Section, path: tuple[str, ...], row: Label[Any], labels: Dictionary, report: Report
+    section: Section,
+    path: tuple[str, ...],
+    label_def: Label[Any],
+    labels: Dictionary,
+    report: Report,
 ) -> None:
-    for key in path:  # services that extend another share its sections, so copy them
+    for key in path:  # copy each section, since `extends` shares them between services
         inner = section[key].copy() if key in section else Dictionary(labels.location)
         section.put(key, inner, inner.location)
         section = inner
     for name, text in labels.items():
-        if not row.has_same_meaning(row.normalize(section.get(name, text)), text):
+        if not label_def.has_same_meaning(label_def.normalize(section.get(name, text)), text):
             file, line, _ = section.locate(name)
             message = f"differs from the label {name} in {file}:{line}: remove one of them"
             report.reject(labels.locate(name), message)
@@ -149,37 +154,37 @@ class _BlockReader:
         return ""
 
     def _read_entry(self, prefix: str, key: str, entry: Value) -> None:
-        name, row = prefix + key, find_label(prefix + key)
-        if row and row.name.removeprefix(PREFIX) not in list_block_keys(self._kind):
+        name, label_def = prefix + key, find_label(prefix + key)
+        if label_def and label_def.name.removeprefix(PREFIX) not in list_block_keys(self._kind):
             raise InvalidValue(self.explain(prefix, key, entry))
         is_group = key in list_block_keys(self._kind, prefix)
         children = list_block_keys(self._kind, f"{name}.") if is_group else {}
-        if not row and not children:
+        if not label_def and not children:
             raise InvalidValue(self.explain(prefix, key, entry))
         if entry.node.tag in (RESET, OVERRIDE):
             self._report.require_compose()
             if entry.node.tag == RESET or entry.is_mapping:
                 self.block.replaced.update(child.name for child in children.values() if child)
-            if row:
-                self._get_labels(row, entry).replaced.add(name)
+            if label_def:
+                self._get_labels(label_def, entry).replaced.add(name)
         if entry.node.tag == RESET or entry.is_null:
             return
         if children and entry.is_mapping:
             self.read_group(f"{name}.", entry)
-        elif row:
-            self._put(row, name, entry)
+        elif label_def:
+            self._put(label_def, name, entry)
         else:
             raise InvalidValue(f"must be a mapping, with keys such as {next(iter(children))}")
 
-    def _get_labels(self, row: Label[Any], entry: Value) -> Dictionary:
-        labels: Dictionary = self.block.setdefault(row.name, Dictionary(entry.location))
-        self.block.locations.setdefault(row.name, entry.location)
+    def _get_labels(self, label_def: Label[Any], entry: Value) -> Dictionary:
+        labels: Dictionary = self.block.setdefault(label_def.name, Dictionary(entry.location))
+        self.block.locations.setdefault(label_def.name, entry.location)
         return labels
 
-    def _put(self, row: Label[Any], name: str, entry: Value) -> None:
+    def _put(self, label_def: Label[Any], name: str, entry: Value) -> None:
         """Add a label. It may override a label from an anchor, since YAML merges are shallow."""
-        labels, text = self._get_labels(row, entry), _read_value(row, entry)
-        if not row.has_same_meaning(labels.get(name, text), text):
+        labels, text = self._get_labels(label_def, entry), _read_value(label_def, entry)
+        if not label_def.has_same_meaning(labels.get(name, text), text):
             line = labels.locate(name).line
             was_inherited = line < self._first_line
             if was_inherited == (entry.location.line < self._first_line):
@@ -189,16 +194,16 @@ class _BlockReader:
         labels.put(name, text, entry.location)
 
 
-def _read_value(row: Label[Any], value: Value) -> str:
+def _read_value(label_def: Label[Any], value: Value) -> str:
     """Read a label's value. A number keeps its spelling, so `1.10` and `0440` do not change."""
-    if value.is_list and row.type.kind == "list":
+    if value.is_list and label_def.type.kind == "list":
         text = ",".join(r.list_of(_read_item)(value))
     else:
         text = value.as_text()
         text = text.lower() if isinstance(value.as_scalar(), bool) else text
-    if not row.accepts(text):
-        raise InvalidValue(f"invalid value: write {row.type.hint}")
-    return row.normalize(text)
+    if not label_def.accepts(text):
+        raise InvalidValue(f"invalid value: write {label_def.type.hint}")
+    return label_def.normalize(text)
 
 
 def _read_item(item: Value) -> str:

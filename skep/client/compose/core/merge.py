@@ -12,7 +12,8 @@ from skep.client.compose.core.schema import OBJECT_KINDS
 from skep.client.compose.core.values import Dictionary, Section
 
 _REPLACED_LISTS: Final = ("command", "entrypoint", "test")
-# An item of these lists replaces the earlier item that has the same identity.
+# For each list, a function that returns an item's identity: the key by which it is merged. An
+# item replaces the earlier item that has the same identity.
 _IDENTITIES: Final[dict[str, Callable[[Section], Hashable]]] = {
     "ports": lambda port: (*identify_port(port), port.get("host_ip", "")),
     "volumes": lambda mount: mount["target"],
@@ -36,8 +37,8 @@ def merge_as_compose(base: Section, override: Section) -> Section:
     for key in override.replaced:
         merged.pop(key, None)
     for key, value in override.items():
-        rule = "" if isinstance(base, Dictionary) else key
-        merged.put(key, _merge_values(rule, merged.get(key), value), override.locate(key))
+        field_name = "" if isinstance(base, Dictionary) else key
+        merged.put(key, _merge_values(field_name, merged.get(key), value), override.locate(key))
     return merged
 
 
@@ -68,7 +69,7 @@ def _changes_driver(old: Section, new: Section) -> bool:
 
 
 def merge_as_docker(base: Section, override: Section, report: Report) -> Section:
-    """Merge two documents as `docker stack deploy` does, and warn where it loses a value."""
+    """Merge two documents as `docker stack deploy` does, and warn about any values lost."""
     merged = merge_as_compose(base, override)
     for kind in OBJECT_KINDS:
         for name in base.get(kind, {}).keys() & override.get(kind, {}).keys():

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.commands import read_command, read_health_test
-from skep.client.compose.core.env_secrets import secret_or
+from skep.client.compose.core.env_secrets import secret_or_file_reader
 from skep.client.compose.core.host_access import (
     DEVICE_REQUESTS,
     read_device,
@@ -227,7 +227,9 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "dns_search": r.one_or_list_of(r.read_text),
     "entrypoint": read_command,
     "env_file": r.one_or_list_of(
-        secret_or(r.short_or_long(r.shorthand_for("path", r.read_path), compose_only(_ENV_FILE)))
+        secret_or_file_reader(
+            r.short_or_long(r.shorthand_for("path", r.read_path), compose_only(_ENV_FILE))
+        )
     ),
     "environment": r.assignments(None),
     "extra_hosts": _read_extra_hosts,
