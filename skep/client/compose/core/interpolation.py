@@ -17,7 +17,7 @@ _NAME: Final = r"[_a-zA-Z][_a-zA-Z0-9]*"
 _TOKEN: Final = re.compile(
     rf"\$\$|\$(?P<bare>{_NAME})|\$\{{(?P<braced>{_NAME})(?P<operator>\}}|:?[-+?])|\$\{{|[{{}}]"
 )
-# Docker takes defaults literally, and also accepts them without braces: `$NAME-default`.
+# Docker does not expand defaults, and also accepts them without braces: `$NAME-default`.
 _DOCKER_TOKEN: Final = re.compile(
     rf"\$(?:\$|(?P<brace>\{{)?(?P<name>{_NAME})(?:(?P<operator>:?[-?])(?P<word>[^}}]*))?(?(brace)\}}))"
 )
