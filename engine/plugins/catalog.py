@@ -30,7 +30,7 @@ _HUNG_RETRY_S: Final = 30.0
 
 
 class PluginCatalog:
-    """Implements `Plugins`."""
+    """Finds managed and legacy plugins by name, and tracks their users. Implements `Plugins`."""
 
     def __init__(self, exec_root: Path, directories: PluginDirectories | None = None) -> None:
         self._directories = directories or PluginDirectories(exec_root=exec_root)
@@ -152,23 +152,30 @@ class LegacyPlugins:
         return self._clients[key]
 
     async def probe(self, files: Mapping[str, int]) -> dict[str, frozenset[str]]:
-        """Return the capabilities of the plugins from `list_legacy_plugins`, in lower case."""
+        """Return the lowercase capabilities of each plugin, by name.
+
+        `files` is the result of `list_legacy_plugins`: the change time of each plugin's file.
+        """
         await asyncio.gather(*(self._refresh(*file) for file in files.items()))
         return {name: self._handshakes[name].capabilities for name in files}
 
     async def _refresh(self, name: str, changed_ns: int) -> None:
         now_s = asyncio.get_running_loop().time
-        last = self._handshakes.get(name, _Handshake())
-        if last.changed_ns == changed_ns and now_s() < last.expires_s:
+        cached_handshake = self._handshakes.get(name, _Handshake())
+        if cached_handshake.changed_ns == changed_ns and now_s() < cached_handshake.expires_s:
             return
         try:
             async with asyncio.timeout(_PROBE_TIMEOUT_S):
                 capabilities, socket_path = await PluginClient(name, "", self._directories).probe()
             self._handshakes[name] = _Handshake(changed_ns, math.inf, capabilities, socket_path)
         except (PluginError, TimeoutError) as error:
-            if last.changed_ns != changed_ns:
+            if cached_handshake.changed_ns != changed_ns:
                 log.warning("plugin.not_activated", plugin=name, reason=str(error) or "timed out")
             # Cache timeouts, so that a hung plugin does not slow down every listing.
             expires_s = now_s() + _HUNG_RETRY_S if isinstance(error, TimeoutError) else 0
-            known = last.capabilities | {kind for other, kind in self._clients if other == name}
-            self._handshakes[name] = _Handshake(changed_ns, expires_s, known, last.socket_path)
+            known = cached_handshake.capabilities | {
+                kind for other, kind in self._clients if other == name
+            }
+            self._handshakes[name] = _Handshake(
+                changed_ns, expires_s, known, cached_handshake.socket_path
+            )

@@ -1,7 +1,8 @@
 """Store each version of a plugin in its own blob store and snapshotter.
 
-Plugins share nothing with images or with each other, so garbage collection is just deleting a
-directory, and their files keep host uids and gids under `userns-remap`.
+Both live in the version's *content directory*. Plugins share nothing with images or with each
+other, so garbage collection only has to delete that directory, and plugin files keep their host
+uids and gids under `userns-remap`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from engine.ports.storage import BlobStore
 
 @asynccontextmanager
 async def stage_content(disk: PluginDisk) -> AsyncIterator[Path]:
-    """Yield a new content directory, and delete it unless the block has moved it."""
+    """Yield a new content directory, and delete it on exit unless the caller has moved it."""
     directory = await run_on_disk(disk.create_staging)
     try:
         yield directory
@@ -27,7 +28,7 @@ async def stage_content(disk: PluginDisk) -> AsyncIterator[Path]:
 
 
 async def open_blobs(directory: Path) -> BlobStore:
-    """Return the blobs of a content directory."""
+    """Open the blob store of a content directory."""
     return await run_on_disk(FileBlobStore, directory)
 
 
@@ -36,7 +37,7 @@ async def unpack_rootfs(directory: Path, layers: Sequence[Path]) -> None:
     with closing(await run_on_disk(OverlaySnapshotter, directory)) as snapshotter:
         chain_ids: list[str] = []
         for blob in layers:
-            # Diff ids are not compared: dockerd writes the compressed layer's digest there.
+            # Do not verify diff ids: dockerd records the compressed layer's digest as the diff id.
             layer = await snapshotter.unpack(chain_ids[-1] if chain_ids else None, blob)
             chain_ids.append(layer.chain_id)
         await snapshotter.prepare(ROOTFS_ID, chain_ids)

@@ -4,7 +4,7 @@
     plugin.json        the record
     content-*/         blobs, layers and root filesystem of one version; see content.py
     propagated-mount/  preserved across upgrades
-    plugin.log         the output
+    plugin.log         the plugin's output
 <data root>/plugins/staging/
                        unfinished installations and removals, deleted at startup
 <exec root>/managed/   bundles, sockets, and the index of enabled plugins
@@ -59,7 +59,8 @@ async def run_on_disk(work: Callable[[*Args], T], *args: *Args) -> T:
 class PluginDisk:
     """The directories of plugins. All methods but `locate` block, and raise OSError.
 
-    `owner` is the containers' root user, which must reach volumes in a propagated mount.
+    `owner` is the uid and gid of the containers' root user, which needs access to the volumes in a
+    plugin's propagated mount.
     """
 
     def __init__(self, data_root: Path, exec_root: Path, owner: tuple[int, int] = (0, 0)) -> None:
@@ -167,7 +168,8 @@ def _read_link(path: Path) -> str | None:
     try:
         return os.readlink(path)
     except OSError as error:
-        # ENOTCONN is a dead FUSE mount, not a symlink. Raise other errors, which could hide one.
+        # ENOTCONN indicates a dead FUSE mount. After any other error, the path might still be a
+        # symlink, so the error is raised.
         if error.errno in {errno.EINVAL, errno.ENOENT, errno.ENOTDIR, errno.ENOTCONN}:
             return None
         raise
@@ -181,7 +183,8 @@ def make_shared(directory: Path) -> None:
     directory.mkdir(mode=0o755, exist_ok=True)
     if directory.resolve() not in list_mount_points(directory.resolve()):
         linux.mount(str(directory), directory, None, linux.MS_BIND, None)
-        # Leave the parent's peer group, or each mount would also appear beneath this one.
+        # Leave the parent's peer group. Otherwise each new mount would also propagate to the
+        # directory that this bind mount covers.
         linux.mount(None, directory, None, linux.MS_PRIVATE, None)
     linux.mount(None, directory, None, linux.MS_SHARED, None)
 
@@ -201,7 +204,7 @@ def unmount_tree(directory: Path) -> None:
     while mounts := list_mount_points(directory.resolve()):
         # Detaching the outermost mount detaches its submounts, avoiding lookups in dead mounts.
         outermost = min(mounts)
-        with suppress(OSError):  # the unmount must not propagate to the source of a bind
+        with suppress(OSError):  # the unmount must not propagate to a bind mount's source
             linux.mount(None, outermost, None, linux.MS_REC | linux.MS_PRIVATE, None)
         detach(outermost)
         if len(list_mount_points(directory.resolve())) >= len(mounts):

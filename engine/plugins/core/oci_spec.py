@@ -106,7 +106,8 @@ def _to_oci_mount(mount: PluginMount) -> dict[str, Any]:
     if mount.Type == "bind" and not has_bind_option:
         options.append("rbind")
     if not any(option.endswith(("shared", "slave", "private")) for option in options):
-        # Otherwise, with /run bind-mounted, the socket mount would propagate and hide the host's.
+        # Default to rslave. Otherwise, if a plugin bind-mounts /run, the mount of its socket
+        # directory would propagate to the host and hide the host's /run/docker/plugins.
         options.append("rslave")
     return {
         "destination": destination,

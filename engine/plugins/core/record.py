@@ -19,7 +19,7 @@ _MAX_SYMLINKS: Final = 40
 
 
 class PluginContent(Struct, frozen=True, kw_only=True):
-    """The part of a plugin that an upgrade replaces. `directory` is a name, not a path."""
+    """One version of a plugin, replaced on upgrade. `directory` is its directory's base name."""
 
     directory: str
     reference: str
@@ -31,7 +31,7 @@ class PluginRecord(Struct, frozen=True, kw_only=True):
     """A managed plugin.
 
     values:      the values set with `docker plugin set`, keyed by option name.
-    service_id:  the swarm service that has installed the plugin, if any.
+    service_id:  the swarm service that installed the plugin, if any.
     variables:   that service's environment (`NAME=value`), applied even if not marked as settable.
     """
 
@@ -50,7 +50,7 @@ class PluginRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """The plugin's types in lower case, without prefix and version: `volumedriver`."""
+        """The lowercase interface types without prefix and version, such as `volumedriver`."""
         types = (kind.lower().partition("/")[0] for kind in self.config.Interface.Types)
         return tuple(kind.removeprefix("docker.") for kind in types)
 
@@ -88,7 +88,7 @@ def resolve_host_path(
 ) -> Path:
     """Translate a path inside the plugin to a host path, following symlinks as the plugin would.
 
-    `read_link` returns None for anything but a symlink. Errors: OSError for a loop.
+    `read_link` returns None for anything but a symlink. Errors: OSError for a symlink loop.
     """
     mount_point = clean_target(propagated_mount)
 

@@ -1,4 +1,4 @@
-"""The FIFO from which a plugin reads a container's lines.
+"""The FIFO from which a plugin reads a container's log messages.
 
 The pipe holds a single page, so it is writable only when it is empty. The writer thus knows which
 messages the plugin has read, and no unread message is lost if the plugin crashes.
@@ -38,7 +38,8 @@ class FifoConnection:
         """Create and open the FIFO; this blocks. Errors: OSError."""
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         os.mkfifo(path, 0o700)
-        # Opening the write end needs a reader. Keeping that reader would hide a plugin's crash.
+        # The write end can only be opened while a reader exists. Close our reader afterwards, or
+        # we could not detect that the plugin has crashed.
         reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
         try:
             self._fd = os.open(path, os.O_WRONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
@@ -92,7 +93,7 @@ class FifoConnection:
 
 
 def _select_batch(messages: deque[bytes]) -> list[bytes]:
-    """Return the first messages that fit one atomic write; at least one."""
+    """Return as many leading messages as fit in one atomic write, but always at least one."""
     batch: list[bytes] = []
     size = 0
     for message in messages:

@@ -1,9 +1,11 @@
 """The `LogDriver` protocol: its JSON messages, and the encoding of log entries.
 
+Log entries use two protobuf messages, with these field numbers:
+
     LogEntry                 1 source, 2 time_nano, 3 line, 4 partial, 5 partial_log_metadata
     PartialLogEntryMetadata  1 last, 2 id, 3 ordinal
 
-The two messages are encoded here, so that the engine need not load the protobuf library.
+They are encoded by hand, so that the engine need not load the protobuf library.
 """
 
 from __future__ import annotations
