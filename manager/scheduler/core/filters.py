@@ -144,7 +144,7 @@ class ScopeFilter(Filter):
 
 
 class PlatformFilter(Filter):
-    """The image supports the node's platform; an empty part of a platform matches any."""
+    """The image supports the node's platform. An empty OS or architecture is a wildcard."""
 
     is_static = True
     reason = "unsupported platform on {nodes}"
@@ -185,7 +185,10 @@ class MaxReplicasFilter(Filter):
 
 
 class VolumesFilter(Filter):
-    """The node has a CSI plugin, if the task mounts a cluster volume. Older agents report none."""
+    """The node has a CSI plugin, if the task mounts a cluster volume.
+
+    Older agents do not report CSI plugins.
+    """
 
     is_static = True
     reason = "cannot fulfill requested CSI volume mounts on {nodes}"
@@ -198,7 +201,10 @@ class VolumesFilter(Filter):
 
 
 class VolumeStateFilter(Filter):
-    """A task's cluster volumes are available on the node now; `explain_unfit` says why not."""
+    """The task's cluster volumes are currently available on the node.
+
+    `explain_unfit` returns the reason why they are unavailable, or "" if they are available.
+    """
 
     is_static = False
     reason = VolumesFilter.reason
@@ -220,7 +226,7 @@ class VolumeStateFilter(Filter):
 
 
 class CutOffFilter(Filter):
-    """The node's tunnels reach the other nodes of the task's networks."""
+    """The node is not partitioned from the other nodes on the task's networks."""
 
     is_static = False
     reason = "cut off from the task's networks: {nodes}, see `skep status`"
@@ -229,8 +235,8 @@ class CutOffFilter(Filter):
         super().__init__(lambda info: info.node.id not in node_ids, is_enabled=True)
 
 
-def mentions_cut_off_node(explanation: str) -> bool:
-    """Return whether the scheduler's explanation names an eligible node that is cut off."""
+def mentions_partitioned_node(explanation: str) -> bool:
+    """Return whether the scheduler's explanation cites a partition of an eligible node."""
     return CutOffFilter.reason.partition("{")[0] in explanation
 
 

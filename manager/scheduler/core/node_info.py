@@ -82,7 +82,10 @@ class NodeInfo:
         old_id: str,
         fits: Callable[[NodeInfo], bool],
     ) -> list[GenericResource] | None:
-        """Add a task that fits once an old task has ended; return None if it does not fit."""
+        """Add a task that takes over the resources of the task `old_id`.
+
+        Return its generic resources, or None if it would not fit even without the old task.
+        """
         old = self._tasks.get(old_id)
         if old is None:
             return None
@@ -111,7 +114,7 @@ class NodeInfo:
         self._add_record(task.id, record)
 
     def remove(self, task_id: str) -> Requirements | None:
-        """Remove an ended task; return its requirements, or None if it was not here."""
+        """Remove a task and return its requirements, or None if it is not on this node."""
         record = self._tasks.pop(task_id, None)
         if record is None:
             return None
@@ -131,7 +134,7 @@ class NodeInfo:
         del times_ns[:-_MAX_RECORDED_FAILURES]
 
     def recent_failures(self, version: ServiceVersion, now_ns: int) -> int:
-        """Return the service's recent failures on this node; 0 if below `MAX_FAILURES`."""
+        """Return the number of recent failures, or 0 if there are fewer than `MAX_FAILURES`."""
         if not self._failures or version not in self._failures:
             return 0
         recent = [
@@ -142,16 +145,16 @@ class NodeInfo:
         return len(recent) if len(recent) >= MAX_FAILURES else 0
 
     def has_failed(self, version: ServiceVersion) -> bool:
-        """Return whether failures of the service are recorded here; some may be outdated."""
+        """Return whether the service has recorded failures on this node, even expired ones."""
         return version in self._failures
 
     def is_stopping(self, task_id: str) -> bool:
-        """Return whether a task should no longer run, but still holds its resources here."""
+        """Return whether a task should no longer run, but still holds its resources."""
         record = self._tasks.get(task_id)
         return record is not None and not record.is_active
 
     def task_ids(self) -> list[str]:
-        """Return the tasks that hold resources here."""
+        """Return the ids of the tasks that hold resources on this node."""
         return list(self._tasks)
 
     def _add_record(self, task_id: str, record: _TaskRecord) -> None:

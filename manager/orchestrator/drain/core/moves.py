@@ -25,7 +25,7 @@ from manager.orchestrator.drain.core.budget import (
     is_available,
 )
 from manager.orchestrator.drain.core.lifecycle import is_moving_tasks
-from manager.scheduler.core.filters import mentions_cut_off_node
+from manager.scheduler.core.filters import mentions_partitioned_node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_expected_to_reconnect, is_temporarily_down
 from manager.state.queries.task_state import is_refused_by_scheduler
@@ -134,7 +134,7 @@ def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # started by `docker node update`
         return False
-    if mentions_cut_off_node(new.status.Err):  # the other tasks may be unreachable too
+    if mentions_partitioned_node(new.status.Err):  # the other tasks may be unreachable too
         return True
     if not draft.view.has_new_defaults:
         return _fits_elsewhere(draft, old) and not _has_available_task_elsewhere(draft)
