@@ -10,7 +10,7 @@ from skep.api.types.overlay import OverlayUpdate
 
 
 class NodeGateway(Protocol):
-    """Runs the HTTP proxy for the routes of overlay networks.
+    """Runs the reverse proxy that routes HTTP requests to services on overlay networks.
 
     `report` returns the failures that occurred while updates were applied.
     """
@@ -25,7 +25,7 @@ class NodeGateway(Protocol):
         """Apply an update after the overlay networks have applied it."""
 
     async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
-        """Update routes after their usable targets changed locally, without a manager update."""
+        """Update routes after this node, rather than a manager, changed their usable backends."""
 
     async def repair(self) -> None:
         """Retry failed steps whose backoff has expired. Call this every few seconds."""
@@ -53,11 +53,11 @@ class NodeGateway(Protocol):
         ...
 
     async def diagnose(self) -> list[str]:
-        """Return one message per problem and per difference in nftables. Errors: Internal."""
+        """Describe each problem, including drift in the nftables state. Errors: Internal."""
         ...
 
     async def detach(self) -> None:
         """Leave the proxy running for the next daemon."""
 
     async def close(self) -> None:
-        """Remove routes, proxy and sandbox. Errors: Internal."""
+        """Remove the routes, the proxy and its sandbox. Errors: Internal."""

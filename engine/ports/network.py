@@ -36,8 +36,8 @@ class LinkSpec:
     """The specification of a network interface (link) inside a container's namespace.
 
     name:              the interface name inside the namespace.
-    kind:              "veth", "macvlan", "ipvlan", or "moved" for the host's interface `parent`,
-                       which moves into the namespace, and back when it is removed.
+    kind:              "veth", "macvlan", "ipvlan" or "moved". A "moved" link is the host interface
+                       `parent`, which is moved into the namespace and returned on removal.
     host_name, bridge: for a veth, the name of its host end and the bridge to attach that end to.
     bridge_namespace:  the path of the overlay namespace that contains the bridge, which forwards by
                        static FDB entries only; "" for a bridge on the host.
@@ -121,7 +121,7 @@ class Links(Protocol):
         """
 
     async def connect_loopback(self, namespace_path: str, port: int) -> socket.socket:
-        """Connect to a loopback TCP port in a namespace, or on the host if "". Errors: OSError."""
+        """Connect to a loopback TCP port in a namespace ("" means the host). Errors: OSError."""
 
     async def attach(self, key: str, link: LinkSpec) -> None:
         """Add a link to an existing namespace. Errors: Internal."""
@@ -171,7 +171,7 @@ class Links(Protocol):
         ...
 
     async def list_attached_links(self) -> dict[str, str]:
-        """Map the name of each host link that is up and attached to a bridge to that bridge."""
+        """Return the bridge of each host link that is up and attached, keyed by link name."""
         ...
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
@@ -232,7 +232,7 @@ class Links(Protocol):
         """Return the keys of the namespaces on disk."""
 
     async def has_namespace(self, key: str) -> bool:
-        """Return whether a namespace is mounted; after a reboot only its file is left."""
+        """Return whether a namespace is mounted; a reboot leaves only its mount point behind."""
 
     async def recover_namespaces(
         self, monitor_pids: Sequence[int], pids: Mapping[str, int]
@@ -288,13 +288,13 @@ class Firewall(Protocol):
         """Publish the ports atomically. Errors: Internal."""
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
-        """Drop traffic of an IP version between interfaces, except for bridges and veths.
+        """Drop forwarded traffic of one IP version, except for that of bridges and veths.
 
         Bridges and veths in `interfaces` are not exempt. Errors: Internal.
         """
 
     async def restore_accept_rules(self) -> Repairs:
-        """Add accept rules for our bridges to other programs' forward chains that drop traffic.
+        """Make other programs' forward chains accept our bridges' traffic if they would drop it.
 
         Errors:  Internal.
         """

@@ -51,9 +51,10 @@ async def discover(env: VolumesEnv, plugins: Sequence[Plugin], name: str) -> Vol
 
 
 async def confirm(env: VolumesEnv, record: VolumeRecord) -> VolumeRecord | None:
-    """Return the record if its plugin still has the volume; None if the stale record was dropped.
+    """Return the record if its plugin still has the volume; otherwise drop it and return None.
 
-    The caller holds the volume's lock. Errors: VolumeLost; the plugin's errors.
+    The caller holds the volume's lock. Raises VolumeLost if the volume is gone but the record must
+    be kept. Errors from the plugin are propagated.
     """
     plugin = await connect_to_plugin(env, record)
     if await plugin.find(record.name, is_expected=True) is not None:
@@ -162,7 +163,7 @@ async def update(env: VolumesEnv, name: str, **changes: Any) -> VolumeRecord:
 
 
 def sync_plugin_ref(env: VolumesEnv, record: VolumeRecord) -> None:
-    """Acquire a volume's plugin to keep it enabled, or release it if the record is tentative."""
+    """Hold a reference to a volume's plugin, or release it if the record is tentative."""
     assert env.plugins is not None
     acquire_or_release = env.plugins.release if record.is_tentative else env.plugins.acquire
     acquire_or_release(record.driver, f"volume {record.name}")
