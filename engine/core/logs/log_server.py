@@ -20,9 +20,9 @@ class TlsOptions:
 class LogServer:
     """A log server's address. `network` is tcp, udp, unix (stream) or unixgram, as in Go.
 
-    `accepts_memfd`: a message too long for a datagram can be passed as a file descriptor.
-    `is_optional`: the container starts even if the server is unreachable. `ack_bytes` is the size
-    of the server's acknowledgement of each message, or 0.
+    If `accepts_memfd` is set, a message that is too long for a datagram can be passed as a file
+    descriptor. If `is_optional` is set, the container starts even if the server is unreachable.
+    `ack_bytes` is the size of the server's acknowledgement of each message, or 0 if it sends none.
     """
 
     network: str

@@ -25,7 +25,8 @@ from engine.core.networks.dns_message import (
 
 ADDRESS = "127.0.0.11"
 
-# Matches labels that could be public top-level domains. Queries under them are forwarded.
+# Matches DNS labels that could be public top-level domains. Queries for unknown names in such a
+# domain are forwarded, even if a network has the same name as the domain.
 _POSSIBLE_TLD = re.compile(r"[a-z]{2,63}|xn--[a-z0-9-]+")
 # Network names that are usable as a domain suffix. Longer names might not fit into a response.
 _DOMAIN_SUFFIX = re.compile(r"[A-Za-z0-9_-]{1,63}(\.[A-Za-z0-9_-]{1,63})?")
@@ -70,8 +71,9 @@ class DnsDirectory:
     """The DNS entries of all networks.
 
     Each change increments `generation`, and calls `on_change`.
-    Local containers are keyed by id. Keys for overlay network members and services are prefixed
-    with the network id and a slash.
+    Entries are stored under a key, which `put` and `drop` take as `container_id`. The key of a
+    local container is its id. Keys for overlay network members and services are prefixed with the
+    network id and a slash.
     """
 
     def __init__(self) -> None:
@@ -115,14 +117,14 @@ class DnsDirectory:
         return self._entries
 
     def restore_overlay_entries(self, entries: Mapping[str, dict[str, DnsEntry]]) -> None:
-        """Restore the previous daemon's overlay entries, which are served until `drop_restored`."""
+        """Restore overlay entries after a restart, and serve them until `drop_restored` runs."""
         for key, by_network in entries.items():
             if "/" in key:
                 self.put(key, by_network)
                 self._restored_keys.add(key)
 
     def drop_restored(self, network_id: str) -> None:
-        """Delete a network's stale restored entries, which `put` has not refreshed."""
+        """Delete a network's restored entries that have not been refreshed by `put`."""
         for key in [key for key in self._restored_keys if key.startswith(f"{network_id}/")]:
             self.drop(key)
 
@@ -223,9 +225,9 @@ def _iter_addresses(entry: DnsEntry) -> Iterable[str]:
     return (address for address in (entry.ipv4, entry.ipv6) if address)
 
 
-# The size of `AnswerCache`. It can be small, since containers repeat the same few queries.
+# The capacity of `AnswerCache`. It can be small, since containers repeat the same few queries.
 
-MAX_ENTRIES = 256
+MAX_CACHED_ANSWERS = 256
 
 
 class AnswerCache:
@@ -262,7 +264,7 @@ class AnswerCache:
         if isinstance(reply, bytes) and reply == answer_query(
             packet, directory, view, rotation + 1
         ):
-            if len(self._answers) >= MAX_ENTRIES:
+            if len(self._answers) >= MAX_CACHED_ANSWERS:
                 self._answers.clear()
             self._answers[key] = reply[2:]
         return reply

@@ -8,8 +8,9 @@ The chains, in the order in which a packet traverses them:
                  ports, and containers on isolated networks from all host addresses
     prerouting   applies DNAT to packets for published ports on a local address
     output       applies the same DNAT to locally generated packets
-    forward      accepts only established connections and published ports into a bridge, unless it
-                 is unprotected; blocks containers from the VXLAN ports of other nodes
+    forward      lets a packet into a bridge only if it belongs to an established connection or is
+                 for a published port, unless the network's gateway mode is `nat-unprotected`;
+                 blocks containers from the VXLAN ports of other nodes
     postrouting  masquerades outgoing container traffic, hairpin traffic, and clients from a subnet
                  that the container would route to another interface
 """
@@ -25,7 +26,7 @@ from msgspec.structs import replace
 
 from engine.core.networks.nft_batch import NftBatch, replace_table_script
 
-WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  (recognised here, not bound)
+WILDCARDS = ("0.0.0.0", "::")  # noqa: S104  (only compared here; no socket is bound)
 FAMILIES = frozenset({4, 6})
 # Protocols that the userland proxy can forward where NAT is not possible.
 PROXIED_PROTOCOLS = ("tcp", "udp")
@@ -162,7 +163,7 @@ def retarget_mapping(mapping: PortMapping, ipv4: str, ipv6: str) -> PortMapping 
 class NetworkRules(Struct, frozen=True, kw_only=True):
     """The firewall configuration of a network. Subnets are in CIDR form.
 
-    These fields list the IP versions (4, 6) that use a gateway mode:
+    Each of these fields stands for a gateway mode, and lists the IP versions (4, 6) that use it:
 
     routed:       packets keep the container's address, without NAT.
     unprotected:  every container port is open to any host that has a route to it.
@@ -205,9 +206,9 @@ def table_script(
     tunnel_ports: Iterable[int] = (),
     families: Collection[int] = FAMILIES,
 ) -> str:
-    """Return the script that replaces the table with exactly this content.
+    """Return the script that recreates the table with exactly the given networks and ports.
 
-    Packets of IP versions that are not in `families` pass it untouched.
+    The table does not filter or translate packets whose IP version is not in `families`.
     """
     elements = (_format_network_elements("add", table, rules) for rules in networks)
     tunnel_port_commands = tunnel_ports_script(table, tunnel_ports)

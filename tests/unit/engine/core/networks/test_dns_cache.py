@@ -6,7 +6,7 @@ import pytest
 
 from engine.core.networks.dns import (
     FORWARD,
-    MAX_ENTRIES,
+    MAX_CACHED_ANSWERS,
     AnswerCache,
     DnsDirectory,
     DnsEntry,
@@ -69,8 +69,8 @@ def test_cache_size_is_bounded(directory: DnsDirectory) -> None:
     """A hostile container can send any number of distinct queries."""
     cache = AnswerCache()
 
-    for number in range(3 * MAX_ENTRIES):
+    for number in range(3 * MAX_CACHED_ANSWERS):
         cache.answer(pack_query(f"x{number}.front_", A), directory, VIEW, 0)
         cache.answer(pack_query("web", A) + number.to_bytes(4), directory, VIEW, 0)
 
-    assert len(cache._answers) <= MAX_ENTRIES
+    assert len(cache._answers) <= MAX_CACHED_ANSWERS
