@@ -34,10 +34,10 @@ _STATEMENT_MODE = 0o600
 def needs_attestations(
     result: BuildResult, attributes: Mapping[str, str], *, include_default: bool
 ) -> bool:
-    """Return whether an exported image gets attestations.
+    """Return whether attestations should be attached to an exported image.
 
-    `include_default` also counts the provenance that buildx requests by default. The exporter
-    attribute `attestation-inline` overrides it.
+    The provenance that buildx requests by default is attached only if `include_default` is true.
+    The exporter attribute `attestation-inline`, if set, takes precedence over that argument.
     """
     if is_explicitly_requested(result):
         return True
@@ -65,7 +65,7 @@ async def create_attestations(
     """Create the requested attestations of an image; `layers` are its exported layers.
 
     `is_inline` is true if the attestations are exported together with the image.
-    Errors:  InvalidArgument (invalid output of the SBOM generator).
+    Errors:  InvalidArgument if the SBOM generator's output is invalid.
     """
     attestations = []
     if image.sbom_layers:

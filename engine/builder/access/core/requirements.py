@@ -1,4 +1,7 @@
-"""List the entitlements that a build's options and steps need, using a field allowlist."""
+"""List the entitlements that a build's options and steps require.
+
+The rule tables are allowlists that map each field of an option set or a RUN step to its rule.
+"""
 
 from __future__ import annotations
 
@@ -56,8 +59,8 @@ OPTION_RULES: Final[Mapping[str, FieldRule]] = {
             "hostname", "context_kind", "export_stages",
             # These resolve to images and sources, which are checked as part of the plan.
             "named_contexts", "sbom_generator",
-            # These flags only permit steps, which are checked individually. Also, buildx allows
-            # host networking in every build.
+            # These flags only let a step request a privilege, and each step is checked separately.
+            # Also, buildx allows host networking in every build.
             "allow_insecure", "allow_host_network",
         ),
         HARMLESS,

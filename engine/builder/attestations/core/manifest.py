@@ -1,6 +1,6 @@
 """In-toto statements about an image, and the attestation manifest that lists them.
 
-A statement binds a provenance or an SBOM to its subjects.
+A statement binds a predicate, such as provenance or an SBOM, to the artifacts that it describes.
 
 Source:  BuildKit's documentation, "Image attestation storage"; the in-toto attestation framework,
          Statement v1.
@@ -51,7 +51,7 @@ class Subject(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Attestation:
-    """An in-toto predicate, such as a provenance or an SBOM, and its type.
+    """An in-toto predicate, such as provenance or an SBOM, and its type.
 
     `name` is the file name. If `subjects` is empty, the subject is the build result.
     """
@@ -76,7 +76,7 @@ class _SpdxDocument(Struct, frozen=True):
 
 
 def to_subject(name: str, digest: str) -> Subject:
-    """Return the subject of a statement; `digest` is `sha256:<hex>`."""
+    """Create a statement subject from a name and a digest of the form `sha256:<hex>`."""
     return Subject(name, to_digest_set(digest))
 
 
@@ -130,7 +130,7 @@ def _parse_sbom(name: str, content: bytes) -> Attestation:
 def create_attestation_manifest(
     attestations: Sequence[Attestation], subjects: Sequence[Subject]
 ) -> tuple[Manifest, list[bytes]]:
-    """Return the manifest and its blobs: the config first, then the statements."""
+    """Create an attestation manifest and its blobs: the config first, then the statements."""
     documents = [encode_statement(attestation, subjects) for attestation in attestations]
     layers = [
         _to_descriptor(
