@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 _POLL_INTERVAL_S: Final = 1.0
 _CHECK_INTERVAL_S: Final = 7.0
-_RECHECK_INTERVAL_S: Final = 2.0  # so that a finding clears soon after the fault is fixed
+_RECHECK_INTERVAL_S: Final = 2.0  # shorter, so that a problem clears soon after it is fixed
 _CHECK_TIMEOUT_S: Final = 10.0
 _BACKOFF: Final = Backoff(initial_s=1.0, max_s=60.0)
 
@@ -37,9 +37,10 @@ class ClockOffset:
         self._offset_s = 0.0
 
     def record(self, sent_ns: int, received_ns: int, leader_ns: int) -> None:
-        """Record a call's start and end, and the leader's time in its response (0 if absent).
+        """Update the offset from an RPC's send and receive times and the leader's timestamp.
 
-        The offset is how far the leader's time falls outside that interval, which excludes latency.
+        The offset is how far the timestamp falls outside that interval, so network latency does
+        not count toward it. `leader_ns` is 0 if the response had no timestamp.
         """
         earliest_ns, latest_ns = sorted((sent_ns, received_ns))
         offset_s = (min(max(leader_ns, earliest_ns), latest_ns) - leader_ns) / 1e9
@@ -87,11 +88,11 @@ class HealthMonitor:
     def add_problem_source(
         self, name: str, list_problems: Callable[[], Iterable[NodeProblem]]
     ) -> None:
-        """Register a function that lists problems. `name` says what it checks, like "the disk"."""
+        """Register a function that lists problems. `name` is its subject, such as "the disk"."""
         self._problem_sources[name] = list_problems
 
     def add_check(self, name: str, check: Callable[[], Awaitable[Iterable[NodeProblem]]]) -> None:
-        """Add a source that needs I/O. It runs every few seconds, and for `skep doctor`."""
+        """Register a check that does I/O. It runs periodically and when `skep doctor` is run."""
         self._checks[name] = check
         self.add_problem_source(name, lambda: self._check_results.get(name, ()))
 
@@ -106,7 +107,7 @@ class HealthMonitor:
             self._probes["the tunnels"] = probe_now
 
     def build_report(self) -> HealthReport:
-        """Return the current faults. A source that raises an error is reported as a problem."""
+        """Build a health report. A source that raises an exception is reported as a problem."""
         failures: list[NodeProblem] = []
         paths = _collect(self._path_sources, failures)
         problems = _collect(self._problem_sources, failures)
@@ -119,7 +120,7 @@ class HealthMonitor:
         )
 
     async def probe(self) -> HealthReport:
-        """Send packets through all tunnels now, and return the current faults."""
+        """Run all checks and probe all tunnels now, and return a fresh health report."""
         await self._run_checks()
         failures = []
         for name, probe_now in self._probes.items():
@@ -146,9 +147,10 @@ class HealthMonitor:
                 self._check_results[name] = [describe_failed_check(name, error)]
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:
-        """Send a report whenever it changes. Errors are not fatal: older leaders reject reports.
+        """Send the health report to the leader whenever the report changes.
 
-        The leader discards a report when its session ends, so a healthy node sends nothing.
+        Errors are not fatal, because older leaders reject reports. The leader discards a node's
+        report when the session ends, so a healthy node does not need to send an initial report.
         """
         sent: HealthReport | None = HealthReport()
         failures = 0

@@ -1,6 +1,6 @@
 """Find tasks that look healthy but cannot work, and image pulls that hang.
 
-If a task is disconnected from a network, other nodes keep sending to its address. Running
+If a task is disconnected from a network, other nodes keep sending traffic to its address. Running
 `docker network connect` does not fix this, because it gives the container a different address.
 """
 
@@ -26,16 +26,16 @@ _COMMIT_GRACE_S: Final = 5.0
 
 _STATE_STOPPED: Final = b"T"
 
-# Checks are counted instead of seconds, so that a stall of this node is not blamed on the registry.
+# Count checks rather than elapsed time, so that a pause on this node is not blamed on the registry.
 _CHECK_INTERVAL_S: Final = 1.0
-_MAX_SILENT_CHECKS: Final = 10
+_MAX_STALLED_CHECKS: Final = 10
 
 
 async def check_disconnected_tasks(
     list_tasks: Callable[[], Iterable[RunningTask]],
     list_containers: Callable[[], Iterable[ContainerRecord]],
 ) -> list[NodeProblem]:
-    """Return a problem for each task that lacks its endpoint on one of its networks."""
+    """Return a problem for each task that has no endpoint on one of its assigned networks."""
     records = {record.id: record for record in list_containers() if record.state.has_process}
     problems = []
     for running in list_tasks():
@@ -128,26 +128,32 @@ def _read_stat(pid: int) -> tuple[bytes, int]:
 
 
 class PullMonitor:
-    """Tracks the unresponsive registries that the node's tasks wait for."""
+    """Tracks unresponsive registries that are blocking the image pulls of this node's tasks."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._stalled_hosts: dict[object, str] = {}
 
     async def watch(self, activity: RegistryActivity, set_notice: Callable[[str], None]) -> Never:
-        """Show a notice in the task's status while the registry is unresponsive; clear on exit."""
-        key, progress_count, silent_checks = object(), activity.progress_count, 0
+        """Show a notice in the task's status while the registry is unresponsive.
+
+        The notice is cleared when the pull makes progress or this coroutine is cancelled.
+        """
+        key, progress_count, stalled_checks = object(), activity.progress_count, 0
         try:
             while True:
                 await self._clock.sleep(_CHECK_INTERVAL_S)
                 if activity.progress_count != progress_count:
-                    progress_count, silent_checks = activity.progress_count, 0
+                    progress_count, stalled_checks = activity.progress_count, 0
                     if self._stalled_hosts.pop(key, None):
                         set_notice("")
                 elif activity.pending_hosts:
-                    silent_checks += 1
+                    stalled_checks += 1
                     host = activity.pending_hosts[0]
-                    if silent_checks >= _MAX_SILENT_CHECKS and self._stalled_hosts.get(key) != host:
+                    if (
+                        stalled_checks >= _MAX_STALLED_CHECKS
+                        and self._stalled_hosts.get(key) != host
+                    ):
                         self._stalled_hosts[key] = host
                         set_notice(f"{PULL_STALLED_PREFIX} {host} does not answer")
         finally:

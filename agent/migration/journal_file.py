@@ -33,14 +33,15 @@ class JournalFile:
         self._write(replace(self.current, images={**self.current.images, old_id: new_id}))
 
     def record_volume(self, name: str, last_start: str | None) -> None:
-        """Record that a volume was copied. `last_start` is None while the copy is incomplete.
+        """Record the state of a volume's copy.
 
-        Otherwise it is the latest start time of the containers that use the volume.
+        `last_start` is None while the copy is incomplete. Once the copy is complete, it is the
+        latest start time of the containers that use the volume.
         """
         self._write(replace(self.current, volumes={**self.current.volumes, name: last_start}))
 
     def record_switchover(self, switchover: Switchover | None) -> None:
-        """Record the switchover in progress, or None after it."""
+        """Record the switchover in progress. Pass None when it has finished."""
         self._write(replace(self.current, switch=switchover))
 
     def _write(self, journal: MigrationJournal) -> None:
@@ -50,7 +51,7 @@ class JournalFile:
 
 @contextmanager
 def open_journal(data_root: Path, old_daemon_id: str) -> Iterator[JournalFile]:
-    """Lock and yield the journal of the migration from a daemon.
+    """Take the migration lock, and yield the journal for the given source daemon.
 
     Errors:  Conflict while another migration runs; InvalidArgument, OSError.
     """

@@ -37,7 +37,7 @@ _ALREADY_EXISTS = "exists already, and is left as it is"
 
 
 def read_swarm(docker_api: DaemonClient) -> SavedSwarm:
-    """Return the objects of a manager's swarm. Errors: DaemonError, Unavailable."""
+    """Read the swarm's objects from a Docker manager. Errors: DaemonError, Unavailable."""
     services, secrets = docker_api.get("/services"), docker_api.get("/secrets")
     # GET /networks omits the swarm-scoped ids of `host` and `bridge`, so take them from services.
     ids = {
@@ -75,7 +75,10 @@ def describe_unsaved_objects(docker_api: DaemonClient) -> list[str]:
 
 
 def save_swarm(docker_api: DaemonClient, file: Path) -> list[str]:
-    """Save the swarm to a file of mode 0600; return notes. Errors: DaemonError, OSError."""
+    """Save the swarm to a file with mode 0600, and return notes for the user.
+
+    Errors:  DaemonError, OSError.
+    """
     saved, notes = read_swarm(docker_api), describe_unsaved_objects(docker_api)
     replace_file(file, msgspec.json.format(msgspec.json.encode(saved)) + b"\n")
     notes += [
@@ -90,7 +93,7 @@ def save_swarm(docker_api: DaemonClient, file: Path) -> list[str]:
 def load_swarm(
     skep_api: DaemonClient, file: Path, report: Callable[[str], None], *, rerun_jobs: bool
 ) -> int:
-    """Create the objects that the swarm lacks, and report each; return the number of failures.
+    """Create any saved objects that are missing, report each result, and return the failure count.
 
     Errors:  InvalidArgument for an invalid file; DaemonError if the daemon is not a manager;
              OSError.
@@ -148,7 +151,7 @@ def _build_steps(
 
 
 def _fetch_ids(skep_api: DaemonClient, kind: str) -> dict[str, str]:
-    """Return the ids of the swarm's objects by their names."""
+    """Return a map from name to id for the swarm's objects of one kind."""
     items = skep_api.get(f"/{kind}s")
     if kind == "network":
         swarm_scoped = {

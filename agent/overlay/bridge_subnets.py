@@ -23,7 +23,11 @@ class BridgeSubnets:
     def set_ranges(
         self, pools: Sequence[str], node_blocks: Sequence[str], own_address: str
     ) -> None:
-        """Exclude the swarm's pools and node subnets from new bridges."""
+        """Set the ranges that new bridge networks must avoid.
+
+        `pools` are the swarm's address pools, and `node_blocks` are the CIDR blocks that contain
+        the nodes' addresses.
+        """
         self._store.avoided_subnets[:] = [*pools, *node_blocks]
         self._node_blocks, self._own_address = node_blocks, own_address
 
