@@ -34,7 +34,10 @@ async def inspect_cluster(
     audit_problems: Sequence[str],
     indexes: TaskIndexCache,
 ) -> Overview:
-    """Return the cluster's problems and changes. `is_stale`: no leader has confirmed the state."""
+    """Return the cluster's problems and the changes in progress.
+
+    `is_stale` means that no leader has confirmed that this manager's state is up to date.
+    """
     failures: dict[str, str] = {}
 
     async def explain_missing_leader() -> str:
@@ -45,12 +48,12 @@ async def inspect_cluster(
     # Both calls wait for unresponsive managers. If the user has already waited for a leader, run
     # them concurrently to limit the delay.
     if is_stale:
-        status, cut_off = await asyncio.gather(
+        status, partition_message = await asyncio.gather(
             get_cluster_status(manager), explain_missing_leader()
         )
     else:
         status = await get_cluster_status(manager)
-        cut_off = "" if status.HasQuorum else await explain_missing_leader()
+        partition_message = "" if status.HasQuorum else await explain_missing_leader()
     collector, health = env.rollout_collector(), env.health()
     policy = get_access_policy(env.store.view())
     providers = [] if policy is None else policy.Providers
@@ -58,7 +61,7 @@ async def inspect_cluster(
     observed = Observations(
         has_leader=status.HasQuorum and not is_stale,
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
-        cut_off_message=cut_off,
+        cut_off_message=partition_message,
         voters=[Voter(name, m.IsReachable, m.Address) for name, m in members if m.IsVoter],
         overload_lags_s={name: m.LagSeconds for name, m in members if m.IsOverloaded},
         manager_links=[

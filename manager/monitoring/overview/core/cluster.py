@@ -49,7 +49,10 @@ class Voter(Struct, frozen=True):
 def check_quorum(
     voters: Sequence[Voter], cut_off_message: str = "", *, has_leader: bool
 ) -> Iterator[Finding]:
-    """Report a missing leader, and managers that do not respond."""
+    """Report a missing leader, and managers that do not respond.
+
+    `cut_off_message` is set if this manager is partitioned from the leader, and explains why.
+    """
     unreachable = [voter.name for voter in voters if not voter.is_reachable]
     reachable, quorum = len(voters) - len(unreachable), len(voters) // 2 + 1
     summary = f"{reachable} of {len(voters)} managers respond, and a quorum is {quorum}"
@@ -122,7 +125,7 @@ def check_root_key(view: View) -> Iterator[Finding]:
 
 
 def check_root_rotation(view: View) -> Iterator[Finding]:
-    """Report a root CA rotation in progress, and the nodes yet to renew their certificates."""
+    """Report a root CA rotation in progress, and the nodes that still need a new certificate."""
     if any(cluster.root.rotation is not None for cluster in view.clusters):
         nodes = view.nodes.scan()
         waiting = [n.display_name for n in nodes if n.certificate.state is IssuanceState.RENEW]
@@ -135,7 +138,7 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
 class ManagerLink(Struct, frozen=True):
     """The state of a manager's link to the leader.
 
-    step_down_ages_s:  the seconds elapsed since each of the manager's leadership losses.
+    step_down_ages_s:  how many seconds ago the manager lost leadership, for each time it did.
     """
 
     name: str

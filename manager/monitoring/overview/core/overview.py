@@ -53,8 +53,9 @@ class Observations(Struct, frozen=True, kw_only=True):
     """Runtime state that is not stored. `gateway_reports` is None except on the leader.
 
     sees_whole_cluster:  the user has cluster-wide access, so messages may mention any object.
-    secret_checks:       yields the secret checks; injected because secret sources do I/O.
-    failed_checks:       maps the subject of each failed check to the reason.
+    cut_off_message:     explains why this manager is partitioned from the leader, if it is.
+    secret_checks:       yields the checks for secrets; injected because secret sources do I/O.
+    failed_checks:       maps the name of each check that could not run to its error message.
     """
 
     has_leader: bool

@@ -83,7 +83,7 @@ def check_tasks(
     now_ns: int,
     slot_counts: SlotCounts | None,
 ) -> Iterator[Finding]:
-    """Report missing tasks or a failing job, with the worst cause, and slow crash loops.
+    """Report the most severe cause of missing tasks or a failing job, and any slow crash loop.
 
     slot_counts:  the task index's counts, if available; they let the check skip healthy slots.
     """
@@ -128,8 +128,8 @@ def _check_slots(
     if service.job is None:
         desired = get_replicas(service.spec) if node_ids is None else len(node_ids)
     if running >= desired:
-        # Do not cache this for a global service, which also depends on the nodes' labels, or for
-        # a service that may exit, which also depends on its dependents.
+        # Cache that all slots are filled, unless that also depends on other objects: on node labels
+        # for a global service, or on the dependent services for a service that is allowed to exit.
         if node_ids is None and not MAY_EXIT.is_set(service.spec.Labels):
             summaries.put("is_complete", service, value=True)
         return
@@ -214,7 +214,7 @@ def _has_exited_as_expected(view: View, service: Service, task: Task) -> bool:
 
 
 def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
-    """Return why a slot has no task on a node that is up, and whether its old task still serves."""
+    """Return why a slot is unfilled, and mention any task that still serves on a down node."""
     cause = _find_cause(view, service, tasks, now_ns)
     if (serving := find_serving_task(view, tasks)) is None:
         return cause
@@ -285,7 +285,10 @@ def list_crash_looping_tasks(view: View, service: Service) -> list[Task]:
 def check_crash_loop(
     view: View, service: Service, tasks: Iterable[Task], now_ns: int
 ) -> Iterator[Finding]:
-    """Report slow crash loops; only as a warning if all tasks have since run far longer."""
+    """Report slow crash loops.
+
+    The finding is only a warning if every task has run far longer than its crashed predecessors.
+    """
     loops = [(task, crashes) for task in tasks if (crashes := find_slow_loop(task, now_ns))]
     if not loops:
         return
