@@ -55,16 +55,18 @@ _DECISIONS_PER_COMMIT = 400
 _RETRY_PAUSE_PER_STEP_S = 20e-6
 _MIN_RETRY_PAUSE_S = 0.01
 _MAX_RETRY_PAUSE_S = 10.0
-# Poll while any node is cut off from its networks: tunnel health is not in the store, so no event
-# reports a recovery.
-_CUT_OFF_POLL_S = 1.0
+# Poll while any node is partitioned from its networks: tunnel health is not in the store, so no
+# event reports a recovery.
+_PARTITION_POLL_INTERVAL_S = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimHooks:
     """Hooks that keep a task on the node with its data, implemented in `orchestrator/claims/`.
 
-    may_apply:  whether a task can have a claim at all.
+    A claim records which node holds the data in a task's local volumes.
+
+    may_apply:  returns whether a task can have a claim at all.
     pin:        returns the pending task pinned to the node that has its data, or to `NO_NODE`.
     reserve:    claims the assigned node for a task; returns None if its data is on another node.
     explain:    rewrites the reason why a task is pending in terms of its data.
@@ -77,7 +79,7 @@ class ClaimHooks:
 
 
 class ScheduleLoop:
-    """Runs the scheduler on the store. `now_ns` returns the wall-clock time."""
+    """Feeds store events to the scheduler and commits its decisions. `now_ns` is the wall clock."""
 
     def __init__(
         self,
@@ -95,10 +97,10 @@ class ScheduleLoop:
         self._now_ns = now_ns
         self._scheduler = Scheduler()
         self._decision_batches: Iterator[list[Decision]] = iter(())
-        self._unread: Iterator[Node | Task] | None = None
+        self._objects_to_load: Iterator[Node | Task] | None = None
         self._has_more_batches = False
         self._next_retry_s = 0.0
-        # The node to which each pending task with data is pinned, or "".
+        # Maps each pending task that may have a claim to its pinned node, or to "" if it has none.
         self._pins: dict[str, str] = {}
         self._may_have_stale_pins = False
 
@@ -111,7 +113,7 @@ class ScheduleLoop:
         """Reset the scheduler. `reconcile` reads all nodes and tasks before it schedules."""
         self._scheduler = create_scheduler(self._store.view)
         self._decision_batches = iter(())
-        self._unread = chain(view.nodes, view.tasks.scan())
+        self._objects_to_load = chain(view.nodes, view.tasks.scan())
 
     def on_event(self, event: StoreEvent) -> None:
         """Update the scheduler's cache of nodes and tasks."""
@@ -139,8 +141,8 @@ class ScheduleLoop:
 
     async def reconcile(self) -> float:
         """Commit the next batch of decisions. Store events are processed between batches."""
-        if self._unread is not None:
-            self._load_objects(self._unread)
+        if self._objects_to_load is not None:
+            self._load_objects(self._objects_to_load)
             return 0.0
         if self._may_have_stale_pins:
             self._refresh_pins()
@@ -152,7 +154,7 @@ class ScheduleLoop:
             return 0.0
         if self._scheduler.has_work:
             return self._next_retry_s - self._clock.now_s()
-        return _CUT_OFF_POLL_S if cut_off else NEVER
+        return _PARTITION_POLL_INTERVAL_S if cut_off else NEVER
 
     def _load_objects(self, unread: Iterator[Node | Task]) -> None:
         """Load nodes and tasks for one time slice, re-reading each in case it has changed."""
@@ -167,7 +169,7 @@ class ScheduleLoop:
                     self._scheduler.set_node(node)
             if time_slice.is_over():
                 return
-        self._unread = None
+        self._objects_to_load = None
 
     def _set_task(self, task: Task, now_ns: int) -> None:
         self._scheduler.set_task(self._pin(task), now_ns)
@@ -231,7 +233,8 @@ class ScheduleLoop:
     def _on_claim_changed(self, claim: Claim) -> None:
         """Retry all pinned tasks after a claim changes, since their pending reasons cite claims.
 
-        A task without mounts, whose image declares volumes, is first marked for pinning here.
+        Also start tracking the pending tasks in the claim's slot. A task that has no mounts, but
+        whose image declares volumes, is not tracked until then.
         """
         self._retry_pinned_tasks()
         view = self._store.view()
@@ -337,7 +340,7 @@ def _reserve(tx: Transaction, task: Task, claims: ClaimHooks) -> Task | None:
 
 
 def _is_allowed_by_scope(tx: Transaction, task: Task, node_id: str) -> bool:
-    """Check a decision against the access policy, which may have changed since."""
+    """Check a decision against the access policy, which may have changed in the meantime."""
     constraints = get_task_constraints(tx, task)
     return not constraints or is_met(constraints, tx.nodes.require(node_id))
 

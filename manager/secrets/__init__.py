@@ -12,6 +12,8 @@
     core/                                 decisions about versions, their expiry, and reloads
     generate/  vault/  drivers/           one package for each source
 
+A *source* supplies the value of a secret that has no data: a generator, Vault or a driver plugin.
+
 Invariants:
 - A version's data never changes. A new value is a new object, made current by `make_current`.
 - A rotation and the updates of its services are one transaction.
@@ -23,7 +25,8 @@ To add a source (tests/unit/manager/secrets/test_sources.py has a small one):
    validate their settings, and fetch a value. A loop, a client and findings are optional.
 2. Add an entry to `SOURCES`, before the plugin entry. Only sources.py may import the package.
 
-A loop stores a version with `make_current` and `distribute_version`, and a failure as a
-`SyncProblem`. Events, the history, the tasks' errors and `skep status` then show both. A restricted
-user needs the plugin entitlement to use the source, unless access/admission/ confines the source.
+A source's loop stores a new version with `make_current` and `distribute_version`, and records a
+failure as a `SyncProblem`. Both then appear in events, the history, task errors and `skep status`.
+A restricted user needs the plugin entitlement to use the source, unless access/admission/ has its
+own rules for that source.
 """

@@ -3,6 +3,9 @@
 The scheduler receives every change of a node or task, and returns decisions on request. It applies
 a decision immediately, as if it were committed; `undo_decision` reverts a decision whose commit
 failed. It has no clock or store: its loop commits decisions in batches, and revalidates each one.
+
+A *version* identifies a service and one version of its spec. All tasks of a version have the same
+requirements, so any task can serve as the `sample` from which they are computed.
 """
 
 from __future__ import annotations
@@ -130,7 +133,7 @@ class Scheduler:
         self._request_retry()
 
     def set_cut_off(self, cut_off: CutOffNodes) -> None:
-        """Set the nodes that new tasks avoid, since they would be unreachable there."""
+        """Set the partitioned nodes. New tasks avoid them, since they would be unreachable."""
         if cut_off is not self._cut_off and cut_off != self._cut_off:
             self._request_retry()
         self._cut_off = cut_off
@@ -181,7 +184,7 @@ class Scheduler:
 
         A batch holds about 500 tasks of one service, or more on a large cluster. Services take
         turns so that they share scarce resources. A task without a suitable node is returned once,
-        and tried again when a node changes or a task releases resources, unless `may_retry` is off.
+        and tried again when a node changes or a task releases resources, if `may_retry` is true.
         """
         if may_retry and self._is_retry_due:
             self._is_retry_due = False
@@ -269,7 +272,7 @@ class Scheduler:
     def _select_avoided_nodes(
         self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
     ) -> frozenset[str]:
-        """Return the cut-off nodes that these tasks must avoid."""
+        """Return the ids of the partitioned nodes that these tasks must avoid."""
         cut_off_ids = self._cut_off.select(sample) if self._cut_off else frozenset()
         if not cut_off_ids:
             return cut_off_ids
@@ -301,7 +304,7 @@ class Scheduler:
         return preferred, waiting_decisions
 
     def _explain_wait(self, task: Task, info: NodeInfo, pipeline: FilterPipeline) -> str:
-        """Return why the node with a task's data is temporarily unable to run it; "" otherwise."""
+        """Return the reason why a task must wait for the node that has its data, or "" if none."""
         node = info.node
         if node.spec.Availability != NodeAvailability.ACTIVE or pipeline.fits(info):
             return ""
@@ -464,7 +467,7 @@ class Scheduler:
                 self._pending.remove(decision.task_id)
 
     def _drop_reported(self, decisions: list[Decision]) -> list[Decision]:
-        """Omit the decisions for tasks that stay pending, and already show the same reason."""
+        """Omit `Unschedulable` decisions whose reason is already in the task's status."""
         return [
             decision
             for decision in decisions
