@@ -17,8 +17,8 @@ class MonitorSpec(Struct, frozen=True, kw_only=True):
 
     `bundle` is the OCI bundle, in which the monitor also keeps its sockets and state files.
 
-    `log_path` None means no log. `leave_stdin_open` keeps the container's stdin open after an
-    attached client disconnects (OpenStdin without StdinOnce).
+    If `log_path` is None, no log is written. `leave_stdin_open` keeps the container's stdin open
+    after an attached client disconnects (OpenStdin without StdinOnce).
     """
 
     container_id: str
@@ -60,7 +60,7 @@ class MonitoredProcess(Struct, frozen=True):
 class MonitorExit(Struct, frozen=True):
     """The exit of a process; `exit_code` is None if the monitor died without reporting one.
 
-    The code is 128+n after signal n. `finished_ns` is since the epoch.
+    The code is 128+n if signal n killed the process. `finished_ns` is a Unix timestamp.
     """
 
     exit_code: int | None
@@ -69,9 +69,9 @@ class MonitorExit(Struct, frozen=True):
 
 
 CreateContainer = Callable[[], Awaitable[MonitoredProcess]]
-"""Lets a waiting monitor create its container, ready for `OciRuntime.start`. Call it only once.
+"""A single-use callback that makes the monitor create its container, for `OciRuntime.start`.
 
-Errors:  RuntimeFailed with the runtime's message; only the bundle is left then.
+Errors:  RuntimeFailed with the runtime's message; everything but the bundle is cleaned up.
 """
 
 
@@ -100,15 +100,15 @@ class Monitor(Protocol):
     def spawn(self, spec: MonitorSpec) -> AbstractAsyncContextManager[CreateContainer]:
         """Start a container's monitor, which initializes while the caller prepares the container.
 
-        The directories of the bundle and the log must exist. A monitor that still waits at the end
-        of the block is killed.
+        The directories of the bundle and the log must exist. The monitor is killed if the block
+        exits without calling the `CreateContainer` callback.
         Errors:  Internal; RuntimeFailed if a program is missing.
         """
 
     async def exec(self, spec: ExecSpec) -> tuple[MonitoredProcess, MonitorStream | None]:
         """Run a process in a container; the stream is connected before its first output.
 
-        After the process exits, the stream continues while its children write, for at most 2 s.
+        After the process exits, the stream stays open for up to 2 s for its children's output.
         Errors:  RuntimeFailed (126 not executable, 127 not found, as in Docker).
         """
 

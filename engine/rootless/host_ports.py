@@ -1,6 +1,7 @@
 """Publish ports on the host, outside the daemon's network namespace.
 
-The userland proxy accepts clients on sockets of the host, and connects inside the namespace.
+The userland proxy listens on host sockets and forwards connections into the namespace. The sockets
+come from the supervisor, the process that runs on the host; see `host_sockets.py`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _SOCKET_TYPES = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 
 
 class PrivilegedPort(Forbidden):
-    """The host lets only root bind this port."""
+    """Only root may bind this port on the host."""
 
     def __init__(self, port: int) -> None:
         super().__init__(
@@ -65,8 +66,8 @@ def check_ingress_ports(
 ) -> None:
     """Check that each new ingress port can be bound. Errors: PortInUse, PrivilegedPort.
 
-    A rootful daemon can use NAT rules to serve a port that is already in use. In rootless mode, the
-    service would be unreachable.
+    A rootful daemon can use NAT rules to serve a port that is already in use. A rootless daemon
+    cannot, so the service would be unreachable.
     """
     for port in ports:
         protocol, number = port.Protocol or "tcp", port.PublishedPort
