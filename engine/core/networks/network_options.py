@@ -49,7 +49,7 @@ _GATEWAY_MODES = ("nat", "nat-unprotected", "routed", "isolated")
 
 
 class UnsupportedNetworkOption(Unsupported):
-    """A Docker option is unsupported, and ignoring it would open or misdirect traffic."""
+    """A Docker option is unsupported, and ignoring it would expose ports or misroute traffic."""
 
     def __init__(self, option: str) -> None:
         super().__init__(f"the network option {option} is not supported: leave it out")
@@ -67,8 +67,8 @@ class NetworkOptions(Struct, frozen=True, kw_only=True):
     """The effective options of a network; the fields match `NetworkRecord`.
 
     routed:        the IP versions (4, 6) that use no NAT.
-    unprotected:   the IP versions in which all ports are open to any host with a route.
-    isolated:      the IP versions in which containers cannot reach the host.
+    unprotected:   the IP versions for which all ports are open to any host that can route to them.
+    isolated:      the IP versions over which containers cannot reach the host.
     inhibit_ipv4:  the bridge gets no IPv4 address, so another machine can be the gateway.
     """
 
@@ -164,7 +164,8 @@ def choose_interface_names(
 ) -> list[str]:
     """Choose names for a container's new interfaces, given each endpoint's prefix and options.
 
-    Requested names are assigned first, so that generated names do not take them.
+    `taken` holds the names of the existing interfaces. Requested names are assigned first, so that
+    generated names cannot collide with them.
     Errors:  InvalidArgument.
     """
     used_names = {*taken}

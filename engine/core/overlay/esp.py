@@ -5,15 +5,18 @@ mode. Each direction between two nodes has its own key, derived from the manager
 addresses, so no two associations can reuse a nonce. The SPI comes from the same derivation, so an
 XFRM state with the expected SPI is known to have the right key.
 
+The kernel's IPsec framework (XFRM) stores the associations as states and policies:
+
     states    (from, to, SPI) -> key     inbound: one per key; outbound: the current key only
     policies  (from, to, UDP port) -> SPI    selects the state for marked packets
 
-Marked packets without a policy are dropped, and so are packets that arrive unencrypted.
+Outgoing VXLAN packets carry a packet mark that the policies match. Marked packets without a policy
+are dropped, and so are packets that arrive unencrypted.
 
-Flushing the host's ruleset must not expose a network, so the network's own namespace also has a
-table. It marks frames that enter a tunnel, and drops frames that leave a tunnel unless the host has
-tagged them as decrypted. Without the host's tables, the node therefore fails closed: it still
-encrypts outgoing traffic, and accepts no incoming traffic.
+Flushing the host's ruleset must not expose a network, so the network's own namespace also has an
+nftables table. It marks frames that are sent to a tunnel, and drops frames that are received from
+a tunnel unless the host has tagged them as decrypted. Without the host's tables, the node therefore
+fails closed: it still encrypts outgoing traffic, and accepts no incoming traffic.
 """
 
 from __future__ import annotations
@@ -81,7 +84,7 @@ class AssociationsChange:
 
 
 def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey]) -> Associations:
-    """Return the associations for these paths (own address, peer's address, UDP port).
+    """Return the associations for these paths (local address, peer address, UDP port).
 
     If two peers derive the same SPI for this node (a 32-bit collision), the second peer's packets
     are dropped until the next key rotation.
@@ -109,15 +112,15 @@ def select_sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
     return newest_first[1] if len(newest_first) > 1 else newest_first[0]
 
 
-def diff_associations(present: Associations, desired: Associations) -> AssociationsChange:
-    """Return the changes that turn `present` into `desired`."""
+def diff_associations(current: Associations, desired: Associations) -> AssociationsChange:
+    """Return the changes that turn the current associations into the desired ones."""
     return AssociationsChange(
-        states={key: value for key, value in desired.states.items() if key not in present.states},
+        states={key: value for key, value in desired.states.items() if key not in current.states},
         policies={
-            path: spi for path, spi in desired.policies.items() if present.policies.get(path) != spi
+            path: spi for path, spi in desired.policies.items() if current.policies.get(path) != spi
         },
-        removed_policies=tuple(path for path in present.policies if path not in desired.policies),
-        removed_states=tuple(key for key in present.states if key not in desired.states),
+        removed_policies=tuple(path for path in current.policies if path not in desired.policies),
+        removed_states=tuple(key for key in current.states if key not in desired.states),
     )
 
 
@@ -162,7 +165,7 @@ def decrypted_tag_script(table: str) -> str:
     """Return the nft script for the host table that tags packets decrypted by our XFRM states.
 
     This is a separate table because release 0.3.0 replaces the filter table. After a downgrade,
-    that would remove the tagging rule and cut off the running containers.
+    that would remove the tagging rule, and running containers would lose their incoming traffic.
     """
     content = f"""
 chain arriving {{
