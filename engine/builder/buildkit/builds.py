@@ -1,7 +1,7 @@
 """Track the builds of BuildKit clients by their ref, the build ID that the client chooses.
 
-One build consists of several gRPC calls, which may arrive in any order. The first call creates the
-entry, and calls that arrive before `Control.Solve` wait for it.
+One build consists of several gRPC calls, which may arrive in any order. The first call registers
+the build, and any call that arrives before `Control.Solve` waits until that call has started it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,8 @@ class ClientBuild:
     """The state of one build: its request, progress and results, and the client's `Return` call.
 
     `readable_refs` are the remote sources that the client may read, by ref. `cleanup` releases them
-    when the build ends.
+    when the build ends. `connections` holds the IDs of the client connections that keep a finished
+    build in the registry.
     """
 
     def __init__(self, ref: str) -> None:
@@ -61,7 +62,7 @@ class ClientBuild:
     async def wait_for_return(self) -> ReturnRequest:
         """Wait for the client's `LLBBridge.Return` call, and return its request.
 
-        Errors:  InvalidArgument if the client never calls that service.
+        Errors:  InvalidArgument if the client does not connect to the LLBBridge service in time.
         """
         try:
             async with asyncio.timeout(_GATEWAY_TIMEOUT_S):
@@ -106,7 +107,7 @@ class BuildRegistry:
 
     @contextmanager
     def track_connection(self) -> Iterator[None]:
-        """Track a client connection as open during the block."""
+        """Register an open client connection for the duration of the block."""
         connection_id = next(self._connection_ids)
         self._connections.add(connection_id)
         try:
@@ -143,7 +144,7 @@ class BuildRegistry:
         return ref in self._builds
 
     async def wait_for_build(self, ref: str) -> ClientBuild:
-        """Return a started build, waiting briefly for its start. Errors: NotFound."""
+        """Wait briefly for a build to start, and return it. Errors: NotFound."""
         build = self._ensure_entry(ref)
         with suppress(TimeoutError):
             async with asyncio.timeout(_START_TIMEOUT_S):

@@ -39,9 +39,10 @@ _CHUNK_BYTES = 1 << 20
 class SessionClient:
     """Implements `BuildClient` over a session.
 
-    `uploaded` holds the context if the client sent it as a tar. `other_sessions` maps the name of a
-    local directory to its session, if a different session serves it. `shared_key_hints` maps the
-    name to a key that distinguishes directories with the same name.
+    `uploaded` serves the build context if the client sent it as a tar archive.
+    `other_sessions` and `shared_key_hints` are keyed by local directory name. The first holds the
+    sessions of directories that `session` does not serve, and the second holds cache keys that
+    distinguish directories with the same name.
     """
 
     session: Session
@@ -67,7 +68,7 @@ class SessionClient:
                 yield root
             return
         # Builds that read different parts of a directory get separate copies. A sync deletes the
-        # files that were not requested, so with one copy each build would transfer its files again.
+        # files that were not requested, so builds that shared a copy would keep transferring them.
         shared_key = self._get_session(request.name).shared_key
         key_parts = (
             request.name,
@@ -145,7 +146,7 @@ class SessionClient:
         return SessionContentStore(self.session, name)
 
     async def pull_upload(self, path: str) -> AsyncIterator[bytes]:
-        """Yield the context that the client reads from its stdin. Errors: Unavailable."""
+        """Stream the build context that was piped to the client's stdin. Errors: Unavailable."""
         headers = [("urlpath", path), ("urlhost", "buildkit-session")]
         async with self.session.call(_UPLOAD, headers) as call:
             while messages := await call.receive():

@@ -28,7 +28,7 @@ DOCKERFILE_FRONTEND = "dockerfile.v0"
 
 _DOCKERFILE_IMAGE = re.compile(r"(docker\.io/)?docker/dockerfile(-upstream)?([:@].*)?")
 _FRONTEND_CAPS = frozenset({"subrequests", "inputs", "contexts", "gitquerystring"})
-_DOCKERFILE_DIR = "dockerfile"  # the client's local directory with the Dockerfile
+_DOCKERFILE_DIR = "dockerfile"  # name of the local directory that contains the Dockerfile
 _UPLOAD_URL = "http://buildkit-session"
 _CHOICES = {
     "force-network-mode": ("none", "host", "sandbox"),
@@ -55,9 +55,10 @@ class _CacheImport(msgspec.Struct):
 class FrontendRequest:
     """A parsed frontend request. `subrequest` is set for `--check` and `--call`.
 
-    `sessions` maps the name of a local directory to a session ID, if a different session serves it.
-    `shared_key_hints` maps the name to a key that distinguishes directories with the same name.
-    `upload_path` is the URL path of a context that the client reads from its stdin. With
+    `sessions` and `shared_key_hints` are keyed by local directory name. The first holds the session
+    IDs of directories that the build's own session does not serve, and the second holds cache keys
+    that distinguish directories with the same name.
+    `upload_path` is the URL path of a build context that was piped to the client's stdin. With
     `is_multi_platform`, the result is keyed by platform even if there is only one platform.
     """
 
