@@ -35,7 +35,7 @@ _MAX_SOCKET_PATH_BYTES: Final = 107
 _MAX_LOG_BYTES: Final = 10 << 20
 _LOG_CHECK_INTERVAL_S: Final = 10.0
 _LOG_TAIL_BYTES: Final = 4096
-# A marker file in the bundle. If it is missing, the process may have been created but not started.
+# A marker file in the bundle that distinguishes a started process from one that was only created.
 _STARTED: Final = "started"
 
 
@@ -87,7 +87,7 @@ class ConmonPluginRunner:
             return client.connect_ex(str(self.disk.locate(record).socket)) == 0
 
     async def wait(self, record: PluginRecord) -> str:
-        """Wait for the exit and describe it. Meanwhile, keep the log within its limit."""
+        """Wait for the process to exit, rotating its log as needed; return the exit reason."""
         bundle, log = self.bundles.directory(record.id), self.disk.locate(record).log
         if process := self._find_process(record):
             while not await self._wait_for_exit(process, _LOG_CHECK_INTERVAL_S):

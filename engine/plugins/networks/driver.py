@@ -114,7 +114,7 @@ class RemoteDriver(PluginDriver):
         return await ipam.request_pools(request)
 
     async def prepare(self, network: NetworkRecord) -> NetworkRecord:
-        """Create a network in its plugin."""
+        """Ask the network plugin to create the network."""
         undo = build_network_call(network, "DeleteNetwork")
         await self._undo_log.apply(network.id, build_create_network(network), undo, PluginResponse)
         return network
@@ -141,7 +141,7 @@ class RemoteDriver(PluginDriver):
         endpoint: EndpointRecord,
         taken_names: Collection[str],
     ) -> EndpointRecord:
-        """Return an endpoint with its addresses and interface; roll back on failure."""
+        """Allocate an endpoint's addresses and create its interface; roll back on failure."""
         store, settings = self._env.store, endpoint.settings
         with _translate_missing_plugin(network), ExitStack() as undo:
             undo.callback(self.release_endpoint, endpoint)
@@ -205,7 +205,10 @@ class RemoteDriver(PluginDriver):
                 await program_connectivity(self._undo_log, network, endpoint, sandbox)
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
-        """Release orphaned plugin resources (no network or running container) in the background."""
+        """Release orphaned plugin resources in the background.
+
+        A resource is orphaned if it belongs to neither a network nor a running container.
+        """
         owners = set()
         for network in self._env.store.all():
             owners.add(network.id)
@@ -276,7 +279,11 @@ async def create_and_join(
 
 
 def get_ports_owner(endpoint: EndpointRecord) -> str:
-    """Return the undo log owner key for an endpoint's ports, which move with the default route."""
+    """Return the owner under which the undo log records an endpoint's published ports.
+
+    The ports have a separate owner because they are revoked when the default route moves to
+    another endpoint.
+    """
     return f"{endpoint.settings.EndpointID}/ports"
 
 

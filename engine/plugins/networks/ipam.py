@@ -43,10 +43,11 @@ _GATEWAY: Final = "com.docker.network.gateway"
 
 
 class IpamClient:
-    """Allocates from the IPAM driver `name` and records each release call under `owner`.
+    """Allocates pools and addresses from the IPAM driver `name`.
 
-    Requests are shielded from cancellation, because only the response identifies the pool or
-    address to release. All methods raise InvalidArgument and the errors of `send`.
+    The call that releases each allocation is stored in the undo log under `owner`, a network or
+    endpoint id. Requests are shielded from cancellation, because only the response identifies the
+    pool or address to release. Any method may raise InvalidArgument or the errors of `send`.
     """
 
     def __init__(self, plugins: Plugins, undo_log: UndoLog, name: str, owner: str) -> None:
@@ -84,7 +85,7 @@ class IpamClient:
     async def assign_addresses(
         self, network: NetworkRecord, settings: EndpointSettings
     ) -> EndpointSettings:
-        """Return an endpoint with an address and a gateway for each IP version of its network."""
+        """Assign an endpoint an address and a gateway for each IP version of its network."""
         static = settings.IPAMConfig or EndpointIPAMConfig()
         if self._name == NULL_DRIVER:
             if static.IPv4Address or static.IPv6Address:
@@ -159,7 +160,7 @@ class IpamClient:
         with check_response(call):
             address = str(parse_ip(response.Address.partition("/")[0]))
             undo = self._build_call("ReleaseAddress", PoolID=pool.id, Address=address)
-            # Only gateways may be shared. Reject other duplicates before logging the undo call,
+            # Only gateways may be shared. Reject other duplicates before storing the undo call,
             # which would release the address while its current owner still uses it.
             if _GATEWAY not in options.values() and self._undo_log.is_held(undo):
                 raise ValueError(f"the address {address} is in use")

@@ -42,7 +42,7 @@ _decode_capabilities = build_json_decoder(VolumeCapabilitiesResponse)
 
 @dataclass(frozen=True, slots=True)
 class VolumePlugin:
-    """The client of one plugin. Each call raises a SkepError with the plugin's name."""
+    """A client for one volume plugin. A failed call raises a SkepError that names the plugin."""
 
     plugin: Plugin
     read_timeout_s: float = _READ_TIMEOUT_S
@@ -53,7 +53,7 @@ class VolumePlugin:
         return self.plugin.name
 
     async def get_scope(self) -> str:
-        """Return `global` or `local`. A plugin need not implement this method."""
+        """Return `global` or `local`; `local` if the plugin does not implement Capabilities."""
         try:
             response = await self._read("Capabilities", EmptyVolumeMessage(), _decode_capabilities)
         except PluginRefused:
@@ -69,8 +69,8 @@ class VolumePlugin:
     async def find(self, name: str, *, is_expected: bool = False) -> PluginVolume | None:
         """Return a volume; None if the plugin does not have it.
 
-        The protocol returns the same error for a missing volume and for a storage failure. So if
-        `is_expected` is set, this calls List to confirm that the volume is really missing.
+        The protocol returns the same error for a missing volume and for a storage failure. If the
+        volume is expected to exist (`is_expected`), List is called to confirm that it is missing.
         """
         try:
             return (await self._read("Get", VolumeNameRequest(name), _decode_volume)).Volume
@@ -80,7 +80,7 @@ class VolumePlugin:
             return None
 
     async def get_path(self, name: str, volume: PluginVolume) -> str:
-        """Return a volume's host path, calling Path if `volume` has no mount point; "" if none."""
+        """Return a volume's host path or "". Call Path if `volume` has no mount point."""
         if not volume.Mountpoint:
             with suppress(PluginRefused):
                 volume = await self._read("Path", VolumeNameRequest(name), _decode_path)

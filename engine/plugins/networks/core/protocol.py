@@ -26,7 +26,7 @@ _INTERFACE_NAME: Final = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
 
 
 class PluginCall(Struct, frozen=True):
-    """A request to a plugin. The undo log stores it."""
+    """A request to a plugin, in a form that can be stored in the undo log."""
 
     plugin: str
     capability: str
@@ -70,7 +70,7 @@ def build_create_network(network: NetworkRecord) -> PluginCall:
 
 
 def build_interface(settings: EndpointSettings) -> dict[str, str]:
-    """Return the addresses that an endpoint has so far; the plugin may fill in the others."""
+    """Build the `Interface` field of `CreateEndpoint`. The plugin may fill in empty addresses."""
     ipv4, ipv6 = settings.IPAddress, settings.GlobalIPv6Address
     return {
         "Address": ipv4 and f"{ipv4}/{settings.IPPrefixLen}",
@@ -122,7 +122,7 @@ class PluginResponse(Struct, frozen=True):
 
 
 class DriverCapabilities(PluginResponse, frozen=True):
-    """The response to `GetCapabilities` of both protocols."""
+    """The response to `GetCapabilities`, from either a network plugin or an IPAM plugin."""
 
     Scope: str = ""
     RequiresMACAddress: bool = False
@@ -234,11 +234,11 @@ def apply_join(endpoint: EndpointRecord, response: EndpointJoinResponse) -> Endp
         raise ValueError(f"{names.SrcName!r} is not the name of an interface")
     if not _INTERFACE_NAME.fullmatch(f"{names.DstPrefix}999"):
         raise ValueError(f"{names.DstPrefix!r} is not a prefix of interfaces")
-    gateways = {4: _parse_router(response.Gateway, 4), 6: _parse_router(response.GatewayIPv6, 6)}
+    gateways = {4: _parse_gateway(response.Gateway, 4), 6: _parse_gateway(response.GatewayIPv6, 6)}
     routes = []
     for route in response.StaticRoutes:
         subnet = parse_cidr(route.Destination)
-        next_hop = _parse_router(route.NextHop, subnet.version)
+        next_hop = _parse_gateway(route.NextHop, subnet.version)
         if next_hop and not subnet.prefixlen:  # treat a default route as a candidate gateway
             gateways[subnet.version] = gateways[subnet.version] or next_hop
         else:
@@ -252,7 +252,7 @@ def apply_join(endpoint: EndpointRecord, response: EndpointJoinResponse) -> Endp
     )
 
 
-def _parse_router(text: str, version: int) -> str:
+def _parse_gateway(text: str, version: int) -> str:
     if text and parse_ip(text).version != version:
         raise ValueError(f"{text!r} is not an IPv{version} address")
     return text and str(parse_ip(text))

@@ -15,24 +15,24 @@ _MAX_NAME_LENGTH: Final = 1024
 
 
 class EmptyVolumeMessage(Struct, frozen=True):
-    """The request of List and Capabilities, and the response to Create, Remove and Unmount."""
+    """The request for List and Capabilities, and the response to Create, Remove and Unmount."""
 
 
 class VolumeNameRequest(Struct, frozen=True):
-    """The request of Get, Path and Remove."""
+    """The request for Get, Path and Remove."""
 
     Name: str
 
 
 class VolumeOptionsRequest(Struct, frozen=True):
-    """The request of Create."""
+    """The request for Create."""
 
     Name: str
     Opts: dict[str, str]
 
 
 class VolumeMountRequest(Struct, frozen=True):
-    """The request of Mount and Unmount. `ID` identifies each consumer of a volume."""
+    """The request for Mount and Unmount. `ID` identifies the consumer of the volume."""
 
     Name: str
     ID: str
