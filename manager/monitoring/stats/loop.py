@@ -19,7 +19,10 @@ _TASKS_PER_BATCH = 500
 
 
 class StatsLoop:
-    """Maintains one term's `StatsStore`. Sums are periodic, as tasks report at different times."""
+    """Maintains the leader's `StatsStore` for one Raft term.
+
+    Each service's usage is summed at regular intervals, since its tasks report at different times.
+    """
 
     def __init__(self, store: ReplicatedStore, clock: Clock, stats: StatsStore) -> None:
         self._store = store
@@ -31,7 +34,7 @@ class StatsLoop:
         return max(_SUM_INTERVAL_S, self._stats.sample_period_s)
 
     async def run(self) -> None:
-        """Record and prune until cancelled. In a large cluster, this slows to the sample period."""
+        """Record and prune usage until cancelled, recording at most once per sample period."""
         self._stats.update_period(len(self._store.view().tasks), self._clock.now_s())
         while True:
             for _ in range(_SUMS_PER_PRUNE):
@@ -40,7 +43,7 @@ class StatsLoop:
             await self.prune()
 
     async def record_services(self) -> None:
-        """Add the sum of each service's tasks to its history."""
+        """Add the total usage of each service's tasks to the service's history."""
         now_s = self._clock.now_s()
         async for services in iter_batches(self._store.view().services):
             for service in services:

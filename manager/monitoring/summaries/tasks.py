@@ -30,7 +30,7 @@ from manager.tasks.render import get_displayed_status
 from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
 from skep.process.times import ZERO_TIME, to_api_time
 
-# For up to this many tasks, regrouping them is faster than filtering the full index.
+# For up to this many tasks, building a separate index is faster than filtering the full index.
 _MAX_REGROUPED_TASKS = 1000
 
 
@@ -117,7 +117,8 @@ def _render(
 ) -> TaskSummary:
     status, node = get_displayed_status(task, view), view.nodes.get(task.node_id)
     classifier = get_classifier(task.service_id)
-    # During a reload the spec already names the new version, so check the delivered ids first.
+    # While a secret is being reloaded, the spec already refers to the new version, so check the
+    # versions that were actually delivered to the task first.
     mounted_ids = (
         (*list_notified_ids(task), *list_secret_and_config_ids(task.spec)) if versions else ()
     )

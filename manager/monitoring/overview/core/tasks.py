@@ -51,7 +51,7 @@ from skep.api.types.tasks import CREDENTIALS_EXPIRED, PULL_STALLED_PREFIX, UNHEA
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 SLOW_START_NS: Final = 5 * MINUTE_NS
-"""A task that has not started after this time is a problem, even without an error."""
+"""A task that has not started after this time is reported as an error, even if it never failed."""
 _SLOW_START_MESSAGE: Final = "not started after five minutes"
 _DELAYED_START_NS: Final = 12 * SECOND_NS
 """Warn about a task that no node has accepted after this time. An image pull may take longer."""
