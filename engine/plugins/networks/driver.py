@@ -87,7 +87,7 @@ class RemoteDriver(PluginDriver):
         self._acquired: dict[str, list[tuple[str, str]]] = {}
 
     async def resolve_plugins(self, request: NetworkCreateRequest) -> NetworkCreateRequest:
-        """Expand the plugin names in a request. Errors: NotFound, InvalidArgument."""
+        """Replace driver names with full plugin names. Errors: NotFound, InvalidArgument."""
         if not self._env.drivers.is_built_in(request.Driver or "bridge"):
             try:
                 name = (await self._plugins.get(request.Driver, NETWORK_DRIVER)).name
