@@ -1,8 +1,10 @@
 """The holder: a small process that keeps containers' DNS sockets open while the daemon is down.
 
-It never reads DNS queries. When a query arrives, it pings the daemon. If the daemon has exited or
-does not respond, it runs the server (`server.py`) on the same sockets until a daemon responds.
-It exits when its socket file is removed, or when no daemon is connected and no namespace is left.
+The holder never reads DNS queries; when one arrives, it pings the daemon. If the daemon has exited
+or does not respond, the holder runs the standby server (`server.py`) until a daemon responds. That
+server answers on the same sockets from a snapshot of the daemon's state, and also watches the
+node's HTTP gateway. The holder exits when its socket file is removed, or when no daemon is
+connected and no network namespace is left.
 
 To stay small, it imports only a few light modules.
 """
@@ -52,9 +54,9 @@ class _Server:
         self._stderr = linux.memfd_create("stderr")
         for descriptor in (snapshot, *(fd for pair in sockets.values() for fd in pair)):
             os.set_inheritable(descriptor, True)  # noqa: FBT003  (it takes no keywords)
-        words = [":".join((*map(str, pair), path)) for path, pair in sockets.items()]
+        fields = [":".join((*map(str, pair), path)) for path, pair in sockets.items()]
         actions = [(os.POSIX_SPAWN_DUP2, stdin, 0), (os.POSIX_SPAWN_DUP2, self._stderr, 2)]
-        command = [*self.command, str(snapshot), *words]
+        command = [*self.command, str(snapshot), *fields]
         try:
             os.posix_spawn(command[0], command, os.environ, file_actions=actions)
         except OSError as error:
@@ -63,7 +65,7 @@ class _Server:
             os.close(stdin)
 
     def check(self, now_s: float) -> None:
-        """Keep the tail of the process's stderr, and back off its restart after each exit."""
+        """Save the tail of the server's stderr; if it has exited, delay the next restart."""
         if self.is_running:
             start = max(os.fstat(self._stderr).st_size - _STDERR_TAIL_BYTES, 0)
             self.error = (
@@ -109,11 +111,11 @@ class _Holder:
                 if not self._serve_without_daemon(now_s):
                     return
             elif self._pong_deadline_s == _NEVER:
-                self._watch(now_s)
+                self._monitor_daemon(now_s)
             else:
                 self._wait(self._pong_deadline_s)
 
-    def _watch(self, now_s: float) -> None:
+    def _monitor_daemon(self, now_s: float) -> None:
         """Ping the daemon when a query arrives, and also periodically if there is a gateway."""
         if now_s < self._last_pong_s + _PING_INTERVAL_S:
             self._wait(self._last_pong_s + _PING_INTERVAL_S)
@@ -176,13 +178,13 @@ class _Holder:
 
     def _receive(self, daemon: socket.socket) -> None:
         try:
-            words, descriptors = messages.receive(daemon)
+            fields, descriptors = messages.receive(daemon)
         except ConnectionResetError:
             return  # the daemon exited with unread data; keep reading its last messages
         except OSError:
             self._disconnect()
             return
-        match words:
+        match fields:
             case [messages.HOLD, path, inode, *_]:
                 self._drop(path)
                 self._inodes[path], self._sockets[path] = inode, descriptors
@@ -200,12 +202,12 @@ class _Holder:
                 self._server.dismiss()
         messages.close_descriptors(descriptors)
 
-    def _send(self, words: list[str], descriptors: tuple[int, ...] = ()) -> None:
+    def _send(self, fields: list[str], descriptors: tuple[int, ...] = ()) -> None:
         if self._daemon is not None:
             try:
-                messages.send(self._daemon, words, descriptors)
+                messages.send(self._daemon, fields, descriptors)
             except (BrokenPipeError, ConnectionResetError):
-                return  # the daemon's last messages are still to be read
+                return  # stay connected to read the daemon's last messages
             except OSError:
                 self._disconnect()
 
@@ -222,6 +224,7 @@ class _Holder:
             self._server.stop()  # its sockets would keep the namespace alive
 
     def _has_gateway(self) -> bool:
+        # The gateway's namespace is the only one that is held without DNS sockets.
         return () in self._sockets.values()
 
 
