@@ -43,22 +43,22 @@ class UpdateAcknowledger:
         self._sequence = 0
         self._draining: frozenset[str] = frozenset()
         self._is_draining = asyncio.Event()
-        # Serializes confirmations, so that a stale list of draining tasks never arrives last.
+        # Serializes acknowledgements, so that a stale list of draining tasks never arrives last.
         self._lock = asyncio.Lock()
 
     async def confirm(self, dispatcher: DispatcherClient, session_id: str, sequence: int) -> None:
-        """Confirm the updates up to this sequence number. Errors: SkepError if the RPC fails."""
+        """Acknowledge updates up to this sequence number. Errors: SkepError if the RPC fails."""
         async with self._lock:
             self._sequence = sequence
             await self._send(dispatcher, session_id, await self._data_plane.list_draining_tasks())
 
     async def reset(self) -> None:
-        """Stop repeating the last confirmation, because a new stream restarts the sequence."""
+        """Stop resending the last acknowledgement, because a new stream restarts the sequence."""
         async with self._lock:
             self._is_draining.clear()
 
     async def watch_draining_tasks(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Repeat the last confirmation whenever the set of draining tasks changes."""
+        """Resend the last acknowledgement whenever the set of draining tasks changes."""
         while True:
             await self._is_draining.wait()
             await self._clock.sleep(_DRAIN_POLL_S)
@@ -80,7 +80,7 @@ class UpdateAcknowledger:
 
 
 class GatewayMonitor:
-    """Sends gateway reports, and retries failed gateway operations. Idle without a gateway."""
+    """Sends gateway reports and retries failed gateway operations, if the node has a gateway."""
 
     def __init__(self, data_plane: OverlayDataPlane, clock: Clock) -> None:
         self._data_plane = data_plane
@@ -94,7 +94,7 @@ class GatewayMonitor:
         self._may_have_gateway.set()
 
     async def report(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Send a report at the start of a session, and again whenever it changes."""
+        """Send the gateway report at the start of a session, and whenever the report changes."""
         last_sent: GatewayReport | None = None
         self._updated.clear()
         await self._updated.wait()
@@ -116,7 +116,7 @@ class GatewayMonitor:
             await self._clock.sleep(_REPAIR_INTERVAL_S)
             self._may_have_gateway.clear()
             try:
-                # Building a report makes the gateway detect problems, even if it is never sent.
+                # The report is not sent, but building it makes the gateway detect problems.
                 if await self._data_plane.gateway_report() is not None:
                     self._may_have_gateway.set()
                     await self._data_plane.repair_gateway()

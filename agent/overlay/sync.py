@@ -46,9 +46,8 @@ _DROP_INTERVAL_S = 2.0
 _RESYNC_BACKOFF = Backoff(initial_s=2.0, max_s=60.0)
 _RELEASE_INTERVAL_S = 0.5
 _RELEASE_TIMEOUT_S = 5.0
-# A retired target is a task that no longer gets new connections. Its unanswered TCP flows
-# (conntrack entries) are deleted at the next poll; its UDP flows are moved to another target after
-# 15 to 30 polls.
+# When a task is removed from load balancing, its unanswered TCP flows (conntrack entries) are
+# deleted at the next poll. Its UDP flows are moved to another task after 15 to 30 polls.
 _FLOW_POLL_S = 1.0
 _POLLS_PER_FLOW_AGING = 14
 _KEY_POLL_S = 60.0
@@ -137,9 +136,9 @@ class OverlaySync:
     async def wait_for_drain(self, task_id: str = "", *, serves_http: bool = False) -> None:
         """Wait until all nodes have removed a task from load balancing, and it has drained.
 
-        Call it before stopping a task; the managers enforce the timeout. Without a session it
-        returns immediately, unless the task serves HTTP: then it retries for some seconds, in case
-        a new leader is elected.
+        Call this before stopping a task; the managers enforce the timeout. If there is no session,
+        it returns immediately, except for a task that serves HTTP. For such a task it retries for
+        several seconds, in case a new leader is elected.
         """
         failures = 0
         settle_budget_s = min(_SETTLE_HEARTBEATS * self.heartbeat_s, _MAX_SETTLE_S)
@@ -216,7 +215,7 @@ class OverlaySync:
         return attachment
 
     def on_detached(self, container_id: str) -> None:
-        """Record that a container left a network: its addresses are released soon."""
+        """Schedule the release of a container's addresses after it has left a network."""
         self._release_counts[container_id] += 1
         self._release_needed.set()
 
@@ -256,8 +255,8 @@ class OverlaySync:
     async def pin_networks(self, networks: Sequence[ClusterNetwork]) -> AsyncIterator[None]:
         """Create a task's networks, and protect them from removal during the block.
 
-        A node removes a network once its last container has left. The update that announces it
-        again is sent on a different stream than the next task's assignment, and may arrive later.
+        A node removes a network once its last container has left. The update that announces the
+        network again uses a different stream than the next task's assignment, and may arrive later.
 
         Errors:  SkepError.
         """
@@ -281,8 +280,9 @@ class OverlaySync:
     async def restore(self) -> None:
         """Apply the state that the previous daemon saved. Call it before the first session.
 
-        The saved state is no staler than the kernel state, which kept serving traffic. After a
-        reboot, its addresses may belong to other tasks, so the node waits for the managers instead.
+        The saved state is at least as recent as the kernel state, which kept serving traffic while
+        the daemon was down. After a reboot, the saved addresses may belong to other tasks, so the
+        node waits for the managers instead.
         """
         if self._saved is None:
             return
@@ -421,7 +421,7 @@ class OverlaySync:
         inbox.close()
 
     async def _release_loop(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Release the addresses of removed containers, even after a crash."""
+        """Release the addresses of removed containers, including any left over from a crash."""
         self._release_needed.set()
         while True:
             await self._release_needed.wait()

@@ -1,7 +1,8 @@
 """Run a plugin service's task: reconcile the node's plugin with the service's spec.
 
 The plugin belongs to the service, not to one task: it keeps running when a task is shut down, so
-that a drained node can still unmount its volumes. It is removed with the node's last task.
+that a drained node can still unmount its volumes. The plugin is removed when the service's last
+task on the node is removed.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ log = structlog.get_logger(__name__)
 
 
 class PluginTasks:
-    """The state that a node's controllers share: each task's service, and each plugin's lock."""
+    """State shared by the plugin controllers: each task's service id, and a lock per plugin."""
 
     def __init__(self, load_env: Callable[[], Awaitable[PluginsEnv]]) -> None:
         self.load_env = load_env
@@ -156,7 +157,7 @@ class PluginController:
 
 
 def list_granted_privileges(spec: PluginSpec) -> list[PluginPrivilege]:
-    """Return a service's privileges in the engine's form."""
+    """Convert the privileges in a plugin spec to the engine's `PluginPrivilege` type."""
     return [PluginPrivilege(p.name, p.description, p.value) for p in spec.privileges]
 
 
@@ -165,7 +166,8 @@ async def reconcile(
 ) -> None:
     """Upgrade, configure, and enable or disable a plugin.
 
-    A restart breaks the plugin's mounts, so it happens only if the content or a variable changes.
+    Restarting a plugin breaks its mounts, so it is restarted only if its image or its environment
+    variables have changed.
     """
     is_outdated = await _is_outdated(env, record, spec, auth)
     if is_outdated or record.variables != tuple(spec.env):

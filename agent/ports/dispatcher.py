@@ -39,7 +39,7 @@ class SessionRequest(Struct, frozen=True, kw_only=True):
 
 
 class LeaderRedirect(Struct, frozen=True):
-    """A follower's response that names the leader; both fields are "" if it is unknown."""
+    """A follower's redirect to the leader. Both fields are "" if the leader is unknown."""
 
     node_id: str
     address: str
@@ -117,7 +117,7 @@ class HeartbeatReply(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class IdentityToken:
-    """A task's JWT. For a Vault login, `vault_settings` is `VaultSettings` in MessagePack."""
+    """A task's JWT. A token for Vault also carries `VaultSettings`, encoded as MessagePack."""
 
     value: str = field(repr=False)
     lifetime_s: int
@@ -222,7 +222,10 @@ class DispatcherClient(Protocol):
     async def keep_attachments(
         self, session_id: str, attachments: Collection[tuple[str, str]]
     ) -> None:
-        """Release the addresses of all attachments except these (container id, network id)."""
+        """Release the addresses of all of this node's attachments that are not listed.
+
+        `attachments` contains (container id, network id) pairs.
+        """
         ...
 
     def watch_access(self, session_id: str) -> AsyncIterator[AccessUpdate]:
@@ -276,7 +279,7 @@ class DispatcherClient(Protocol):
 
 
 class DispatcherClientFactory(Protocol):
-    """Factory of dispatcher clients."""
+    """Creates dispatcher clients."""
 
     async def prepare_remote(self) -> None:
         """Perform the slow setup that `connect` needs for a manager on another node."""

@@ -44,9 +44,10 @@ class Executor(Protocol):
         confinement: Confinement = Confinement.NONE,
         set_notice: Callable[[str], None] = ...,
     ) -> None:
-        """Pull the image if the stack `owner` lacks it; `auth` has the form of X-Registry-Auth.
+        """Pull the image if it is missing or outdated. `auth` is an X-Registry-Auth value.
 
-        set_notice:  called with the reason while the pull hangs, and with "" afterwards.
+        owner:       the stack on whose behalf the image is looked up and pulled.
+        set_notice:  called with the reason when the pull stalls, and with "" afterwards.
         """
         ...
 
@@ -99,7 +100,8 @@ class Executor(Protocol):
     async def wait_healthy(self, container_id: str) -> bool:
         """Wait for the result of the health check; return False if the container is unhealthy.
 
-        Returns True immediately without a health check, and if the container exits before a result.
+        Returns True immediately if the container has no health check. Also returns True if the
+        container exits before there is a result.
         """
         ...
 
@@ -118,9 +120,9 @@ class Executor(Protocol):
         ...
 
     async def wait_next_check(self, container_id: str) -> bool:
-        """Wait for a health check started after this call to pass; False if the container exits.
+        """Wait until a health check that started after this call has passed.
 
-        Returns immediately without a health check.
+        Returns False if the container exits first. Returns immediately if it has no health check.
         """
         ...
 
@@ -141,7 +143,7 @@ class Executor(Protocol):
         ...
 
     async def stop(self, container_id: str) -> None:
-        """Stop the container, and kill it after its own grace period."""
+        """Stop the container, and kill it if it is still running after its grace period."""
         ...
 
     async def remove(self, container_id: str) -> None:
