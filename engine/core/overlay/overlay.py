@@ -73,7 +73,7 @@ class VxlanPortInUse(Conflict):
 def default_mtu(node: str, *, is_encrypted: bool, link_mtu: int = _ETHERNET_MTU) -> int:
     """Return the container MTU at which encapsulated packets fit into `link_mtu` bytes.
 
-    `node` is the address that the tunnels send from.
+    `node` is this node's IP address, which the tunnels use as their source address.
     """
     overhead_bytes = OVERHEAD_BYTES + (_IPV6_EXTRA_BYTES if get_ip_version(node) == 6 else 0)
     return link_mtu - overhead_bytes - (ESP_BYTES if is_encrypted else 0)
@@ -87,7 +87,10 @@ class VxlanTunnel(Struct, frozen=True):
 
 
 class OverlayPeer(Struct, frozen=True):
-    """An endpoint on another node. The subnet of its first address selects the tunnel."""
+    """An endpoint on another node, whose IP address is `node`.
+
+    The subnet of the endpoint's first address selects the tunnel.
+    """
 
     addresses: tuple[str, ...]
     mac: str
@@ -96,7 +99,7 @@ class OverlayPeer(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class KernelTables:
-    """Neighbour and forwarding entries, desired or present in the kernel."""
+    """A set of neighbour and forwarding entries, either desired or read from the kernel."""
 
     neighbours: Table = field(default_factory=dict)
     forwarding: Table = field(default_factory=dict)
@@ -120,16 +123,16 @@ class TablesChange:
         )
 
 
-def diff_tables(present: KernelTables, desired: KernelTables) -> TablesChange:
-    """Return the changes that turn `present` into `desired`."""
+def diff_tables(current: KernelTables, desired: KernelTables) -> TablesChange:
+    """Return the changes that turn the current tables into the desired ones."""
     return TablesChange(
-        neighbours=_changed_entries(present.neighbours, desired.neighbours),
-        forwarding=_changed_entries(present.forwarding, desired.forwarding),
+        neighbours=_changed_entries(current.neighbours, desired.neighbours),
+        forwarding=_changed_entries(current.forwarding, desired.forwarding),
         removed_neighbours=tuple(
-            key for key in present.neighbours if key not in desired.neighbours
+            key for key in current.neighbours if key not in desired.neighbours
         ),
         removed_forwarding=tuple(
-            key for key in present.forwarding if key not in desired.forwarding
+            key for key in current.forwarding if key not in desired.forwarding
         ),
     )
 
@@ -159,7 +162,7 @@ class PeerTable:
         return bool(self._nodes)
 
     def find_node(self, mac: str) -> str:
-        """Return the address of the node with this endpoint; "" if it is unknown."""
+        """Return the address of the node that hosts this MAC address, or "" if it is unknown."""
         entries = (self._forwarding.get((vni, mac)) for _, vni in self._tunnels)
         return next(map(_last_value, filter(None, entries)), "")
 
@@ -227,8 +230,8 @@ def _latest_claims(claims: Mapping[Key, Mapping[str, str]], keys: Iterable[Key])
     return {key: _last_value(claims[key]) for key in keys if key in claims}
 
 
-def _changed_entries(present: Table, desired: Table) -> Table:
-    return {key: value for key, value in desired.items() if present.get(key) != value}
+def _changed_entries(current: Table, desired: Table) -> Table:
+    return {key: value for key, value in desired.items() if current.get(key) != value}
 
 
 def _last_value(values_by_endpoint: Mapping[str, str]) -> str:

@@ -6,7 +6,7 @@ hijack traffic on any node. Packets from a tunnel were checked by the sending no
 
 Source addresses outside the network's subnets are allowed, so that a container can be a router.
 
-The table's sets:
+The table has these sets, in which "link" is the name of a container's veth on the bridge:
 
     own4, own6   link . MAC . address    permitted sources; own6 includes the link-local address
     claims6      link . address          addresses that a link may advertise in NDP, as integers
@@ -70,7 +70,10 @@ _ACCEPT_EXCEPT = {
 
 
 class PermittedSource(Struct, frozen=True):
-    """A container's MAC address and IP addresses (without prefix length) on a network."""
+    """A container's MAC address and IP addresses (without prefix length) on a network.
+
+    If `may_connect` is False, the container can accept connections but cannot initiate them.
+    """
 
     mac: str
     addresses: tuple[str, ...]
@@ -113,7 +116,8 @@ class SourceFilter:
     def diff(self, present: Iterable[str]) -> list[str]:
         """Return a line for each missing or unexpected element.
 
-        `present` lists the elements as nft prints them, each prefixed with its set's name.
+        The argument lists the kernel's current elements as nft prints them, each prefixed with its
+        set's name.
         """
         actual = {_canonicalize(line) for line in present}
         desired = {

@@ -26,7 +26,7 @@ class StuckFlowDetector:
         self._first_seen_s: dict[bytes, float] = {}
 
     def __bool__(self) -> bool:
-        """Return whether any flow is suspected and needs another check."""
+        """Return whether any flow may be stuck and needs another check."""
         return bool(self._first_seen_s)
 
     def is_stuck(
@@ -34,9 +34,10 @@ class StuckFlowDetector:
     ) -> bool:
         """Return whether a flow's target has stopped responding.
 
-        An unanswered SYN only counts as stuck on a later call, after `_SYN_TIMEOUT_S`. `unacked_s`
-        is the time since the last packet of a flow with unacknowledged data, or None if all data
-        was acknowledged.
+        `key` identifies the flow, and `is_answered` says whether the target replied to its SYN. A
+        flow without a reply only counts as stuck on a later call, after `_SYN_TIMEOUT_S`.
+        `unacked_s` is the time since the last packet of a flow with unacknowledged data, or None if
+        all data was acknowledged.
         """
         if is_answered and unacked_s is None:
             self.clear(key)
@@ -60,7 +61,9 @@ class StuckFlowDetector:
 
 
 def build_syn_ack(source: tuple[bytes, int], destination: tuple[bytes, int]) -> bytes:
-    """Return an IP packet for a raw socket. Each argument is a (packed address, port) pair.
+    """Build a SYN-ACK packet that indirectly resets a client's connection.
+
+    The result is an IP packet for a raw socket. Each argument is a (packed address, port) pair.
 
     A valid RST needs the connection's sequence numbers, which conntrack does not expose. An
     unexpected SYN makes the client send a challenge ACK (RFC 5961, section 4) with the sequence

@@ -23,7 +23,7 @@ _DRIVER = "cdi"
 
 
 class DeviceNode(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A device node to create; missing values are taken from the host's node."""
+    """A device node to create; missing values are taken from the device node on the host."""
 
     path: str
     host_path: str = ""
@@ -73,7 +73,7 @@ class CdiDevice(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class CdiSpec(Struct, frozen=True, kw_only=True, rename="camel"):
-    """A CDI spec file; its own edits apply whenever one of its devices is used."""
+    """A CDI spec file. Its top-level edits apply whenever one of its devices is used."""
 
     cdi_version: str
     kind: str
@@ -82,7 +82,7 @@ class CdiSpec(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def is_valid(spec: CdiSpec) -> bool:
-    """Return whether a file is a valid specification."""
+    """Return whether a CDI spec has a valid kind and declares its version."""
     return bool(_KIND.fullmatch(spec.kind)) and bool(spec.cdi_version)
 
 
@@ -155,7 +155,7 @@ def _format_capabilities(capabilities: Sequence[Sequence[str]]) -> str:
 
 
 def collect_edits(devices: Sequence[tuple[CdiSpec, CdiDevice]]) -> list[Edits]:
-    """Return the edits for devices: each specification's own edits once, then each device's."""
+    """Return the top-level edits of each CDI spec once, followed by the edits of each device."""
     specs: list[CdiSpec] = []
     for spec, _ in devices:
         if spec not in specs:

@@ -1,4 +1,4 @@
-"""Redirect bind mounts of Docker's data root and API socket to Skep's."""
+"""Redirect bind mounts of Docker's data root and API socket to their Skep equivalents."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from engine.core.runtime.mount_record import MountRecord, with_data_root_propaga
 from skep.api.data_root import DOCKER_DATA_ROOT, JSON_LOGS_DIRECTORY, is_redirectable
 
 LIMITED_SOCKET_SUFFIX = ".sock"
-"""The source path suffix that tells a task's restricted API socket from other hidden mounts."""
+"""The source path suffix of a "limited socket": an API socket that gives a task restricted access.
+
+The suffix distinguishes the socket from the other hidden mounts, which the engine adds itself.
+"""
 
 _DOCKER_SOCKETS = frozenset({"/var/run/docker.sock", "/run/docker.sock"})
 
@@ -52,7 +55,7 @@ def is_docker_socket(mount: MountRecord) -> bool:
 
 
 def is_limited_socket(mount: MountRecord) -> bool:
-    """Return whether a mount is a task's restricted API socket (a "limited socket")."""
+    """Return whether a mount is a task's limited API socket."""
     return mount.hidden and mount.source.endswith(LIMITED_SOCKET_SUFFIX)
 
 
