@@ -1,7 +1,7 @@
 """Report why a secret is out of sync with its external store, in task errors, findings and events.
 
-A source's loop stores each reason as a `SyncProblem`. An outage of the whole store is one problem,
-whose id is the name of the secrets' driver.
+The loop that syncs the secrets records each failure as a `SyncProblem`. An outage of the whole
+external store is recorded as a single problem, whose id is the name of the secret driver.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def format_problem_id(secret_name: str) -> str:
 
 
 def find_problem(view: View, secret: Secret) -> SyncProblem | None:
-    """Return why a secret, in any version, is out of sync with its store."""
+    """Return the sync problem that affects a secret, if any. All its versions share the problem."""
     if not (driver := _get_sync_driver(secret)):
         return None
     rows = view.sync_problems
@@ -37,7 +37,7 @@ def find_problem(view: View, secret: Secret) -> SyncProblem | None:
 
 
 def describe_current_problem(view: View, version: Secret | Config) -> str:
-    """Return why a current version is out of sync with its store; "" for any other version."""
+    """Return why a version is out of sync, or "" if it is in sync or is not the current version."""
     if isinstance(version, Config) or is_older_version(version):
         return ""
     problem = find_problem(view, version)
@@ -68,7 +68,7 @@ def check_synced_secrets(view: View) -> Iterator[Finding]:
 
 
 def to_sync_event(event: StoreEvent) -> ObjectEvent:
-    """Return the event for a problem that begins, changes or ends."""
+    """Return the event for a sync problem that was created, updated or resolved."""
     problem = event.object
     attributes = {"name": problem.secret_name or problem.id}
     if event.action is Action.REMOVE:

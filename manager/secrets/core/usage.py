@@ -40,7 +40,7 @@ def is_active(task: Task) -> bool:
 
 
 def list_services_using(view: View | Transaction, ids: Collection[str]) -> list[Service]:
-    """Return the services that have any of these versions in a spec or a revision."""
+    """Return the services whose specs or revisions refer to any of these versions."""
     service_ids = {service.id for id_ in ids for service in view.services.by(content=id_)}
     service_ids |= {rev.service_id for id_ in ids for rev in view.revisions.by(content=id_)}
     services = filter(None, map(view.services.get, sorted(service_ids)))
@@ -56,7 +56,7 @@ def collect_label_uses(view: View | Transaction) -> LabelUses:
 
 
 def iter_certificate_uses(view: View | Transaction) -> Iterator[tuple[str, str]]:
-    """Yield the id of each secret that the gateway serves as a certificate, and its service."""
+    """Yield (secret id, service name) for each secret that the gateway serves as a certificate."""
     for service in view.services.by(label=HTTP_CERTIFICATE.name):
         settings = get_certificate_settings(service.spec.Labels)
         if settings is not None and not settings.is_acme and not service.is_removed:
@@ -134,7 +134,10 @@ def _iter_task_uses(view: View, base_uses: Mapping[str, VersionUse]) -> Iterator
 
 
 def get_specs_by_role(view: View, service: Service) -> dict[str, ServiceSpec]:
-    """Return the specs in use by role: "service", or "canary" and "stable" during a rollout."""
+    """Return a service's active specs, keyed by role.
+
+    The roles are "canary" and "stable" during a rollout. Otherwise the only role is "service".
+    """
     rollout = active_rollout(view, service.id)
     if rollout is None:
         return {"service": service.spec}

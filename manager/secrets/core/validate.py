@@ -1,8 +1,9 @@
 """Validate specs of secrets and configs.
 
-The ownership checks prevent name squatting. An access scope may take any name that no other scope
-reserves. Without the checks, an administrator's new value of that name would inherit the scope's
-owner, and a rotation would give the value to the scope's services.
+The ownership checks prevent name squatting. Users of an access scope may create a secret or config
+under any name that no other scope reserves. Without the checks, a value that an administrator later
+stores under that name would inherit the existing owner, and a rotation would deliver the value to
+the scope's services.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ CONFIG_LIMIT_BYTES = 1000 * 1024
 
 
 def check_secret_spec(spec: SecretSpec, *, needs_data: bool = True) -> None:
-    """Reject an invalid secret, apart from its source's settings. Errors: InvalidSpec."""
+    """Reject an invalid secret. Driver settings are not checked here. Errors: InvalidSpec."""
     check_file_name(spec.Name)
     _check_templating(spec.Templating, spec.Data, is_secret=True)
     if needs_data:
@@ -94,7 +95,7 @@ def _check_templating(driver: Driver | None, data: bytes, *, is_secret: bool) ->
 
 
 def check_older_versions(tx: Transaction, spec: SecretSpec | ConfigSpec) -> None:
-    """Reject an unused name whose older versions belong to another scope. Errors: Conflict."""
+    """Reject the reuse of a name whose older versions belong to another scope. Errors: Conflict."""
     rows: Rows[Any] = tx.secrets if isinstance(spec, SecretSpec) else tx.configs
     if rows.find(name=spec.Name) is None:
         for version in list_older_versions(rows, spec.Name):

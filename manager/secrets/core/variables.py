@@ -1,5 +1,6 @@
 """Validate environment variables that come from secrets, and diff an env-file secret's versions.
 
+A label selects a secret or config by its *target*, which is its file name in the container.
 Comparisons return only variable names, never values.
 """
 
@@ -32,7 +33,8 @@ _MAX_ENV_FILES: Final = 20
 _MAX_QUOTED_LENGTH: Final = 100
 _MAX_LISTED_TARGETS: Final = 10
 
-# Messages show only matching names, since key material in a malformed file can parse as a name.
+# Messages show only the names that match this pattern, since key material in a malformed file can
+# parse as a variable name.
 _CONVENTIONAL_NAME: Final = re.compile(r"[A-Z_][A-Z0-9_]{0,49}|[a-z_]{1,30}")
 _URL_WITH_PASSWORD: Final = re.compile(r"://[^:/@\s]{0,200}:[^@\s]{1,500}@")
 _MAX_LISTED_NAMES: Final = 10
@@ -90,7 +92,7 @@ def _find_env_file_errors(spec: ServiceSpec) -> dict[tuple[str, str], str]:
 
 
 def check_variable_values(tx: Transaction, spec: ServiceSpec) -> None:
-    """Reject a stored secret or config that cannot be a variable. Errors: InvalidSpec.
+    """Reject a secret or config whose data is not valid in a variable. Errors: InvalidSpec.
 
     Values that come from templates, drivers and leases are checked on the node.
     """
@@ -150,7 +152,7 @@ def list_changed_variables(old: bytes, new: bytes) -> list[str]:
 
 
 def list_reverted_credentials(versions: Iterable[Secret], current: Secret, new: bytes) -> list[str]:
-    """Return the credential variables that new data resets to a value from before `current`."""
+    """Return the credential variables that `new` reverts to their value in an earlier version."""
     current_values = _parse_or_empty(current.spec.Data)
     changed = {
         name: value

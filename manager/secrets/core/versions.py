@@ -1,12 +1,12 @@
-"""Write the versions of a secret or config: make one current, retire it, remove it.
+"""Create, retire and remove the versions of a secret or config.
 
 Version numbers are stored once all managers support them; until then `list_versions` derives them.
 
-A value that a rotation has replaced is recognized even after its version has been removed.
-A removed version's digest is kept on another version of that name. The API never returns digests,
+When a secret's version is removed, a digest of its value is stored on a remaining version, so that
+a deploy that sends the superseded value again is still detected. The API never returns the digests,
 so brute-forcing them requires access to the cluster's state, which contains the secrets anyway.
 
-A version is *surplus* if its name has more versions than `skep.keep-versions` asks for. It is
+A version is *surplus* if it is not among the newest `skep.keep-versions` versions. It is
 removed unless it is still in use. The default count does not apply to versions that release 0.2
 created, since that release promised to keep them.
 """
@@ -84,9 +84,9 @@ def make_current(
 
 
 def create_first_version(tx: Transaction, table: Table[T], new: T, author: str) -> T:
-    """Store an object whose name must be free. Errors: a NameConflict subclass.
+    """Create a secret or config under a name that is not in use. Errors: a NameConflict subclass.
 
-    If older versions of the name remain, its number follows theirs.
+    If older versions with that name still exist, the numbering continues from them.
     """
     if tx.schema >= RECORDS_SCHEMA:
         record = VersionRecord(
@@ -183,7 +183,7 @@ def _compute_digest(salt: str, data: bytes) -> bytes:
 
 
 def split_surplus(view: View | Transaction, table: Table[T], name: str) -> tuple[list[T], list[T]]:
-    """Return a name's surplus versions, oldest first: those removable, and those still in use."""
+    """Return the surplus versions as two lists, (removable, still in use), each oldest first."""
     rows = view.rows(table)
     versions = list_versions(rows, name)
     surplus = [version for version in _list_surplus(view, versions) if is_older_version(version)]
