@@ -54,7 +54,7 @@ async def post_node(
 async def post_drain(
     ref: str, env: Cluster, request: Annotated[DrainRequest, body(DrainRequest, optional=True)]
 ) -> JsonResponse:
-    """Start a node's drain, or change the deadline of its running drain."""
+    """Start draining a node, or change the deadline of a drain in progress."""
     return JsonResponse(await drain_node(env, ref, request))
 
 
@@ -66,9 +66,9 @@ async def get_drain(ref: str, env: Cluster) -> JsonResponse:
 
 @router.get("/nodes/{ref}/drain/plan", openapi_extra=describe(DrainPlan))
 async def get_drain_plan(ref: str, env: Cluster, query: Query) -> JsonResponse:
-    """Show the hazards and moves of a drain. Each `with` names a node that is drained too.
+    """Preview a drain: show its risks, and the tasks that it would move.
 
-    `deadline` is in nanoseconds from now.
+    Each `with` parameter names another node to drain. `deadline` is in nanoseconds from now.
     """
     request = DrainRequest(Deadline=query.integer("deadline") if "deadline" in query else None)
     return JsonResponse(await plan_drain(env, [ref, *query.texts("with")], request))

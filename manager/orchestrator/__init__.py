@@ -1,11 +1,11 @@
 """The orchestrator: creates, replaces and removes the tasks of services.
 
-loop.py                 reconciles each service that has changed, with the plans of core/
+loop.py                 reconciles each changed service by applying a plan computed in core/
 service_views.py        builds the input of a plan; task_triggers.py selects the relevant events
 cron_jobs.py            starts jobs on their schedules
-task_reaper.py          deletes ended tasks
+task_reaper.py          deletes terminated tasks
 constraint_enforcer.py  stops tasks on nodes that no longer satisfy their constraints
 orphans.py              marks the tasks of lost nodes as orphaned
 drain/                  moves a node's tasks away
-claims/  data_loss/     keep tasks with their data; warn where they cannot
+claims/  data_loss/     pin tasks to the node with their data; warn if data may be left behind
 """

@@ -1,4 +1,6 @@
-"""The life cycle of a claim, which binds data to a node. Each step commits with a task update.
+"""The life cycle of a claim, which binds data to a node.
+
+A claim changes state in the same transaction as the task that causes the change.
 
                task assigned               container created
     no claim ────────────────► reserved ─────────────────────► bound
@@ -75,7 +77,7 @@ _MAX_EARLIER_VOLUMES = 50
 
 
 def find_slot_claim(state: View | Transaction, task: Task) -> Claim | None:
-    """Return the claim that binds a task; None if its slot has none, or it is not stateful."""
+    """Return the claim on a task's slot, or None if there is none or the task is not stateful."""
     if not is_stateful_task(task):
         return None
     return state.claims.get(claim_id(task.service_name, task.slot))
@@ -287,9 +289,9 @@ def _list_dependency_node_ids(state: State, group: Sequence[VolumeConsumer]) -> 
 
 
 def _is_replicated_for_ha(state: State, group: Sequence[VolumeConsumer]) -> bool:
-    """Return whether the group's application is replicated to survive a node failure.
+    """Return whether a co-located group of services is replicated to survive a node failure.
 
-    This applies to database replicas, whether they run as slots or as separate services.
+    Database replicas are detected whether they run as slots of one service or as separate services.
     """
     if any(has_several_replicas(u.spec) and any(m.is_per_slot for m in u.mounts) for u in group):
         return True

@@ -38,7 +38,8 @@ _MAX_SLOTS: Final = 1000
 class VolumeConsumer(Struct, frozen=True, kw_only=True):
     """A slot that may mount data. Slot 0 stands for a job, or for all slots of a service.
 
-    has_auto_claims:  whether the stack's defaults claim the data that the slot writes.
+    has_auto_claims:  whether claims are created automatically for the data that the slot writes.
+                      This depends on the stack's defaults.
     """
 
     spec: ServiceSpec
@@ -157,7 +158,7 @@ def is_volume_protected(state: State, service: Service, volume: str, slot: int =
 
 
 def is_on_shared_storage(state: State, volume: str) -> bool:
-    """Return whether all nodes that have a volume, such as an external one, report it as remote."""
+    """Return whether every node that has a volume reports that it is on shared storage."""
     copies = state.unfiltered.node_volumes.by(volume=volume)
     return bool(copies) and all(copy.storage == VolumeStorage.SHARED for copy in copies)
 
@@ -205,7 +206,7 @@ def list_claim_services(state: State, claim: Claim) -> list[Service]:
 
 
 def find_mount_claims(state: State, consumer: VolumeConsumer, mount: DataMount) -> list[Claim]:
-    """Return the claims on a mount's volume or host directory, including stateful slots'."""
+    """Return the claims on a mount's volume or host directory, including stateful slot claims."""
     if mount.kind is DataKind.BIND:
         return [c for c in state.claims.by(folders=consumer.realm) if mount.overlaps(c.source)]
     claims = [
@@ -214,7 +215,7 @@ def find_mount_claims(state: State, consumer: VolumeConsumer, mount: DataMount) 
         if may_use_volume(state, consumer.stack, mount.source, claim.owner)
         and (claim.source or _is_pinned_by_slot_claim(state, consumer, claim))
     ]
-    # Under an access policy, another scope's volume with this name is not the stack's own.
+    # Prefer the stack's own claims: under an access policy, another scope may use the same name.
     return [claim for claim in claims if claim.owner == consumer.stack] or claims
 
 
@@ -239,8 +240,8 @@ def list_colocation_group(
 ) -> list[VolumeConsumer]:
     """Return a service, and all services that share data with it, directly or indirectly.
 
-    planned:  the services that a deploy is about to write, keyed by name. Defaults to those of the
-              deploy in progress, which starts its jobs before it writes the other services.
+    planned:  the services that a deploy is about to store, keyed by name. Defaults to those of the
+              deploy in progress, which starts its jobs before it stores the other services.
     """
     if all(mount.is_per_slot for mount in consumer.mounts):
         return [consumer.in_slot(0)]

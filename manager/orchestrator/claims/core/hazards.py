@@ -39,7 +39,10 @@ _RELEASES_WITHOUT_IMAGE_VOLUMES: Final = ("0.1.", "0.2.", "0.3.")
 def iter_hazards(
     state: State, before: ConsumersByName, after: ConsumersByName, declared: Collection[str]
 ) -> Iterator[Hazard]:
-    """Yield the data hazards of changing a stack's services from `before` to `after`."""
+    """Yield the data hazards of changing a stack's services from `before` to `after`.
+
+    The services named in `declared` are also checked for missing volumes.
+    """
     retained_claim_ids = {
         c.id for consumer in after.values() for _, c in _list_claims(state, consumer)
     }
@@ -132,7 +135,7 @@ def _iter_claim_hazards(
 def _describe_change(
     new: VolumeConsumer | None, mount: DataMount, data: str, *, keeps_claim: bool
 ) -> tuple[str, str] | None:
-    """Return a message and a remedy if a mount loses its data; `data` names it in the message."""
+    """Return a message and a remedy if a mount loses its data, which `data` describes."""
     same_source = [m for m in new.mounts if m.source == mount.source] if new else []
     if same_source and keeps_claim:
         if any(other.target == mount.target for other in same_source):
