@@ -1,4 +1,4 @@
-"""Start and connect to the holder, which keeps DNS sockets open across daemon restarts."""
+"""Start and connect to the holder, a process that keeps DNS sockets open across daemon restarts."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ def unlink_holder_socket(path: Path) -> None:
 async def send_message(
     connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()
 ) -> None:
-    """Send a message; the caller may close the descriptors meanwhile. Errors: OSError."""
+    """Send a message; the caller may close the descriptors while it is pending. Errors: OSError."""
     copies = tuple(map(os.dup, descriptors))
     try:
         async with asyncio.timeout(_TIMEOUT_S):

@@ -5,10 +5,10 @@ descriptors. The two processes may run different releases, so each ignores unkno
 
     hold PATH INODE   both ways: a network namespace, with its resolver's UDP and TCP sockets.
                       The gateway's namespace has no sockets.
-    drop PATH         to the holder
+    drop PATH         to the holder: release a namespace and close its sockets
     snapshot          both ways: a memfd with the DNS state (see `snapshot.py`)
-    command WORD...   to the holder: the command line of the server
-    error TEXT        to a new daemon: why the server failed
+    command ARG...    to the holder: the command line of the standby server (see `server.py`)
+    error TEXT        to a new daemon: why the standby server failed
     end               to a new daemon: the holder has sent all of its state
     ping, pong        the holder checks that the daemon's event loop is responsive
 """
@@ -32,7 +32,7 @@ def send(connection: socket.socket, words: list[str], descriptors: tuple[int, ..
 
 
 def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:
-    """Return a message's words and descriptors. Errors: OSError, including at EOF."""
+    """Return a message's fields and descriptors. Errors: OSError, including at EOF."""
     descriptors = array.array("i")
     space = socket.CMSG_SPACE(_MAX_DESCRIPTORS * descriptors.itemsize)
     data, ancillary, _, _ = connection.recvmsg(_MAX_BYTES, space, socket.MSG_CMSG_CLOEXEC)

@@ -1,7 +1,8 @@
 """Sync resolver sockets and DNS snapshots to the holder, a process that outlives the daemon.
 
-A holder runs while a container or the gateway is on a swarm network, and then covers all the node's
-resolvers. On other nodes, it runs only between a graceful stop of the daemon and its next start.
+While the daemon is down, the holder runs the standby server, which answers DNS queries. A holder
+runs as long as a container or the gateway is on a swarm network, and holds the sockets of all the
+node's resolvers. Otherwise it runs only between a graceful stop of the daemon and its next start.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ log = structlog.get_logger(__name__)
 
 SOCKET: Final = "standby.sock"
 _RETRY_BACKOFF: Final = Backoff(initial_s=0.2, max_s=30.0)
-# Each snapshot contains all names, so batch changes to use at most a tenth of the daemon's time.
+# Each snapshot contains all names and is costly to build. Pause between snapshots, so that they
+# take at most a tenth of the daemon's time.
 _MIN_PAUSE_S: Final = 0.05
 _PAUSE_FACTOR: Final = 10
 _MAX_PAUSE_S: Final = 1.0
@@ -171,8 +173,8 @@ class Standby:
                 continue
             descriptors = tuple(sock.fileno() for sock in sockets)
             if -1 not in descriptors:  # -1 means that the sandbox has since closed
-                words = [messages.HOLD, path, messages.read_inode(path)]
-                await link.send_message(connection, words, descriptors)
+                fields = [messages.HOLD, path, messages.read_inode(path)]
+                await link.send_message(connection, fields, descriptors)
                 self._held[path] = sockets
 
     def _list_namespaces(self) -> dict[str, tuple[socket.socket, ...]]:
@@ -185,12 +187,13 @@ class Standby:
 
     def _on_holder_message(self, connection: socket.socket) -> None:
         try:
-            words, descriptors = messages.receive(connection)
+            fields, descriptors = messages.receive(connection)
             messages.close_descriptors(descriptors)
-            if words[0] == messages.PING:
+            if fields[0] == messages.PING:
                 messages.send(connection, [messages.PONG])
         except OSError as error:
-            # Resynchronize: sending either fails too, or reaches a holder that is awaiting a pong.
+            # Resynchronize. If the holder is gone, sending fails and a new holder is started;
+            # otherwise the repeated handshake delivers the pong that it is waiting for.
             log.info("standby.lost", reason=str(error))
             asyncio.get_running_loop().remove_reader(connection)
             self._is_handshake_done = False

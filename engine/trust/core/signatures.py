@@ -18,7 +18,8 @@ class StoredSignature(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     proof:  the raw signature, as JSON. It is decoded only if the policy has changed.
     signer, fingerprint, expires_ns:  the signer and expiry time from the last verification.
-    namespace:  the namespace of the scope whose request found it; "" if it applies to all.
+    namespace:  the image namespace (one per access scope) of the client whose request fetched the
+                signature; "" if the signature is valid in every namespace.
     """
 
     digest: str
@@ -30,7 +31,7 @@ class StoredSignature(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def decode_signatures(document: bytes | None) -> list[StoredSignature]:
-    """Return an image's signatures. Unreadable ones count as missing, and are fetched again."""
+    """Return an image's signatures. A corrupt document counts as empty, so they are refetched."""
     try:
         return msgspec.json.decode(document or b"[]", type=list[StoredSignature])
     except msgspec.MsgspecError:
@@ -49,7 +50,13 @@ def select_signatures(document: bytes | None, names: ImageNames) -> list[StoredS
 def encode_signatures(newest: StoredSignature, stored: Sequence[StoredSignature]) -> bytes:
     """Encode `stored` with `newest` added, keeping at most `_MAX_SIGNATURES` per namespace."""
     key = newest.digest, newest.fingerprint
-    own = [signature for signature in stored if signature.namespace == newest.namespace]
-    older = [signature for signature in own if (signature.digest, signature.fingerprint) != key]
-    foreign = [signature for signature in stored if signature.namespace != newest.namespace]
-    return msgspec.json.encode([newest, *older][:_MAX_SIGNATURES] + foreign)
+    same_namespace = [signature for signature in stored if signature.namespace == newest.namespace]
+    older = [
+        signature
+        for signature in same_namespace
+        if (signature.digest, signature.fingerprint) != key
+    ]
+    other_namespaces = [
+        signature for signature in stored if signature.namespace != newest.namespace
+    ]
+    return msgspec.json.encode([newest, *older][:_MAX_SIGNATURES] + other_namespaces)
