@@ -11,8 +11,9 @@ from typing import Any
 class SpecMount:
     """A requested mount. An empty `source` means a tmpfs with `options`, as for mount(8).
 
-    `is_recursive_read_only` also makes submounts read-only (kernel 5.12).
-    `propagation` is a mount(8) propagation mode; if it is "", the mount receives new host mounts.
+    `is_recursive_read_only` also makes submounts read-only, which requires Linux 5.12 or newer.
+    `propagation` is a mount(8) propagation mode. If it is "", no mode is set, and mounts that the
+    host makes later propagate into the container.
     """
 
     destination: str
@@ -44,7 +45,7 @@ def system_mounts(
 
     `shm_source` is a host directory for /dev/shm, "" for a private tmpfs of `shm_size` bytes.
     `no_ipc` omits /dev/shm. `has_mqueue` must be False if the container has a user namespace but
-    uses the host's IPC namespace, because /dev/mqueue cannot be mounted then.
+    uses the host's IPC namespace, because /dev/mqueue cannot be mounted in that case.
     """
     access = [] if writable_sys else ["ro"]
     cgroup_access = [] if writable_cgroups else ["ro"]
@@ -65,12 +66,12 @@ def system_mounts(
         _build_mount("/sys/fs/cgroup", "cgroup", "cgroup", [*hardening, *cgroup_access]),
     ]
     if has_mqueue:
-        # An mqueue mount shows the current IPC namespace's queues, so it also suits `--ipc=host`.
+        # mqueue shows the current IPC namespace's queues, so this also works with `--ipc=host`.
         mounts.append(_build_mount("/dev/mqueue", "mqueue", "mqueue", hardening))
     if no_ipc:
         return mounts
     if host_ipc:
-        shm_source = shm_source or "/dev/shm"  # noqa: S108  (the host's, as requested)
+        shm_source = shm_source or "/dev/shm"  # noqa: S108  (`--ipc=host` shares this directory)
     shm = "/dev/shm"  # noqa: S108  (a mount point inside the container)
     if shm_source:
         mounts.append(_build_mount(shm, "bind", shm_source, ["rbind", "rprivate", *hardening]))
