@@ -1,4 +1,4 @@
-"""Generate the values of secrets: on request, and on their schedules in the leader's loop."""
+"""Generate secret values on request, and run the leader's loop that renews them on schedule."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def fetch_random_value(_env: object, secret: Secret) -> bytes:
 
 
 class RenewalLoop:
-    """Gives each generated secret a new version when its renewal is due."""
+    """Creates a new version of each generated secret when its renewal is due."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, random_bytes: RandomBytes) -> None:
         self._store = store
@@ -74,7 +74,7 @@ class RenewalLoop:
         self._schedule(event.object.id)
 
     async def reconcile(self) -> float:
-        """Renew the secrets that are due; return the seconds until the next one is."""
+        """Renew the secrets that are due; return the delay in seconds until the next renewal."""
         now_ns = self._store.now_ns()
         due_ids = [id_ for id_, time_ns in self._next_attempt_ns.items() if time_ns <= now_ns]
         # Concurrent changes share a log entry, so a service with several secrets restarts once.

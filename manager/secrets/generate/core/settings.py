@@ -1,4 +1,4 @@
-"""Parse the settings of a generated secret, and build random values in their formats.
+"""Parse the settings of a generated secret, and generate random values in the requested format.
 
 The settings come from the secret's labels and its driver's options.
 """
@@ -42,13 +42,13 @@ RandomBytes: TypeAlias = Callable[[int], bytes]
 
 _CHARACTER_CLASSES: Final = (string.ascii_uppercase, string.ascii_lowercase, string.digits)
 _ALPHABET: Final = "".join(_CHARACTER_CLASSES)
-# Bytes from this value on are discarded: they would favour the first characters of the alphabet.
+# Bytes at or above this limit are discarded, to avoid modulo bias.
 _UNBIASED_LIMIT: Final = 256 - 256 % len(_ALPHABET)
 _UUID_BYTES: Final = 16
 
 
 class GenerateSettings(Struct, frozen=True, kw_only=True):
-    """A generated secret's format and renewal schedule: an interval, cron, or none."""
+    """A generated secret's format, and its optional renewal interval or cron schedule."""
 
     value: ValueSpec
     interval_ns: int = 0
@@ -125,7 +125,10 @@ def _parse_value(labels: Mapping[str, str]) -> ValueSpec:
 
 
 class ValueSpec(Struct, frozen=True):
-    """A value to generate. `length` counts a password's characters, and otherwise random bytes."""
+    """The format and length of a value to generate.
+
+    `length` is the number of characters for a password, and of random bytes for other formats.
+    """
 
     format: ValueFormat = GENERATE_FORMAT.default_value
     length: int = GENERATE_LENGTH.default_value
