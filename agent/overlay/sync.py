@@ -51,9 +51,10 @@ _RELEASE_TIMEOUT_S = 5.0
 _FLOW_POLL_S = 1.0
 _POLLS_PER_FLOW_AGING = 14
 _KEY_POLL_S = 60.0
-# How long a task's shutdown waits for all nodes to confirm the update that retires it ("settle").
-# The wait is retried until a disconnected node would have been marked as down. The total is capped,
-# so that a long heartbeat period does not stall every update.
+# An update has "settled" once all nodes have acknowledged it. Before a task shuts down, it waits
+# for the update that removes it from load balancing to settle. The wait is retried until a
+# disconnected node would have been marked as down. The total time is capped, so that a long
+# heartbeat period does not stall every update.
 _SETTLE_TIMEOUT_S = 5.0
 _SETTLE_HEARTBEATS = 3
 _MAX_SETTLE_S = 60.0
