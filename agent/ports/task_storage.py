@@ -55,7 +55,7 @@ class TaskRecordStore(Protocol):
         ...
 
     async def close(self) -> None:
-        """Close the file, if it is open."""
+        """Close the database, if it is open."""
         ...
 
 
@@ -65,7 +65,10 @@ class TaskFiles(Protocol):
     async def write(
         self, task_id: str, files: Sequence[TaskFile], *, is_switchable: bool = False
     ) -> list[TaskFileMount]:
-        """Write a task's files, replacing existing ones; return their mounts. Errors: Internal."""
+        """Write a task's files, replacing existing ones; return their mounts. Errors: Internal.
+
+        If `is_switchable` is set, `switch` can replace the files while the task is running.
+        """
         ...
 
     def locate(
@@ -82,7 +85,10 @@ class TaskFiles(Protocol):
         ...
 
     async def find_pending_generation(self, task_id: str) -> int | None:
-        """Return the current generation; None if the task was notified of it. Errors: Internal."""
+        """Return the generation that the task has yet to be notified of, if any.
+
+        Errors:  Internal.
+        """
         ...
 
     async def mark_notified(self, task_id: str, generation: int) -> None:
@@ -105,7 +111,8 @@ class TaskFiles(Protocol):
 class CredentialFiles(Protocol):
     """In-memory files that survive a daemon restart. All calls raise Internal on failure.
 
-    A path is `ENTRY` or `ENTRY/NAME`. Only root can read an entry, unless a container mounts it.
+    An entry is a top-level file or directory, so a path has the form `ENTRY` or `ENTRY/NAME`.
+    Only root can read an entry, unless a container mounts it.
     """
 
     async def write(self, path: str, content: bytes) -> None:

@@ -17,7 +17,7 @@ from skep.api.errors import SkepError
 from skep.process import linux
 from skep.process.gc_tuning import freeze_imports
 
-# RootlessKit replaces /etc and /run by tmpfs, with a symlink for each entry of the host.
+# RootlessKit mounts a tmpfs over /etc and /run, and fills it with symlinks to the host's entries.
 # These entries belong to the rootful daemons, so their symlinks are removed.
 _SYSTEM_PATHS = (
     "/etc/docker",
@@ -68,13 +68,14 @@ def _prepare_paths(source: ConfigSource) -> None:
         Path(path).unlink(missing_ok=True)
     Path("/etc/skep").symlink_to(source.config_dir)
     Path("/etc/docker").symlink_to(Path(source.config_dir).with_name("docker"))
-    # Read-only, or `-v /etc/app:/data` would create its source in the tmpfs and lose the data.
+    # Remount /etc read-only. Otherwise `-v /etc/app:/data` would create its source directory in
+    # the tmpfs, and the data would be lost.
     linux.mount(None, "/etc", None, linux.MS_REMOUNT | linux.MS_BIND | linux.MS_RDONLY, None)
     _resolve_stable_path(Path(source.runtime_dir))
 
 
 def _resolve_stable_path(path: Path) -> Path:
-    """Return a real path that is the same at each start, since containers record such paths.
+    """Resolve a path to a real path that is stable across restarts, since containers store it.
 
     RootlessKit links /run/NAME to /run/.roRANDOM/NAME; that link is replaced by a bind mount.
     """

@@ -31,12 +31,15 @@ class ConfigSource(Struct, frozen=True, kw_only=True):
 
     @property
     def state_dir(self) -> Path:
-        """The directory of the supervisor's pid file and of RootlessKit's state."""
+        """The directory that holds the supervisor's pid file and RootlessKit's state."""
         return Path(self.runtime_dir, "skep-rootless")
 
     @property
     def default_data_root(self) -> Path:
-        """The default data root. It is group-traversable, so it lies in the private `data_dir`."""
+        """The default data root.
+
+        Its mode lets the group traverse it, so it is nested inside the private `data_dir`.
+        """
         return Path(self.data_dir, "data")
 
 
@@ -52,7 +55,7 @@ def locate_config(file: Path | None, flags: dict[str, Any]) -> ConfigSource:
 
 
 def read_rootless_config(source: ConfigSource) -> DaemonConfig:
-    """Read the file, and apply flags and defaults. Errors: InvalidConfiguration, NeedsRoot."""
+    """Read daemon.json, and apply flags and defaults. Errors: InvalidConfiguration, NeedsRoot."""
     path = Path(source.file or Path(source.config_dir, "daemon.json"))
     values = read_file(path, must_exist=bool(source.file))
     return build_with_flags(values, source.flags, path, partial(_build_with_defaults, source, path))

@@ -4,7 +4,8 @@
                                └─ rootlesskit (pid 1) ── daemon, monitors, containers, manager
 
 If one of these processes dies, pid 1 dies, and the kernel kills the whole pid namespace. Mounts,
-links and runtime state disappear with the namespaces, so the next start is like one after a reboot.
+links and runtime state disappear with the namespaces, so the next start behaves as if the host had
+rebooted.
 """
 
 from __future__ import annotations
@@ -84,7 +85,10 @@ def run(file: Path | None, flags: dict[str, Any], *, only_validate: bool) -> int
 
 @contextmanager
 def lock_instance(source: ConfigSource) -> Iterator[None]:
-    """Lock and write the pid file. Errors: Conflict; Internal for any OSError in the block too."""
+    """Lock the pid file for the duration of the block, and write this process's pid to it.
+
+    Errors:  Conflict if a daemon is running; Internal for any OSError, even one from the block.
+    """
     try:
         for directory in (Path(source.runtime_dir), source.state_dir):
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -135,7 +139,10 @@ def _supervise(source: ConfigSource, *, has_cgroups: bool) -> int:
 
 
 def _serve(channel: socket.socket, daemon_pidfd: int, slirp_pidfds: list[int]) -> bool:
-    """Serve the daemon until it exits. If slirp4netns dies, stop the daemon, and return False."""
+    """Handle the daemon's requests until it exits.
+
+    If slirp4netns dies first, stop the daemon and return False.
+    """
     has_network = True
     while True:
         watched = [daemon_pidfd, channel.fileno(), *(slirp_pidfds if has_network else ())]
@@ -189,5 +196,6 @@ def _owns_cgroup() -> bool:
     files = (directory, directory / "cgroup.procs", directory / "cgroup.subtree_control")
     if not all(os.access(file, os.W_OK) for file in files):
         return False
-    # Require sole membership: a terminal's cgroup is writable too, but its processes must stay.
+    # This must be the only process in the cgroup. A terminal's cgroup is writable too, but its
+    # other processes must not be moved.
     return (directory / "cgroup.procs").read_text().split() == [str(os.getpid())]

@@ -8,10 +8,11 @@ from typing import Any
 
 from skep.api.errors import InvalidArgument
 
-# Use a subordinate gid, which has no members on the host; the user's group may include others.
+# Use a subordinate gid, which has no members on the host. The user's own group may include other
+# users, who must not have access to the socket.
 _SOCKET_GROUP = "65535"
 
-_REASON_BY_KEY = {
+_UNSUPPORTED_KEYS = {
     "live-restore": "containers stop with the daemon's namespaces",
     "exec-root": "runtime state must disappear with the daemon's namespaces",
     "userns-remap": "all containers already run in a user namespace",
@@ -63,8 +64,8 @@ class NeedsRoot(InvalidArgument):
 def apply_rootless_defaults(
     values: Mapping[str, Any], *, data_root: PurePath, socket: PurePath
 ) -> dict[str, Any]:
-    """Return validated values of daemon.json with the rootless defaults. Errors: NeedsRoot."""
-    for key, reason in _REASON_BY_KEY.items():
+    """Reject settings that need root, and fill in the rootless defaults. Errors: NeedsRoot."""
+    for key, reason in _UNSUPPORTED_KEYS.items():
         if values.get(key):
             raise NeedsRoot(key, reason)
     if values.get("userland-proxy") is False:
