@@ -1,4 +1,4 @@
-"""An operation of the API: its route, its effect, and the process that serves it."""
+"""Describe an API operation: its route, its required permission, and the process that serves it."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class Server(Flag):
     STANDALONE = auto()
     """A manager without an engine, in place of the daemon."""
     HEALTH_PORT = auto()
-    """The receiving manager, also on its health port. The daemon does not forward it."""
+    """A manager, on both its API and its health port. The daemon does not forward the request."""
     METRICS_PORT = auto()
     """The daemon, on `--metrics-addr` only."""
     BUILDKIT = auto()
@@ -111,7 +111,7 @@ _FORWARDED_SERVERS = (
 
 
 class MinRelease(Struct, frozen=True):
-    """The release that all managers must run for a write, and the feature's name for the error."""
+    """The minimum release that all managers must run, and the feature name for error messages."""
 
     release: str
     feature: str
@@ -123,8 +123,8 @@ class Operation(Struct, frozen=True):
     name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
     route:  the method and the path. The path's first parameter names the request's target.
     reach:  the scope in which the user needs the permission `action` on `resource`.
-    since:  required for each cluster write that was added after the first release.
-    accepts_removed:  the target may be a secret's or config's name without a current version.
+    since:  the minimum release. Every cluster write added after the first release must set it.
+    accepts_removed:  the target may name a secret or config whose current version was removed.
     """
 
     name: str

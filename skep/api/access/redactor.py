@@ -1,4 +1,8 @@
-"""Redact a restricted user's response by each field's visibility class (`response_fields.py`)."""
+"""Redact the fields of a response that a restricted user may not see.
+
+Each field has a visibility class (see `response_fields.py`). A user's clearance is the set of
+visibility classes that the user may see.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,7 @@ def hide_values(value: T) -> T:
 
 
 def get_clearance(rights: Rights, kind: Resource, stacks: Iterable[str]) -> Clearance:
-    """Return the visibility classes that a user may see for a kind in all of `stacks`."""
+    """Return the clearance that a user has for objects of `kind` in every one of `stacks`."""
     kind = "service" if kind in _SERVICE_KINDS else kind
     granted = [rights.get_permissions(stack).rights for stack in stacks] or [rights.cluster.rights]
     return PUBLIC_ONLY.union(
@@ -102,7 +106,10 @@ class Redactor:
         return get_clearance(rights, kind.kind, [owned.stack])
 
     def _compute_default_clearance(self, kind: Resource) -> Clearance:
-        """Return the clearance in the target's stack, else in all stacks the response may span."""
+        """Return the user's clearance in the stack that owns the request's target.
+
+        Without a target, return the clearance common to all stacks that the response may include.
+        """
         rights, operation, owned = self._rights, self._request.operation, self._request.owned
         if kind in _UNOWNED_KINDS:
             return get_clearance(rights, "cluster", [""])
@@ -121,7 +128,7 @@ class _Renderer:
 
     def __init__(self, get_object_clearance: Callable[[ObjectKind, Struct], Clearance]) -> None:
         self._get_object_clearance = get_object_clearance
-        # Many tasks share one spec. The original is kept, so that its id stays unique.
+        # Many tasks share one spec. The cache keeps the original so that its `id()` is not reused.
         self._specs: dict[tuple[int, Clearance], tuple[TaskSpec, Any]] = {}
 
     def render(self, value: T, clearance: Clearance) -> T:

@@ -54,9 +54,9 @@ class AccessResult(StrEnum):
 class Exchange:
     """The parts of a request and its response that the audit log may use. Some are secret.
 
-    body:      the decoded body, if it is valid.
-    response:  the response's body, or the last chunk of its stream.
-    is_cut:    the stream was truncated.
+    body:      the decoded request body, if it is valid.
+    response:  the response body, or the last chunk of a streamed response.
+    is_cut:    whether the response stream was truncated.
     """
 
     path: str = ""
@@ -113,9 +113,10 @@ class AuditAnnotations(Struct):
     name, stack:   the object's name and owner, if the path does not contain them.
     user:          the user who is trying to log in.
     error:         a failure that the route reports inside a successful response.
-    old_state:     the object before a daemon changed it; a manager's store adds `changes` itself.
+    old_state:     a snapshot of the object before a daemon changed it. Managers do not need it,
+                   because their store fills in `changes` directly.
     opening:       the result that was recorded when the response's stream began.
-    is_delegated:  another process has received the request, and records it.
+    is_delegated:  the request was forwarded to another process, which writes the audit record.
     """
 
     request_id: str = ""
@@ -137,7 +138,7 @@ class AccessRequest(Struct):
 
     target:      the name or id in the request's path, as the client wrote it; "" if there is none.
     user:        the principal's name in grants; "" without a policy, or if it is unknown.
-    granted:     None until the access check has found the principal's rights. Use `rights`.
+    granted:     the principal's rights, or None before the access check. Read it through `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
     find_owner:  finds the owners of the objects in a restricted user's response.
