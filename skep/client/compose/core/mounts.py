@@ -60,10 +60,12 @@ def _read_short_form(value: Value) -> Section:
         elif option in _PROPAGATIONS:
             mount["bind"] = Section(value.location, propagation=option)
         elif option in ("z", "Z"):
-            mount["relabel"] = option  # reported unless the source is sent as configs
+            mount["relabel"] = option  # causes a warning, unless configs replace the mount
         elif option not in _MACOS_OPTIONS:
-            add = value.report.reject if value.report.is_compose else value.report.warn
-            add(value.location, "an option is unknown: write ro, rw, nocopy or a propagation")
+            report_problem = value.report.reject if value.report.is_compose else value.report.warn
+            report_problem(
+                value.location, "an option is unknown: write ro, rw, nocopy or a propagation"
+            )
     return mount
 
 
@@ -96,7 +98,10 @@ _read_long_form: Final = r.section_of(
 
 
 def read_mount(value: Value) -> Section:
-    """Read an item of `volumes`. A bind mount's source becomes absolute, and gets an `origin`."""
+    """Read an item of `volumes`, and make the source of a bind mount absolute.
+
+    With the 0.4.0 defaults, a bind mount also records its `origin` (see `_find_origin`).
+    """
     mount: Section = _read_long_form(value) if value.is_mapping else _read_short_form(value)
     kind = mount.get("type") or "volume"
     for key in _OPTION_SECTIONS:
@@ -104,7 +109,7 @@ def read_mount(value: Value) -> Section:
             text = f"a mount of the type {kind} cannot have {key} options"
             if not value.report.has_new_defaults:
                 raise InvalidValue(text)
-            if mount.pop(key):  # Compose leaves them out too
+            if mount.pop(key):  # Compose also ignores these options
                 value.report.warn(value.location, f"ignored: {text}")
     if kind not in ("volume", "tmpfs") and not mount.get("source"):
         raise InvalidValue(f"a mount of the type {kind} needs a source")
@@ -162,8 +167,10 @@ def convert_mounts(service: Section, namespace: Namespace) -> list[Mount]:
         target = "/dev/shm"  # noqa: S108 - in the container
         mounts.append(Section(service.location, type="tmpfs", target=target, tmpfs={"size": size}))
     if namespace.report.has_new_defaults:  # as in the engine, a mount overrides `shm_size`
-        first: dict[str, Section] = {}
-        mounts = [mount for mount in mounts if first.setdefault(mount["target"], mount) is mount]
+        first_by_target: dict[str, Section] = {}
+        mounts = [
+            mount for mount in mounts if first_by_target.setdefault(mount["target"], mount) is mount
+        ]
     return [_convert_mount(mount, namespace) for mount in mounts]
 
 

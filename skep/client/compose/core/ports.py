@@ -1,4 +1,7 @@
-"""Read a service's `ports`, and convert them to its endpoint and its publish address label."""
+"""Read a service's `ports`, and convert them to the ports of its endpoint spec.
+
+The spec has no field for host addresses, so they go into a label, the publish address label.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,7 @@ def _expand_ranges(port: Section, value: Value) -> list[Section]:
             value.report.warn(value.location, "all ports of the range are published, not only one")
     else:
         raise InvalidValue("the two ranges of ports differ in length")
-    # Docker orders the targets of a range as text.
+    # Docker sorts the target ports of a range as strings, not as numbers.
     pairs.sort(key=lambda pair: str(pair[0]))
     ports = [port.copy() for _ in pairs]
     for expanded, (target, number) in zip(ports, pairs, strict=True):
@@ -102,7 +105,7 @@ _read_entries: Final = list_of(
 
 
 def identify_port(port: Section) -> tuple[int, int, str]:
-    """Return the fields that identify a port within its service, except its address."""
+    """Return the key that identifies a port within its service, regardless of host address."""
     return port["published"], port["target"], port.get("protocol") or "tcp"
 
 

@@ -17,6 +17,7 @@ HIDDEN: Final = "(hidden)"
 _TEXT_PATH: Final = re.compile(
     r"\.(Env|Args|Command|Test|Options|DriverOpts)(\.|$)|(^|\.)Labels\.(?!com\.docker\.stack\.)"
 )
+# Matches Skep's own labels, which are public, except for the three rollout labels listed.
 _SETTING_PATH: Final = re.compile(r"^Labels\.skep\.(?!rollout\.(notify|webhook|prometheus)$)")
 _WORD: Final = re.compile(r"[^\W_]+")
 _JSON_ESCAPE: Final = re.compile(r"\\[nrtbf]")
@@ -70,9 +71,12 @@ def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
 
 
 def _contains_any(text: str, values: set[str]) -> bool:
-    """Search for any value by letters and digits only, since command splitting alters quoting."""
+    """Return whether `text` contains any of `values`.
+
+    Only letters and digits are compared, because splitting a command changes its quoting.
+    """
     words = _WORD.findall(text)
-    letters, spaced = "".join(words), f" {' '.join(words)} "
+    joined, spaced = "".join(words), f" {' '.join(words)} "
     for value in filter(str.strip, values):
         parts = _WORD.findall(value)
         if not parts:
@@ -80,7 +84,7 @@ def _contains_any(text: str, values: set[str]) -> bool:
         elif len("".join(parts)) < _MIN_PART_LENGTH:
             is_found = f" {' '.join(parts)} " in spaced
         else:
-            is_found = "".join(parts) in letters
+            is_found = "".join(parts) in joined
         if is_found:
             return True
     return False

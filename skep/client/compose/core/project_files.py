@@ -13,7 +13,7 @@ from typing import Final
 
 MAX_FILE_BYTES: Final = 500 * 1024 - 1  # the maximum size of a secret
 MAX_DIRECTORY_FILES: Final = 64
-# A deploy is a single cluster state change, which must hold both the files and the specs.
+# A deploy is committed as one transaction, which must hold both the files and the specs.
 MAX_STACK_FILES: Final = 200
 MAX_STACK_BYTES: Final = 768 * 1024
 
@@ -58,9 +58,9 @@ class LocalFile:
 class LocalTree:
     """The source of a bind mount on the client's machine.
 
-    files:              the files by relative path; a source that is one file has the path "".
-    subdirectories:     their relative paths.
-    unsendable_reason:  why the source cannot be sent to the nodes with any mount options, or "".
+    files:              the files by relative path. If the source is a single file, its path is "".
+    subdirectories:     the relative paths of all subdirectories.
+    unsendable_reason:  the reason why the source can never be sent to the nodes, or "" if none.
     """
 
     is_directory: bool

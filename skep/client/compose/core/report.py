@@ -1,4 +1,4 @@
-"""Collect the warnings and errors from loading compose files, and cap their expanded size.
+"""Collect warnings and errors while compose files are loaded, and limit how far the files expand.
 
 Any value may be a secret, so messages name files, keys and objects, and never quote a value.
 """
@@ -25,7 +25,7 @@ _MAX_COMPARISONS: Final = 20_000
 
 
 class Dialect(StrEnum):
-    """Selects whose rules apply where `docker stack deploy` and `docker compose` differ."""
+    """The set of rules to follow where `docker stack deploy` and `docker compose` differ."""
 
     STACK = auto()  # docker stack deploy
     COMPOSE = auto()  # docker compose
@@ -36,7 +36,7 @@ class ComposeError(InvalidArgument):
 
 
 class ComposeRequired(Exception):
-    """A file has syntax that only Compose accepts, so loading must restart in its dialect."""
+    """A file uses Compose-only syntax, so loading must restart in the Compose dialect."""
 
 
 class Location(NamedTuple):
@@ -103,7 +103,10 @@ class Report:
     def add_hazard(
         self, kind: HazardKind, subject: str, location: Location, text: str, remedy: str
     ) -> None:
-        """Add a hazard: a warning with a remedy, which the plan shows with the managers' own."""
+        """Add a hazard, which is a warning with a suggested remedy.
+
+        The plan lists it together with the hazards that the managers detect.
+        """
         self.spend(location, _VALUES_PER_WARNING)
         message = location._replace(key="").describe(text)
         self.hazards.append(Hazard(Kind=kind, Object=subject, Message=message, Remedy=remedy))

@@ -1,4 +1,4 @@
-"""Read a service's `security_opt`, and convert it and the capabilities to a container's fields."""
+"""Read a service's security options and capabilities, and convert them to container spec fields."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ from skep.client.compose.core.report import InvalidValue
 from skep.client.compose.core.values import Section, Value
 
 _OPTION: Final = re.compile(r"(label[:=][a-z]+|[a-z-]+)(?:[:=](.*))?")
-_SWITCHES: Final = ("no-new-privileges", "writable-cgroups")
+_BOOLEAN_OPTIONS: Final = ("no-new-privileges", "writable-cgroups")
 _SELINUX_FIELDS: Final = ("user", "role", "type", "level")
 
 
 def read_security_option(value: Value) -> Section:
-    """Read an item of `security_opt`. A seccomp profile becomes a `file`, to be loaded."""
+    """Read an item of `security_opt`. The path of a seccomp profile is stored under `file`."""
     match = _OPTION.fullmatch(value.as_text())
     name, text = (match[1].replace("=", ":"), match[2] or "") if match else ("", "")
-    if name in _SWITCHES and (flag := parse_bool(text or "true")) is not None:
+    if name in _BOOLEAN_OPTIONS and (flag := parse_bool(text or "true")) is not None:
         return Section(value.location, name=name, value=flag)
     if (name in ("seccomp", "systempaths") and text == "unconfined") or (
         name == "apparmor" and text
@@ -42,7 +42,7 @@ def read_security_option(value: Value) -> Section:
 
 
 def list_label_options(options: Iterable[Section]) -> list[str]:
-    """Return the items of `security_opt` that a service's spec has no field for."""
+    """Return the security options that go into a label because the spec has no field for them."""
     by_name = {option["name"]: option.get("value") for option in options}
     entries = ["writable-cgroups"] if by_name.get("writable-cgroups") else []
     if "systempaths" in by_name:
@@ -76,7 +76,10 @@ def convert_privileges(options: Iterable[Section], contents: Mapping[str, bytes]
 
 
 def convert_capabilities(service: Section) -> tuple[list[str], list[str]]:
-    """Return the capabilities to add and to drop. Adding wins, and `ALL` subsumes the rest."""
+    """Return the capabilities to add and to drop.
+
+    `cap_add` takes precedence over `cap_drop`, and `ALL` replaces the other names in its list.
+    """
     added = _normalize_capabilities(service.get("cap_add", ()))
     return sorted(added), sorted(_normalize_capabilities(service.get("cap_drop", ())) - added)
 
