@@ -69,6 +69,7 @@ def start_holder(path: Path, cgroup: str) -> socket.socket:
         listener.listen()
         connection = undo.enter_context(_connect(path))
         arguments = str(listener.fileno()), str(path), messages.read_inode(str(path))
+        # This process forks the holder and exits, so the block waits only for the holder's parent.
         with subprocess.Popen(
             worker_command("standby", *arguments),
             cwd="/",
@@ -99,7 +100,10 @@ def unlink_holder_socket(path: Path) -> None:
 async def send_message(
     connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()
 ) -> None:
-    """Send a message; the caller may close the descriptors while it is pending. Errors: OSError."""
+    """Send a message; `words` are its verb and arguments. Errors: OSError.
+
+    The caller may close the descriptors while the send is pending.
+    """
     copies = tuple(map(os.dup, descriptors))
     try:
         async with asyncio.timeout(_TIMEOUT_S):

@@ -26,13 +26,13 @@ _MAX_DESCRIPTORS = 8
 
 
 def send(connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()) -> None:
-    """Send a message. Errors: OSError."""
+    """Send a message; `words` are its verb and arguments. Errors: OSError."""
     rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))
     connection.sendmsg([os.fsencode("\0".join(words))], [rights] if descriptors else [])
 
 
 def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:
-    """Return a message's fields and descriptors. Errors: OSError, including at EOF."""
+    """Return a message's verb and arguments, and its descriptors. Errors: OSError, also at EOF."""
     descriptors = array.array("i")
     space = socket.CMSG_SPACE(_MAX_DESCRIPTORS * descriptors.itemsize)
     data, ancillary, _, _ = connection.recvmsg(_MAX_BYTES, space, socket.MSG_CMSG_CLOEXEC)

@@ -69,10 +69,10 @@ class Standby:
         adopted = await finish_in_thread(link.adopt_holder, self._path)
         if adopted is None:
             return
-        self._connection, inheritance = adopted
-        self._held = dict.fromkeys(inheritance.inodes)
-        self._servers.inherited = inheritance.sockets
-        self._env.store.dns.restore_overlay_entries(inheritance.snapshot.entries)
+        self._connection, inherited_state = adopted
+        self._held = dict.fromkeys(inherited_state.inodes)
+        self._servers.inherited = inherited_state.sockets
+        self._env.store.dns.restore_overlay_entries(inherited_state.snapshot.entries)
 
     def start(self) -> None:
         """Take over from the standby server, and start syncing changes to the holder."""
