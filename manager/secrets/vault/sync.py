@@ -39,7 +39,7 @@ from skep.vault.core.values import UnusableValue
 
 SOURCE_NAME: Final = "vault"
 
-# Two reads may differ by chance, as when a static role rotates between them.
+# Two reads of a stable value can still differ, for example if a static role rotates between them.
 _MAX_READ_ATTEMPTS = 3
 
 
@@ -69,7 +69,9 @@ async def fetch_value(env: ClusterEnv, secret: Secret) -> bytes:
 async def prepare_sync(
     env: ClusterEnv, secret: Secret, author: str
 ) -> Callable[[Transaction], RotateResponse]:
-    """Read a secret's group on demand; return a callback that stores it, even after a rollback.
+    """Read a secret's group from Vault, and return a callback that stores the new values.
+
+    Unlike a background sync, this also stores a value that a user has rolled back.
 
     Errors:  InvalidArgument, Conflict, VaultError. The callback raises `apply_plan`'s errors.
     """
@@ -138,7 +140,7 @@ async def _read(env: ClusterEnv, secret: Secret, group: SyncGroup) -> VaultReadR
 
 
 async def _authorize_secret(env: ClusterEnv, spec: SecretSpec) -> None:
-    """Authorize a secret, or a new version, before it has a value. Errors: PermissionDenied."""
+    """Check in a dry run that the user may store this secret. Errors: PermissionDenied."""
     secret = Secret(id=new_object_id(), spec=spec)
     await env.store.dry_run(
         lambda tx: make_current(tx, SECRETS, secret, spec.Labels, author="", cause=Cause.SYNCED)
