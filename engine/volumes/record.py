@@ -10,16 +10,16 @@ from skep.process.times import SECOND_NS, to_api_time
 
 
 class VolumeRecord(Struct, frozen=True, kw_only=True):
-    """A stored volume; `created` is RFC 3339 in UTC, in whole seconds.
+    """A stored volume; `created` is an RFC 3339 timestamp in UTC, truncated to seconds.
 
     `labels` is None if the request had none, which `docker volume inspect` shows as null.
     `removing` is persisted before the directory is deleted, so that an interrupted removal is
     finished at the next startup.
 
-    Only for the volumes of plugins:
+    These fields apply only to plugin volumes:
     mounts:        the path of each container's mount; "" until the Mount call returns.
-    is_tentative:  the record only mirrors the plugin's list, and is deleted with its volume. The
-                   volume was discovered and never mounted, or is being created or removed.
+    is_tentative:  the volume was discovered but never mounted, or is being created or removed.
+                   Such a record is dropped once the plugin no longer lists the volume.
     """
 
     name: str
@@ -35,7 +35,7 @@ class VolumeRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def is_local(self) -> bool:
-        """Whether the volume has the built-in driver."""
+        """Whether the volume uses the built-in `local` driver."""
         return self.driver == DRIVER
 
     @property

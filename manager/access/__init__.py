@@ -1,12 +1,13 @@
-"""Access control in managers: the policy, users and logins, owners, admission and audit.
+"""Access control on managers: the policy, users and logins, owners, admission and audit.
 
-    policy.py            validates and stores the policy, and single grants
-    source.py            enforces it on this manager; targets.py finds a target's owner
-    feed.py  rpc.py      send it to the nodes, and wait for their confirmation
+    policy.py            validates and stores the policy and individual grants
+    source.py            enforces the policy on this manager
+    targets.py           finds the owner of the object that a request targets
+    feed.py  rpc.py      send the policy to the nodes, and wait until they acknowledge it
     store.py             the per-request store: audited, and filtered by core/view.py
     admission/           checks each write of a restricted user
     audit.py             searches all nodes' audit logs
-    logins/  oidc/       users, tokens and certificates; logins through providers
+    logins/  oidc/       manage users, tokens and certificates, and logins through OIDC providers
 
 The scheduler and the orchestrator apply scopes through `state/queries/scopes.py`.
 """

@@ -40,15 +40,15 @@ def admit_changes(tx: Transaction, rights: Rights) -> None:
 
 
 def admit_deploy_step(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
-    """Authorize a deploy's later writes with the rights of its restricted author.
+    """Authorize a deploy's background writes as the restricted user who started the deploy.
 
-    is_undo: the writes are a rollback or a prune, which the scope's limits never prevent.
+    Set `is_undo` for a rollback or a prune, which are exempt from the scope's limits.
     Errors:  PermissionDenied.
     """
     index = GrantIndex(replace(get_access_policy(tx) or AccessPolicy(), Grants=[]))
     scope = index.scopes.by_stack.get(revision.stack)
-    # The request has already checked the author's rights. A cluster-wide admin role would allow
-    # everything.
+    # The author's own role was checked when the deploy was requested, so use a synthetic grant.
+    # If the stack has no scope, grant "deployer": a cluster-wide admin would bypass every check.
     role, scope_name = ("deployer", ALL) if scope is None else (ADMIN, scope.Name)
     grant = Grant(Role=role, Scope=scope_name, Entitlements=revision.entitlements or [])
     rights = index.merge_grants(revision.author, [grant])
@@ -73,7 +73,7 @@ def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
         old = new
     services = review.tx.services.by(name=old.service_name) if old.service_name else []
     is_released = new is None or not new.node_id
-    for owned in (old, *services):  # an administrator's service may have taken the name
+    for owned in (old, *services):  # an administrator's service may now have that service name
         review.rights.require(
             "delete" if is_released else "update", "claim", get_owner(owned), old.name
         )
@@ -129,7 +129,7 @@ def _admit_service_child(
         raise AdminRequired(review.rights.user, f"a direct change of {child.id}")
 
 
-# A rule may rely on the owners that the rules before it have stored.
+# The order matters: a rule may rely on the owners that earlier rules have assigned.
 _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "network": admit_network,
     "cluster": admit_cluster,
