@@ -33,10 +33,12 @@ NO_PERMISSIONS: Final = Permissions()
 
 
 class Requirement(Struct, frozen=True):
-    """A field of a spec, and its entitlement; None if only administrators may set the field.
+    """The authorization that a user needs to set one field of a spec.
 
-    socket: the grant of a limited socket; an empty scope means the object's own scope. If set, the
-            field requires the rights of that grant instead of an entitlement.
+    entitlement: the required entitlement, or None if only administrators may set the field.
+    socket: the grant of a limited socket (a task's API socket, restricted to one role). If set, the
+            field requires the rights of that grant instead of an entitlement. An empty scope in
+            the grant means the object's own scope.
     remedy: the scope change that would allow a field that no entitlement covers.
     """
 
@@ -47,7 +49,7 @@ class Requirement(Struct, frozen=True):
 
 
 class MissingRight(PermissionDenied):
-    """The user has no role with a verb on a kind; `where` names the object or the scope."""
+    """No role of the user allows `verb` on `kind`. `where` names the object or the scope."""
 
     def __init__(self, user: str, verb: str, kind: str, where: str) -> None:
         super().__init__(f"{user} lacks the right '{verb} {kind}' {where}")
@@ -78,7 +80,7 @@ class MissingEntitlement(PermissionDenied):
 class Rights:
     """The permissions of one user under one policy.
 
-    A `stack` is an object's owner, and "" for an object without one. Only a cluster-wide
+    A `stack` argument names an object's owner, or is "" for an unowned object. Only a cluster-wide
     grant covers unowned objects and stacks that are in no scope.
     """
 
@@ -153,7 +155,7 @@ class Rights:
         return entitlement in self.get_permissions(stack).entitlements
 
     def covers(self, other: Rights) -> bool:
-        """Return whether these rights include all of `other`, which may be of another policy."""
+        """Return whether these rights include all of `other`, even if their policies differ."""
         stacks = (stack for name in other.by_scope for stack in other.scopes.by_name[name].stacks)
         return all(
             self.get_permissions(stack).covers(other.get_permissions(stack))
@@ -163,7 +165,7 @@ class Rights:
     def require(self, verb: Action, kind: Resource, stack: str, name: str = "") -> None:
         """Check a right on a stack's objects. Errors: MissingRight.
 
-        Given the `name` of an existing object, the error names the object and hides its owner.
+        If `name` is given, the error names that existing object instead of revealing its owner.
         """
         if self.allows(verb, kind, stack):
             return
@@ -171,7 +173,7 @@ class Rights:
         raise MissingRight(self.user, verb, kind, f"on {name}" if name else where)
 
     def require_entitlements(self, stack: str, requirements: Iterable[Requirement]) -> None:
-        """Check the fields of a stack's object. Errors: PermissionDenied."""
+        """Check that the user meets every requirement in a stack. Errors: PermissionDenied."""
         for requirement in requirements:
             if requirement.socket is not None:
                 self._require_grant(requirement.socket, stack, requirement.field)
@@ -185,7 +187,8 @@ class Rights:
     def _require_grant(self, grant: Grant, stack: str, field: str) -> None:
         """Check that the user has every right of a grant.
 
-        A role or scope that does not exist may be defined later, so it counts as the widest one.
+        An unknown role is treated as `admin`, and an unknown scope as the whole cluster, because
+        either may be defined later.
         """
         if (grant.Role, grant.Scope) == (ADMIN, ALL) and not self.is_admin:
             raise AdminRequired(self.user, field)
