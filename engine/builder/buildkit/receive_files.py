@@ -1,4 +1,4 @@
-"""Receive a client's files over fsutil's DiffCopy protocol: a build context, or a few files."""
+"""Receive a build context or individual files from a client over fsutil's DiffCopy protocol."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ _MAX_SYMLINKS = 40
 
 
 async def receive_directory(call: Call, root: Path, progress: Callable[[int], None]) -> None:
-    """Sync `root` with the client's directory; `progress` gets the bytes received so far.
+    """Sync `root` with the client's directory; report the total bytes received to `progress`.
 
     A thread writes to disk while more packets arrive. Each batch holds all packets that arrived
-    during the previous write, so that many small files need few thread switches.
+    during the previous write, which reduces thread switches when there are many small files.
 
-    Errors:  InvalidArgument (invalid paths, the client's own errors), Unavailable, NoSpaceLeft.
+    Errors:  InvalidArgument (invalid path or client-reported error), Unavailable, NoSpaceLeft.
     """
     sync = await _run_in_thread(lambda: DirectorySync(os.fsencode(root)))
     packet_count = 0
@@ -58,7 +58,7 @@ async def receive_directory(call: Call, root: Path, progress: Callable[[int], No
 
 
 async def _run_in_thread(work: Callable[[], T]) -> T:
-    """Run blocking work in a thread. Cancellation waits until it has closed its files."""
+    """Run blocking work in a thread. If cancelled, wait for the work to close its files."""
     try:
         return await finish_in_thread(work)
     except OSError as error:
@@ -72,7 +72,7 @@ async def read_files(call: Call, paths: Sequence[str]) -> dict[str, bytes]:
 
     `call` is a DiffCopy transfer that lists the files and the targets of their symlinks.
 
-    Errors:  InvalidArgument (too large, or the client's own error), Unavailable.
+    Errors:  InvalidArgument (files too large, or a client-reported error), Unavailable.
     """
     async with aclosing(_read_packets(call)) as packets:
         listing = _FileList()
@@ -149,7 +149,7 @@ async def _read_packets(call: Call) -> AsyncGenerator[Packet, None]:
 
 
 def decode_packet(message: bytes) -> Packet:
-    """Decode a DiffCopy packet. Errors: InvalidArgument (malformed, or the client's own error)."""
+    """Decode a DiffCopy packet. Errors: InvalidArgument (malformed or error packet)."""
     try:
         packet = Packet.FromString(message)
     except DecodeError as error:

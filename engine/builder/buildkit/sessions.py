@@ -52,14 +52,14 @@ class Session:
     def supports(self, method: str) -> bool:
         """Return whether the client serves a method (`/package.Service/Method`).
 
-        Some clients, such as dockerode, advertise no methods. They are assumed to serve all, and
-        calling a missing method raises Unsupported.
+        Some clients, such as dockerode, advertise no methods. They are assumed to serve every
+        method, and calling a method that they lack raises Unsupported.
         """
         return method in self._methods or not self._methods
 
     @asynccontextmanager
     async def call(self, method: str, metadata: Headers = ()) -> AsyncIterator[Call]:
-        """Open a streaming call for the block. Errors: Unsupported, Unavailable, Forbidden."""
+        """Open a streaming call to the client. Errors: Unsupported, Unavailable, Forbidden."""
         if not self.supports(method):
             raise Unsupported(f"the client does not serve {method}")
         async with self._check(method), self._connection.call(method, metadata) as call:
@@ -102,7 +102,7 @@ class SessionManager:
         self._changed = Notifier()
 
     async def serve(self, client: ByteTransport, headers: Headers, check: CallCheck) -> None:
-        """Keep a client's session open until either side closes it."""
+        """Register a client's session, and serve it until either side closes it."""
         connection = GrpcClient(client)
         session = Session(connection, headers, check)
         self._sessions[session.id] = session
@@ -116,7 +116,7 @@ class SessionManager:
                 del self._sessions[session.id]
 
     async def get(self, session_id: str) -> Session:
-        """Return a session, waiting briefly: it may open after the request that refers to it.
+        """Return a session, waiting briefly in case it opens after the request that refers to it.
 
         Errors:  NotFound after 5 seconds.
         """

@@ -2,7 +2,7 @@
 
 An inline cache is stored in an image's config and refers to that image's layers. Other caches are
 manifests whose config has BuildKit's media type. The keys are Skep's own, because BuildKit's are
-undocumented digests of its internal graph. So BuildKit and Skep ignore each other's records.
+undocumented digests of its internal graph. BuildKit and Skep therefore ignore each other's records.
 
 Source:  BuildKit's description of the distributable build cache, version 0.
 """
@@ -25,7 +25,8 @@ _INLINE_FIELD = "moby.buildkit.cache.v0"
 class ExportedStep(Struct, frozen=True, kw_only=True):
     """The exported form of a `StepRecord`.
 
-    `keys` are its cache keys, with the exact key first. `parents` are its parent layers, and
+    `keys` are its cache keys. The first key covers all of the step's inputs, whereas a fallback key
+    ignores the results of other steps. `parents` are the step's parent layers, and
     `sources` are the layer chains of the other steps that it read. `diff_id` is the digest of the
     layer's content.
     """
@@ -68,7 +69,7 @@ class CacheConfig(Struct, frozen=True, kw_only=True):
 
 
 def create_cache_config(steps: list[tuple[ExportedStep, int]], blobs: list[str]) -> CacheConfig:
-    """Return the cache config for the steps, each given with the index of its layer's blob."""
+    """Create a cache config. Each step is paired with the index of its layer in `blobs`."""
     return CacheConfig(
         layers=[CacheLayer(blob=blob, parent=index - 1) for index, blob in enumerate(blobs)],
         records=[
@@ -80,7 +81,7 @@ def create_cache_config(steps: list[tuple[ExportedStep, int]], blobs: list[str])
 
 
 def parse_cache_config(document: bytes) -> dict[str, tuple[ExportedStep, int]]:
-    """Parse a cache config; return its steps by exact key, with their layer indexes.
+    """Parse a cache config into a map from each step's first key to the step and its layer index.
 
     Errors:  InvalidArgument.
     """

@@ -46,12 +46,13 @@ class CacheUsage(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PruneRule:
-    """Selects the entries to prune, and how much to keep. A limit of 0 is unset.
+    """Selects the entries to prune, and how much to keep. A limit of 0 means no limit.
 
-    An entry must match one value of each of the `filters`. `all` includes entries that images
-    share. Entries used within `keep_ns` are kept. Pruning continues until at most `max_used_bytes`
-    are used and `min_free_bytes` of the disk are free, but never goes below `reserved_bytes`. If
-    none of these three is set, all matching entries are pruned.
+    An entry must match at least one value of every filter. Entries shared with images are pruned
+    only if `all` is set, and entries used within the last `keep_ns` are kept. Pruning continues
+    until the cache uses at most `max_used_bytes` and the disk has `min_free_bytes` free, but stops
+    once the cache has shrunk to `reserved_bytes`. If none of these three limits is set, all
+    matching entries are pruned.
     """
 
     filters: Mapping[str, Collection[str]] = field(default_factory=dict)
@@ -82,7 +83,7 @@ def check_filters(filters: Mapping[str, Collection[str]]) -> None:
 
 
 def matches_filters(entry: CacheUsage, filters: Mapping[str, Collection[str]]) -> bool:
-    """Return whether an entry matches a value of each filter. A bare flag always matches."""
+    """Return whether an entry matches every filter. A boolean filter with no value matches all."""
     return all(_matches(entry, name, values) for name, values in filters.items())
 
 
