@@ -1,6 +1,7 @@
-"""Separate build caches (partitions) for the scopes, or groups of stacks, of the access policy.
+"""Partition the build cache by scope, which is a group of stacks in the access policy.
 
-Partitions share no steps, cache mounts, downloads or history.
+Each partition is a separate cache, identified by its namespace. Partitions share no steps, cache
+mounts, downloads or history.
 
 <data root>/build/scopes/<namespace>/   the directories of one partition
 """
@@ -45,7 +46,7 @@ class CachePartitions:
 
 
 def list_caches(env: BuildEnv) -> list[BuildEnv]:
-    """Return the caller's own cache and, for an administrator, all partitions too."""
+    """Return the caller's environment and, for an administrator, that of every partition."""
     return [env, *(env.partitions.all() if env.partitions else ())]
 
 

@@ -17,11 +17,12 @@ class StepRecord(Struct, frozen=True, kw_only=True):
     sources: the layer chains of the other steps that this step read.
     size: in bytes, or -1 until it is measured.
     created_ns, used_ns: nanoseconds since the Unix epoch.
-    diff_id, chain_id: set once an image contains the layer, which is then stored by its chain ID.
+    diff_id, chain_id: set when the layer becomes part of an image. From then on, the layer is
+        stored on disk under its chain ID.
     is_imported: the `id` came from `--cache-from`, so it does not name a layer on this host's disk.
 
-    The layers of an unnamed image have records too. Their `id` is the chain ID, and `blob` is the
-    digest of their blob.
+    Layers pulled from a client's OCI layout also have records. In such a record, `id` is the chain
+    ID and `blob` is the digest of the layer's blob.
     """
 
     id: str

@@ -65,7 +65,10 @@ class LayerCache:
         return self._records_by_id.get(self._id_by_key.get(key, ""))
 
     def disk_names(self, chain: Sequence[str]) -> list[str]:
-        """Return the on-disk names of a chain's layers. They are valid until the next await."""
+        """Return the on-disk names of a chain's layers.
+
+        Use them before the next await, because a concurrent export may rename a layer.
+        """
         return [
             self._records_by_id[layer].disk_name if layer in self._records_by_id else layer
             for layer in chain
@@ -90,7 +93,10 @@ class LayerCache:
         return self._list_existing(self._dirty_ids)
 
     async def write(self) -> None:
-        """Persist the added records. Errors: Internal; the next call retries."""
+        """Persist the added records.
+
+        Errors:  Internal, in which case the records stay dirty and the next call writes them.
+        """
         async with self._write_lock:  # group commit: concurrent callers share one fsync
             records = self.list_dirty()
             pending, self._dirty_ids = self._dirty_ids, {}
@@ -131,9 +137,9 @@ class LayerCache:
     async def drop(self, layer_ids: Sequence[str]) -> list[str]:
         """Delete records; return the on-disk names of the layers that they held.
 
-        Records that a build uses are skipped. The caller must drop a layer's children with it.
+        Records in use by a build are skipped. `layer_ids` must include each layer's children.
 
-        Errors:  Internal; the records reappear after a restart.
+        Errors:  Internal, in which case the records stay on disk and reappear after a restart.
         """
         released_layers: list[str] = []
         # A concurrent prune may have dropped some already.

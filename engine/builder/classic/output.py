@@ -26,7 +26,7 @@ _STDERR = 2
 
 @dataclass(slots=True)
 class _StepState:
-    """A step of the plan: its latest vertex, and its output that is not rendered yet."""
+    """The latest vertex of a build step, and any output that has not been rendered yet."""
 
     vertex: Vertex
     pending: list[str] = field(default_factory=list)
@@ -47,9 +47,10 @@ class _InstructionEntry:
     An instruction such as ENV has no step. It is shown as cached if the next instruction that
     creates a layer is cached.
 
-    next_layer_steps: the steps of that next instruction. It is empty after the target's last
-        layer; the instruction is then shown as cached if the image already existed. It is None if
-        the instruction has its own steps or is never shown as cached, such as FROM.
+    next_layer_steps: the steps of that next instruction. It is empty for an instruction that
+        follows the last layer of the target stage, which is shown as cached if the image already
+        existed. It is None if the instruction has its own steps or, like FROM, is never shown as
+        cached.
     next_layer_index: the index of that next instruction's entry, or -1.
     """
 
@@ -60,7 +61,7 @@ class _InstructionEntry:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the output is complete, and it is known whether the cache was used."""
+        """Whether the instruction's output is complete and its cache status is known."""
         if self.next_layer_steps is None:
             return all(step.vertex.completed_ns for step in self.steps)
         return bool(self.next_layer_steps) and all(
@@ -71,8 +72,8 @@ class _InstructionEntry:
 class ClassicOutput:
     """Serializes the output of concurrent steps in Dockerfile order.
 
-    All steps must be announced before the first one starts. Without a Dockerfile (a remote
-    context), only instructions that produce layers are shown.
+    The vertexes of all steps must be passed to `feed` before the first step starts. If `dockerfile`
+    is None, as for a remote context, only instructions that produce layers are shown.
     """
 
     def __init__(
