@@ -1,4 +1,7 @@
-"""Ask the other managers to lock their state with the unlock key, once a client has seen it."""
+"""Ask the other managers to encrypt their state with the unlock key.
+
+The request is sent only after a client has retrieved the key.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ _TIMEOUT_S = 10.0
 async def announce_unlock_key(
     members: RaftMembers, own_id: str, open_channel: Callable[[str], Channel], digest: str
 ) -> None:
-    """Ask the reachable managers to adopt a key, and wait. The others adopt it on their own."""
+    """Ask the reachable managers to adopt the key with this digest, and wait for their responses.
+
+    Unreachable managers adopt the key later, without being asked.
+    """
 
     async def announce(address: str) -> None:
         try:

@@ -1,4 +1,4 @@
-"""Validate specs of services: name, tasks, mode, updates, endpoint, plugin."""
+"""Validate a service spec: its name, task template, mode, update config, endpoint and plugin."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def check_service_spec(
     _check_endpoint_spec(spec.EndpointSpec)
     return [
         *check_service_labels(spec, stored, level),
-        *_mount_warnings(spec, nodes),
+        *_list_mount_warnings(spec, nodes),
         *list_ignored_service_fields(spec),
     ]
 
@@ -93,19 +93,19 @@ def check_plugin_service(spec: ServiceSpec) -> None:
             raise InvalidSpec(f"PluginSpec: a plugin service cannot have {setting}")
 
 
-def _mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
-    """Warn about bind mounts of Docker's data root, unless all nodes redirect them.
+def _list_mount_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]:
+    """Warn about bind mounts of Docker's data root, unless all nodes redirect them to Skep's.
 
     The warning assumes that Skep's data root is at its default path.
     """
     mounts = list_mounts(spec.TaskTemplate)
     sources = [mount.Source or "" for mount in mounts if mount.Type == "bind"]
-    if any(map(is_redirectable, sources)) and _has_docker_paths_everywhere(nodes):
+    if any(map(is_redirectable, sources)) and _all_nodes_redirect_docker_paths(nodes):
         sources = [source for source in sources if not is_redirectable(source)]
     return [hint for hint in map(data_root_hint, sources) if hint]
 
 
-def _has_docker_paths_everywhere(nodes: Iterable[Node]) -> bool:
+def _all_nodes_redirect_docker_paths(nodes: Iterable[Node]) -> bool:
     plugin = PluginDescription(*DOCKER_PATHS_PLUGIN)
     # Standalone managers have no engine, and so no plugins.
     engines = [plugins for node in nodes if (plugins := node.description.Engine.Plugins)]

@@ -1,4 +1,4 @@
-"""Validate the spec of tasks: resources, restarts, placement, and its secrets and configs."""
+"""Validate a task spec: its resources, restart policy, placement, secrets and configs."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def check_task_spec(
 
 
 def check_references(container: ContainerSpec) -> None:
-    """Reject broken references to secrets and configs. Errors: InvalidSpec."""
+    """Reject malformed or conflicting references to secrets and configs. Errors: InvalidSpec."""
     secrets = _TargetFiles("secret")
     for secret in container.Secrets:
         secrets.add(secret.SecretID, secret.SecretName, secret.File, is_runtime_target=False)
@@ -85,8 +85,8 @@ def _check_runtime(spec: TaskSpec) -> None:
     if spec.Runtime not in ("", RuntimeType.CONTAINER, RuntimeType.PLUGIN):
         raise InvalidArgument("unsupported runtime")
     is_plugin = spec.Runtime == RuntimeType.PLUGIN
-    foreign_spec = spec.ContainerSpec if is_plugin else spec.PluginSpec
-    if foreign_spec is not None or spec.NetworkAttachmentSpec is not None:
+    other_runtime_spec = spec.ContainerSpec if is_plugin else spec.PluginSpec
+    if other_runtime_spec is not None or spec.NetworkAttachmentSpec is not None:
         raise InvalidArgument("mismatched Runtime and *Spec fields")
     if is_plugin and spec.PluginSpec is None:
         raise InvalidArgument("plugin spec must be set")
