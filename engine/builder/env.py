@@ -36,15 +36,15 @@ from skep.process.clock import Clock
 class BuildEnv:
     """The stores and adapters that the builder's operations use.
 
-    Only the executor reads `containers`: it passes it to the functions that configure a container,
-    so that a RUN step gets the same defaults and checks as `docker run`.
+    The executor passes `containers` to the functions that configure a container, so that a RUN step
+    gets the same defaults and checks as `docker run`.
     """
 
     settings: LiveSettings
     version: str
     clock: Clock
     events: EventBus
-    live: LiveContainers  # runs background tasks until the daemon stops
+    live: LiveContainers  # used to spawn background tasks, which end when the daemon stops
     images: ImagesEnv
     containers: ContainersEnv
     pins: PinnedPaths  # provides temporary mount points
@@ -62,7 +62,7 @@ class BuildEnv:
     active_builds: ActiveBuilds
     history_dir: Path
     access: BuildAccess | Unrestricted
-    namespace: str = ""  # names the separate cache and history (partition) of a restricted user
+    namespace: str = ""  # identifies a restricted user's partition of the cache and history
     partitions: CachePartitions | None = None  # None for restricted users
 
     @property

@@ -1,4 +1,4 @@
-"""Apply instructions to an image's configuration, after their words were expanded.
+"""Apply instructions to an image's configuration. Their arguments must already be expanded.
 
 Source:  the Dockerfile reference.
 """
@@ -43,7 +43,7 @@ def with_labels(config: ContainerConfig, pairs: Mapping[str, str]) -> ContainerC
 
 
 def with_ports(config: ContainerConfig, ports: Iterable[str]) -> ContainerConfig:
-    """Return the configuration with exposed ports added, given as `parse_ports` returns them."""
+    """Return the configuration with exposed ports added, each in the form `8000/tcp`."""
     return replace(
         config, ExposedPorts={**(config.ExposedPorts or {}), **{port: {} for port in ports}}
     )
@@ -76,7 +76,7 @@ def with_volumes(config: ContainerConfig, paths: Sequence[str]) -> ContainerConf
 
 
 def with_workdir(config: ContainerConfig, path: str) -> ContainerConfig:
-    """Return the configuration with a new WORKDIR; a relative path extends the previous WORKDIR."""
+    """Return the configuration with a new WORKDIR, resolved relative to the previous WORKDIR."""
     if not path.startswith("/"):
         path = posixpath.normpath(posixpath.join("/", config.WorkingDir, path))
     return replace(config, WorkingDir=path)
