@@ -1,8 +1,9 @@
 """Find and read a stack's compose files, and return its spec.
 
-The files of an existing stack are read by the rules of `docker stack deploy`, so both produce the
-same tasks; at the first syntax that only Compose accepts, loading restarts with Compose's
-rules. A new stack uses Compose's rules unless its files target a swarm, and stores that choice.
+Files are read in one of two dialects: that of `docker stack deploy` or that of Compose. An existing
+stack starts in Docker's dialect, so that Skep and Docker produce the same tasks. If the files use
+Compose-only syntax, loading restarts in Compose's dialect. A new stack uses Compose's dialect
+unless its files are written for a swarm, and the choice is stored for later deploys.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class LoadedStack:
     """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
 
     project: the project settings that the stack must store; None under the 0.3.0 defaults.
-    commands: maps each secret to the command that supplies it. Until it runs, the secret is empty.
+    commands: the command that supplies each secret. A secret is empty until its command has run.
     """
 
     spec: StackSpec
@@ -127,7 +128,7 @@ def _get_working_directory(environment: Mapping[str, str]) -> Path:
 
 
 def _find_name(request: _Request) -> str:
-    """Return the stack's name. Always uses Compose's dialect, as only it supports `name:`."""
+    """Return the stack's name, using Compose's dialect because Docker's has no `name` key."""
     report = Report(Dialect.COMPOSE)
     return _choose_name(request, *_find_project(request, report), report)
 
@@ -153,12 +154,12 @@ def _load_new(request: _Request, settings: StackSettings) -> LoadedStack:
             return _load(request, settings, Dialect.STACK)
     try:
         return _load(request, settings, Dialect.COMPOSE)
-    except ComposeError as refusal:
+    except ComposeError as compose_error:
         try:  # fall back to Docker's dialect, so that existing deploy scripts keep working
             loaded = _load(request, settings, Dialect.STACK)
         except (ComposeRequired, ComposeError):
-            raise refusal from None
-        reason = refusal.message.partition("\n")[0]
+            raise compose_error from None
+        reason = compose_error.message.partition("\n")[0]
     return _with_hazard(
         loaded,
         f"the files get the rules of docker stack deploy, since Compose's refuse them: {reason}",

@@ -47,7 +47,10 @@ from skep.client.compose.core.values import Section
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 START_PERIOD_NS: Final = 5 * MINUTE_NS
-"""Half the default deploy deadline. It is long because Compose never stops unhealthy containers."""
+"""The default start period of a health check, which is half the default deploy deadline.
+
+It is long because Compose, unlike a swarm, never stops unhealthy containers.
+"""
 
 _START_INTERVAL_NS: Final = 5 * SECOND_NS  # the engine's default
 _SERVER_LABELS: Final = (AUTOSCALING.prefix, HTTP.prefix, ROLLOUTS.prefix)
@@ -75,8 +78,9 @@ def convert_service(
 ) -> ServiceSpec:
     """Return the spec of a service.
 
-    conditions: the service's dependencies. must_complete: another service waits for it to exit.
-    aliases: its additional DNS names, by network.
+    conditions:     the `depends_on` condition for each of the service's dependencies.
+    must_complete:  whether another service waits for this service to complete.
+    aliases:        the service's additional DNS names, by network.
     """
     report = namespace.report
     deploy, logging = service.get("deploy", {}), service.get("logging")
@@ -200,7 +204,7 @@ def _convert_resources(service: Section, report: Report) -> ResourceRequirements
 
 
 def _convert_swap(service: Section, memory_bytes: int, report: Report) -> int | None:
-    """Convert `memswap_limit`, which counts memory and swap together, to the swap alone."""
+    """Convert `memswap_limit`, which is the sum of memory and swap, to a swap limit."""
     total_bytes: int = service.get("memswap_limit", 0)
     if total_bytes and (not memory_bytes or 0 < total_bytes < memory_bytes):
         report.reject(service.locate("memswap_limit"), "needs a mem_limit that is not larger")
@@ -229,7 +233,7 @@ def _convert_restart(service: Section, report: Report) -> RestartPolicy | None:
 
 def _convert_placement(service: Section) -> Placement:
     placement = service.get("deploy", {}).get("placement", {})
-    system, _, rest = service.get("platform", "").partition("/")
+    os_name, _, rest = service.get("platform", "").partition("/")
     return Placement(
         Constraints=placement.get("constraints", []),
         Preferences=[
@@ -237,7 +241,7 @@ def _convert_placement(service: Section) -> Placement:
             for preference in placement.get("preferences", ())
         ],
         MaxReplicas=placement.get("max_replicas_per_node", 0),
-        Platforms=[Platform(OS=system, Architecture=rest.partition("/")[0])] if system else [],
+        Platforms=[Platform(OS=os_name, Architecture=rest.partition("/")[0])] if os_name else [],
     )
 
 
@@ -286,7 +290,10 @@ def _convert_networks(
 
 
 def _allow_clean_exit(spec: ServiceSpec) -> ServiceSpec:
-    """Let tasks exit with 0, unless the service is a server, whose exit would be an outage."""
+    """Allow tasks to exit with code 0 without being restarted.
+
+    Servers are excluded, because a server that exits causes an outage.
+    """
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)
     is_server = has_ports or any(label.startswith(_SERVER_LABELS) for label in spec.Labels)
@@ -298,7 +305,7 @@ def _allow_clean_exit(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _add_start_period(check: HealthConfig | None) -> HealthConfig:
-    """Add a default start period. If the check has no test, it applies to the image's check."""
+    """Add a default start period. Without a test, the period applies to the image's check."""
     check = check or HealthConfig()
     if check.Test == ["NONE"] or check.StartPeriod:
         return check

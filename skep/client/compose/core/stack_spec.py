@@ -49,7 +49,7 @@ def _find_used(services: Iterable[Section], kind: str) -> set[str]:
 
 
 def iterate_file_references(model: Section) -> Iterator[Section]:
-    """Yield the secrets, configs and security options whose `file` the stack needs."""
+    """Yield the secrets, configs and security options that refer to a file to be read."""
     for kind in ("secrets", "configs"):
         for definition in model[kind].values():
             if "file" in definition and not definition.get("external"):
@@ -106,7 +106,7 @@ def convert_stack(
 def _partition_external(
     namespace: Namespace, kind: str, keys: Iterable[str]
 ) -> tuple[dict[str, Section], list[str]]:
-    """Return the stack's own objects by full name, and the names of the external ones."""
+    """Return the stack's own objects by full name, and the names of external objects."""
     objects = dict(namespace.find(kind, key, namespace.model.location) for key in sorted(keys))
     own = {name: objects[name] for name in objects if not objects[name].get("external")}
     return own, [name for name in objects if name not in own]
@@ -240,8 +240,8 @@ def _add_generated_names(
     definitions = namespace.model.get("networks", {})
     for name, keys in networks.items():
         for key in keys:
-            # On an external network, an access policy could refuse a name that the user never
-            # wrote.
+            # Skip external networks, where an access policy could reject an alias that the user
+            # did not ask for.
             if not definitions.get(key, {}).get("external"):
                 names.add(f"{namespace.name}-{name}-1", name, key)
 
@@ -254,7 +254,7 @@ class _AliasTable:
         self._owners = {(key, name.lower()): name for name in networks for key in networks[name]}
 
     def add(self, alias: str, service: str, network: str) -> str:
-        """Give a service an alias, unless it is taken; return the alias's owner."""
+        """Add an alias for a service unless it is taken, and return the service that owns it."""
         if (network, alias.lower()) not in self._owners:
             self._owners[network, alias.lower()] = service
             self.aliases[service].setdefault(network, []).append(alias)

@@ -1,4 +1,8 @@
-"""Mark keys as Compose-only, ignored or rejected, and report the unsupported keys."""
+"""Mark keys as Compose-only, ignored or rejected, and report the unsupported keys.
+
+A `defaults` argument lists the values that are equivalent to omitting the key. They are accepted
+without a warning.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ _SWARM_KEYS: Final = frozenset(
 
 
 def compose_only(read: Reader) -> Reader:
-    """Mark a key or form that `docker stack deploy` rejects. It selects Compose's dialect."""
+    """Mark syntax that `docker stack deploy` rejects, so that it is read by Compose's rules."""
 
     def read_in_compose_dialect(value: Value) -> Any:
         with value.report.use_compose_rules():
@@ -25,7 +29,7 @@ def compose_only(read: Reader) -> Reader:
 
 
 def forces_compose(read: Reader) -> Reader:
-    """Mark a key that forces Compose's dialect for all files, overriding the stored dialect."""
+    """Mark a key that forces Compose's dialect for all files, even if the stack uses Docker's."""
 
     def read_in_compose_dialect(value: Value) -> Any:
         value.report.require_compose()
@@ -90,8 +94,8 @@ def report_unsupported(section: Section, report: Report) -> Section:
         if isinstance(value, Unsupported):
             del supported[key]
             if value.message:
-                add = report.reject if value.is_error else report.warn
-                add(section.locate(key), value.message)
+                report_problem = report.reject if value.is_error else report.warn
+                report_problem(section.locate(key), value.message)
         elif isinstance(value, Section):
             supported[key] = report_unsupported(value, report)
         elif isinstance(value, list) and value and isinstance(value[0], Section):
