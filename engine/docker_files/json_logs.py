@@ -1,4 +1,7 @@
-"""Follow the logs of `json-file` containers, and copy them as Docker's JSON lines."""
+"""Follow the logs of `json-file` containers, and copy them to files in Docker's JSON format.
+
+The source is the container's CRI log: the file that conmon writes in Kubernetes' log format.
+"""
 
 from __future__ import annotations
 
@@ -59,12 +62,15 @@ class JsonLogWriters:
             self._writers[record.id] = _JsonLogWriter(self._env, record, file, self._executor)
 
     async def catch_up(self, container_id: str) -> None:
-        """Wait, up to a timeout, until the rotated CRI log files are copied."""
+        """Wait, up to a timeout, until the writer has copied all rotated CRI log files."""
         if writer := self._writers.get(container_id):
             await writer.catch_up()
 
     async def remove(self, container_id: str) -> None:
-        """Write the last lines, for shippers that have the file open, then delete the files."""
+        """Delete a container's JSON files.
+
+        The remaining lines are written first, for log shippers that still have the file open.
+        """
         if writer := self._writers.pop(container_id, None):
             await writer.finish()
         await finish_in_thread(shutil.rmtree, self._directory / container_id, ignore_errors=True)

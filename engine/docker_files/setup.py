@@ -21,9 +21,9 @@ from skep.process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 _THREADS = 2
-# Deliberately not 0710, the mode that dockerd sets on its containers directory. Its chmod then
-# fails on the read-only mount, so dockerd refuses to start. Otherwise it would not see its own
-# containers under the mount, and would treat their volumes and layers as unused.
+# Deliberately different from 0710, the mode that dockerd sets on its containers directory, so that
+# dockerd's chmod fails on the read-only mount and dockerd refuses to start. If it did start, the
+# mount would hide its containers, and it would treat their volumes and layers as unused.
 _DIRECTORY_MODE = 0o750
 
 _DOCKER_LOGS = Path(DOCKER_DATA_ROOT, "containers")
@@ -31,7 +31,7 @@ _DOCKER_PID_FILE = Path("/run/docker.pid")
 
 
 async def set_up(env: ContainersEnv, resources: AsyncExitStack) -> None:
-    """Prepare the directories and the writers. Call it before the containers are restored."""
+    """Prepare the directories and the JSON log writers. Call it before restoring containers."""
     settings = env.settings.current
     try:
         await finish_in_thread(_prepare_directories, settings)
@@ -45,7 +45,7 @@ async def set_up(env: ContainersEnv, resources: AsyncExitStack) -> None:
 
 def _prepare_directories(settings: Settings) -> None:
     containers, logs = settings.data_root / "containers", settings.data_root / JSON_LOGS_DIRECTORY
-    for directory in (containers, logs):  # containers may mount them
+    for directory in (containers, logs):  # both must exist, as containers may bind-mount them
         directory.mkdir(parents=True, exist_ok=True)
     logs.chmod(_DIRECTORY_MODE)
     (logs / JSON_LOGS_MARKER).touch()

@@ -20,7 +20,10 @@ _SUBSCRIBER_BACKLOG = 4096
 
 
 EventCheck = Callable[[EventMessage, str], EventMessage | None]
-"""An access filter: maps an event and its owner to the redacted event, or to None to hide it."""
+"""An access filter that returns the redacted event, or None to hide the event.
+
+It takes the event and its owner, which is the stack that the event's object belongs to.
+"""
 
 
 class EventSubscription:
@@ -87,7 +90,7 @@ class EventBus:
         return self._clock.now_ns()
 
     def checkpoint(self) -> int:
-        """Return a watermark: past events are at or before this time, and future ones after it."""
+        """Return a time that is no earlier than any past event, and before all future events."""
         self._last_ns = max(self._clock.now_ns(), self._last_ns)
         return self._last_ns
 
@@ -103,7 +106,7 @@ class EventBus:
         """Publish an event to all subscribers; never blocks, never raises.
 
         Timestamps increase strictly, so a client that resumes with `since` after its last event
-        neither repeats nor misses an event with the same time.
+        cannot repeat or miss an event because two events share a timestamp.
         """
         self._last_ns = max(self._clock.now_ns(), self._last_ns + 1)
         message = EventMessage(

@@ -1,6 +1,6 @@
 """An HAProxy Lua action that delays a request while its service starts from zero replicas.
 
-The action runs again after each poll interval, and whenever the client sends data or disconnects.
+HAProxy reruns the action after each poll interval, and when the client sends data or disconnects.
 `txn.plan` is the string that encodes the request's route; see `entries.py`. The action stores the
 route's serial number in `txn.waited`, which `rules.py` uses to detect a removed route.
 """
