@@ -20,8 +20,8 @@ log = structlog.get_logger(__name__)
 class BuildCgroups:
     """Creates and removes the parent cgroups of build steps.
 
-    A symlink in `marker_dir` records each cgroup before it is created. Other daemons may own
-    sibling cgroups, so `sweep` removes only recorded cgroups.
+    Before a cgroup is created, it is recorded by a marker, which is a symlink in `marker_dir`.
+    Other daemons may own sibling cgroups, so `sweep` removes only cgroups that have a marker.
     """
 
     def __init__(self, marker_dir: Path) -> None:
@@ -38,7 +38,7 @@ class BuildCgroups:
             await finish_in_thread(_remove, marker)
 
     async def sweep(self) -> None:
-        """Remove the cgroups that a killed daemon left behind. Call it after their steps exited."""
+        """Remove the cgroups that a killed daemon left behind. Their steps must have exited."""
         await finish_in_thread(self._sweep)
 
     def _sweep(self) -> None:
@@ -74,7 +74,10 @@ def _ensure_directory(cgroup: Path, controller: str) -> Path:
 
 
 def _remove(marker: Path) -> None:
-    """Remove a cgroup from every hierarchy (the runtime creates it in all), then its marker."""
+    """Remove a cgroup, and then its marker.
+
+    The runtime creates the cgroup in every hierarchy, so it has to be removed from each of them.
+    """
     if not marker.is_symlink():
         return
     try:

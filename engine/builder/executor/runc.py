@@ -46,7 +46,10 @@ OutputHandler = Callable[[int, bytes], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunRequest:
-    """A container to run. `bundle` holds its config.json; `files` are written there by name."""
+    """A container to run.
+
+    `bundle` is its OCI bundle directory. `files` maps file names to the content to write there.
+    """
 
     container_id: str
     bundle: Path
@@ -62,9 +65,9 @@ class ForegroundRunner:
         self._migration_warmup = MigrationWarmup()
 
     async def run(self, request: RunRequest, output: OutputHandler) -> int:
-        """Run a container; return its exit code after all output was forwarded.
+        """Run a container, and return its exit code once all of its output has been forwarded.
 
-        On cancellation, the container is killed and awaited.
+        If cancelled, this kills the container and waits for it to exit.
 
         Errors:  RuntimeFailed if the command could not start.
         """
@@ -147,7 +150,7 @@ class ForegroundRunner:
 
 
 class _Process(Struct, frozen=True):
-    """The runtime's process: its PID, its pidfd, and the pipes of stdout and stderr."""
+    """The runtime's process: its PID, its pidfd, and its stdout and stderr pipes."""
 
     pid: int
     pidfd: int
@@ -178,7 +181,7 @@ class _PipeReader:
             resolve_future(self._eof)
 
     async def drain(self) -> None:
-        """Wait until all writers have closed the pipe and all output was forwarded."""
+        """Wait until all writers have closed the pipe and all output has been forwarded."""
         await self._eof
 
     def close(self) -> None:

@@ -70,9 +70,10 @@ async def export_cache(
 ) -> dict[str, str]:
     """Export the cache to a registry or a client's directory; return the exporter response.
 
-    With `mode=max`, it includes the layers of the stages that were copied from.
+    With `mode=max`, the cache also includes the layers of intermediate stages. With
+    `ignore-error=true`, an error is reported as a warning instead of being raised.
 
-    Errors:  Unsupported, InvalidArgument, upload errors. `ignore-error=true` makes them warnings.
+    Errors:  Unsupported, InvalidArgument, and upload errors.
     """
     try:
         _check_local_caches(result.cache_to)
@@ -178,7 +179,7 @@ async def _upload_manifest(
 async def _upload_layer(
     env: BuildEnv, store: RemoteBlobStore, blob: LayerBlob, compression: str
 ) -> Descriptor:
-    """Upload a layer in the requested compression. The default for raw layers is gzip."""
+    """Upload a layer with the requested compression. Uncompressed layers default to gzip."""
     digests: list[str] = []
     try:
         with ExitStack() as leases:
@@ -198,7 +199,7 @@ def _collect_chains(
 ) -> list[tuple[str, ...]]:
     """Return the layer chain of each image.
 
-    With `with_sources`, the chains that their steps read (`COPY --from`) are included as well.
+    With `with_sources`, also return every chain that a step reads from, as `COPY --from` does.
     """
     chains = dict.fromkeys(image.layers for image in result.images)
     pending = list(chains) if with_sources else []
