@@ -61,7 +61,7 @@ class TaskCredentials:
         self._pool: VaultPool | None = None
 
     async def restore(self, group: asyncio.TaskGroup, active_task_ids: set[str]) -> None:
-        """Resume the leases of these tasks, and revoke all others. `group` runs the loops."""
+        """Resume the leases of active tasks, and revoke the rest. Renewal loops run in `group`."""
         self._group = group
         for entry in await self._env.files.list_entries():
             task_id = entry.rpartition(".")[0]
@@ -93,7 +93,7 @@ class TaskCredentials:
     ) -> Mapping[str, AssignedSecret]:
         """Return a task's secrets by id, with the values of leased secrets filled in.
 
-        Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
+        Waits while Vault or the managers are unavailable. Errors: SkepError if a request is denied.
         """
         container = task.Spec.ContainerSpec
         ids = [reference.SecretID for reference in container.Secrets] if container else []
@@ -123,7 +123,7 @@ class TaskCredentials:
         state: TaskState,
         switch_files: Callable[[], Awaitable[None]] | None,
     ) -> None:
-        """Start the renewal loops for a task's state, or release its credentials if it ended."""
+        """Start renewing a task's credentials as its state advances; release them once it ends."""
         if state > TaskState.RUNNING:
             self.release(task.ID)
             return

@@ -13,7 +13,7 @@ from skep.api.errors import SkepError
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 
-# A task's entries in `CredentialFiles` are its id with these suffixes.
+# A task's entries in `CredentialFiles` are named by appending these suffixes to the task id.
 LEASES_SUFFIX: Final = ".leases"
 IDENTITY_SUFFIX: Final = ".identity"
 
@@ -22,8 +22,8 @@ IDENTITY_SUFFIX: Final = ".identity"
 class CredentialsEnv:
     """The environment of a node's leases and identity tokens.
 
-    issue_token:  asks a manager for a JWT, by task id, audience and lifetime in seconds.
-    spawn:        runs a coroutine in the background; the asyncio task returns its error.
+    issue_token:  requests a JWT from a manager, given a task id, audience and lifetime in seconds.
+    spawn:        runs a coroutine in a background task, whose result is the error raised, if any.
     """
 
     files: CredentialFiles

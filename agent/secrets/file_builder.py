@@ -15,9 +15,11 @@ from skep.process.notifier import Notifier
 
 
 class TaskFileBuilder:
-    """Builds a task's files. Secrets are not on disk, so after a restart it waits for a manager.
+    """Builds a task's secret and config files.
 
-    on_resolved:  called with a task's id once the task has its leases.
+    Secrets are never stored on disk, so after a restart `build` waits for a manager to resend them.
+
+    on_resolved:  called with a task's id once the task's leases have been acquired.
     """
 
     def __init__(

@@ -19,14 +19,14 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 TEMPORARY_ERRORS: Final = (Unavailable, Expired)
-"""The errors that a new task retries. Any other error rejects the task."""
+"""Errors that are retried while a task is prepared. On any other error, the task is rejected."""
 
 _BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 _MAX_ERROR_LENGTH: Final = 1000
 
 
 class TaskNotices:
-    """A task's current problems ("notices"). Kept in memory, and detected again after a restart."""
+    """A task's current problems ("notices"). They are detected again after a restart."""
 
     def __init__(
         self, task_id: str, clock: Clock, random: RandomSource, on_change: Callable[[], None]
@@ -49,7 +49,7 @@ class TaskNotices:
     def set_problem(
         self, source: object, text: str, event: str = "task.credentials_failed"
     ) -> None:
-        """Replace the problem of one source, and log it as `event`; "" clears it."""
+        """Set the notice from `source`, and log it as `event`. Empty text clears the notice."""
         if text == self._problems.get(source, ""):
             return
         if text:

@@ -36,7 +36,7 @@ async def resolve(
 ) -> dict[str, AssignedSecret]:
     """Return a task's leased secrets with their values, by id. Acquire any missing leases.
 
-    Waits while Vault or the managers are unavailable. Errors: SkepError if they refuse.
+    Waits while Vault or the managers are unavailable. Errors: SkepError if a request is denied.
     """
     requests = build_lease_requests(
         secrets, build_expander(context, Budget(is_stored=True), OPTIONAL)
@@ -97,7 +97,10 @@ async def _wait_for_lease(leases: TaskLeases, request: LeaseRequest) -> None:
 async def _switch_when_due(
     leases: TaskLeases, may_switch: Callable[[Lease], bool], switch_files: WriteFiles
 ) -> None:
-    """Replace due leases, one at a time per request, so that a failing path blocks no others."""
+    """Replace leases as they become due, and switch the task's files to the new values.
+
+    Each request is handled separately, so that one failing Vault path does not block the others.
+    """
     in_progress: set[LeaseRequest] = set()
 
     def is_candidate(lease: Lease) -> bool:
@@ -153,7 +156,8 @@ async def _request_task_replacement(
 
     while True:
         due = await _wait_until_due(leases, needs_new_task)
-        # Prefer a lease that certainly needs a new task: re-reading another may fail indefinitely.
+        # Prefer a lease whose values are sure to change, because it always needs a new task. Other
+        # leases must be read again first, and that read may keep failing.
         lease = min(due, key=lambda lease: lease.may_repeat_values)
         await wait_first(request_if_changed(lease), wait_for_other_leases([d.number for d in due]))
         if not _list_due(leases, needs_new_task):
@@ -161,7 +165,10 @@ async def _request_task_replacement(
 
 
 async def _request_task_if_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
-    """Request a new task only while Vault login works: the managers may stop this task first."""
+    """Request a replacement task, but only as long as logging in to Vault succeeds.
+
+    The managers may stop this task first, and its replacement could not start without Vault.
+    """
 
     async def probe() -> None:
         try:

@@ -66,7 +66,7 @@ class TaskLeases:
         return list(machine.iter_in_use(self._leases.values()))
 
     async def run(self) -> None:
-        """Renew and revoke leases, until the task has ended and has none left."""
+        """Renew and revoke leases until the task has ended and no leases remain."""
         while True:
             await self.save()
             if self._is_released and not self._leases and not self._acquisitions:
@@ -90,10 +90,10 @@ class TaskLeases:
         )
 
     async def acquire(self, request: LeaseRequest, *, should_read: bool = True) -> None:
-        """Log in and get a new lease; without `should_read`, only try the login. Errors: SkepError.
+        """Log in to Vault and acquire a new lease. If `should_read` is false, only test the login.
 
         The request continues if the caller is cancelled. Otherwise it could race with the token's
-        revocation, and Vault could leak the new lease.
+        revocation, and Vault could leak the new lease. Errors: SkepError.
         """
         if self._is_released:
             raise Conflict("the task has ended")
@@ -104,7 +104,7 @@ class TaskLeases:
             raise error
 
     def mark_replaced(self, leases: Iterable[Lease]) -> None:
-        """Record that the task's files were built without these leases."""
+        """Mark these leases as replaced, because the task's new files no longer use them."""
         for lease in leases:
             self._update(lease, lambda current: replace(current, phase=Phase.REPLACED))
 
@@ -255,7 +255,7 @@ class VaultPool:
 
 
 async def revoke_all(files: CredentialFiles, entries: Iterable[str]) -> None:
-    """Try once to revoke the leases in these entries. On failure, they are left to expire."""
+    """Try once to revoke the leases stored in these files. On failure, they are left to expire."""
     leases = [lease for entry in entries for lease in decode_leases(await files.read(entry))]
     async with aclosing(VaultPool()) as pool, asyncio.TaskGroup() as group:
         for lease in leases:

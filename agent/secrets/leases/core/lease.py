@@ -5,9 +5,9 @@
                  └──────────────┴─ the read fails, or the task ends ───────────────────────┘   ▼
                                                                        token revoked, record deleted
 
-Each lease has a token of its own. Vault revokes a token's leases with it, so a stored token is
-enough to clean up after a read whose response was lost. Token and lease are renewed until they are
-revoked. Times are monotonic seconds, which stay valid across a restart of the daemon.
+Each lease has its own token. Revoking a token also revokes its leases, so a stored token is enough
+to clean up after a read whose response was lost. The token and the lease are both renewed until
+they are revoked. Times are monotonic seconds, which stay valid across a restart of the daemon.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from skep.vault.core.values import UnusableValue, check_version, read_fields, re
 
 BACKOFF: Final = Backoff(initial_s=0.5, max_s=15.0)
 
-# The fraction of the TTL after which to renew, plus jitter so that replicas do not renew at once.
+# Renew after this fraction of the TTL. Jitter keeps replicas from all renewing at the same time.
 _RENEW_FRACTION: Final = 0.6
 _RENEW_JITTER: Final = 0.1
 # Do not report a single failure: it is often just an idle connection that Vault has closed.
@@ -46,7 +46,7 @@ _EXPIRED_REREAD_S: Final = 60.0
 
 
 class Phase(StrEnum):
-    """The states of a lease. The values are stored."""
+    """The states of a lease. The string values are persisted, so they must not change."""
 
     PENDING = "pending"
     ACTIVE = "active"
@@ -81,8 +81,8 @@ class Lease(Struct, frozen=True, kw_only=True):
     """The credentials from one Vault request. Newer daemons read this record: only add fields.
 
     number:    the lease's sequence number within its task.
-    token:     "" once it is revoked.
-    lease_id:  "" for values without a lease, such as certificates; these need no token either.
+    token:     the Vault token that owns the lease; "" once the token is revoked.
+    lease_id:  "" if Vault issued no lease, as for a certificate. The token is then revoked early.
     values:    the secrets' data, by id.
     value_term:  an expiry that renewals do not extend, such as a JWT's.
     """
@@ -265,7 +265,7 @@ def _record_expiry(lease: Lease, action: LeaseAction, error: str, now_s: float) 
 
 
 def find_newest(leases: Iterable[Lease], request: LeaseRequest) -> Lease | None:
-    """Return the newest active lease of a request."""
+    """Return the newest active lease that was acquired for `request`."""
     active = (lease for lease in leases if lease.phase is Phase.ACTIVE and lease.request == request)
     return max(active, key=lambda lease: lease.number, default=None)
 
