@@ -13,7 +13,7 @@ from skep.api.access.operation import Resource
 
 
 class Visibility(Enum):
-    """The right that a reader needs to see a field unredacted, besides reading its object."""
+    """The right needed to see a field unredacted, in addition to read access to its object."""
 
     PUBLIC = "public"
     REVEAL = "reveal"
@@ -35,7 +35,7 @@ PUBLIC: Final = FieldClass(Visibility.PUBLIC)
 REVEAL: Final = FieldClass(Visibility.REVEAL)
 LOGS: Final = FieldClass(Visibility.LOGS)
 ADMIN: Final = FieldClass(Visibility.ADMIN)
-"""This is also the default for unclassified fields."""
+"""Visible to administrators only. Unclassified fields default to this class."""
 
 VARIABLES: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_env_values(value))
 CREDENTIALS: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_credentials(v))
@@ -58,8 +58,9 @@ EVENT_ATTRIBUTES: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.h
 
 
 class ObjectKind(Struct, frozen=True):
-    """The kind whose rights apply to a type's fields, and how to find the owner of its objects.
+    """Describes how to authorize the fields of a response type and look up an object's owner.
 
+    kind:       the resource kind on which the user's rights are checked.
     operation:  the operation that inspects one object; "" if the objects have no single owner.
     ref_field:  the field that holds the id or name to inspect; "" to use the request's target.
     """

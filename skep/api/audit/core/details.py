@@ -28,13 +28,13 @@ Details = dict[str, Detail]
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
 _DRY_RUNS: Final = frozenset({"StackPlan", "StackRollbackPlan", "SecretPlan", "ConfigPlan"})
-_SUMMARIZED: Final = frozenset(
+_SUMMARIZED_OPERATIONS: Final = frozenset(
     {
         *("ContainerPrune", "NetworkPrune", "VolumePrune", "StackDeploy", "StackRollback"),
         *("SecretRotate", "SecretRollback", "ConfigRotate", "ConfigRollback"),
     }
 )
-"""The operations whose response reports their effect."""
+"""The operations whose response reports a new revision, a new version, or removed objects."""
 _LAST_SEGMENT_KEYS: Final = {"RolloutControl": "command", "RevisionRollback": "to"}
 _NAME_PARAMETERS: Final = {
     "ContainerCreate": ("name",),
@@ -72,11 +72,11 @@ _QUERY_TARGETS: Final[Mapping[str, Mapping[str, str]]] = {
     "SecretSummaryList": {"ref": "/secrets/{}"},
     "ImageCommit": {"container": "/containers/{}/json"},
 }
-"""By operation: maps each query parameter that names an object to that object's inspect path."""
+"""For each operation, the query parameters that name an object, and the path that inspects it."""
 
 
-class _Effect(Struct):
-    """The fields of a response that report its effect."""
+class _ResponseSummary(Struct):
+    """The response fields that report what the request changed."""
 
     Revision: int = 0
     Version: int = 0
@@ -92,7 +92,7 @@ def list_details(operation: Operation, exchange: Exchange) -> Details:
         details[key] = exchange.path.rpartition("/")[2]
     if operation.name in _DRY_RUNS:
         details["dry_run"] = True
-    if operation.name in _SUMMARIZED:
+    if operation.name in _SUMMARIZED_OPERATIONS:
         details |= _summarize_response(exchange.response)
     if details.get("rollback") == "previous":  # the server ignores the spec of a rollback
         return details
@@ -113,7 +113,7 @@ def find_queried_path(operation: Operation, exchange: Exchange) -> str:
 
 
 def find_container_reference(operation: Operation, exchange: Exchange) -> str:
-    """Return the name or id of a container that is not the request's object; "" if none."""
+    """Return the container name or id in a commit, connect or disconnect request, or ""."""
     if isinstance(exchange.body, NetworkConnectRequest | NetworkDisconnectRequest):
         return exchange.body.Container
     return _pick_parameters(exchange, _PARAMETERS.get(operation.name, ())).get("container", "")
@@ -141,7 +141,7 @@ def _pick_parameters(exchange: Exchange, names: tuple[str, ...]) -> dict[str, st
 
 def _summarize_response(response: bytes) -> Details:
     try:
-        effect = msgspec.json.decode(response, type=_Effect)
+        effect = msgspec.json.decode(response, type=_ResponseSummary)
     except msgspec.MsgspecError:  # the request has failed
         return {}
     containers = [short_id(container_id) for container_id in effect.ContainersDeleted or ()]
