@@ -40,7 +40,7 @@ PGID_FILE: Final = "group.pid"
 _NOBODY_ID: Final = 65534
 _STATE_PREFIX: Final = "#state "
 
-# A change rewrites only its slot's file, so the script assembles the full files at startup.
+# A route change rewrites only that slot's file, so the script merges the slot files at startup.
 # `-dMglobal` keeps freed buffers in a shared pool, instead of calling malloc for most requests.
 _SCRIPT: Final = f"""\
 # Usage: sh {SCRIPT} [HAPROXY]. Assembles the configuration; with a program, keeps that running.
@@ -108,7 +108,7 @@ class HostCapabilities(Struct, frozen=True, kw_only=True):
 def render_static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
     """Return the route-independent files by name, and a hash of their content.
 
-    The hash is set as HAProxy's `description`, which identifies the configuration of a worker.
+    The hash is set as HAProxy's `description`, which shows the configuration that a worker loaded.
     """
     files = {
         SCRIPT: _SCRIPT,

@@ -10,11 +10,12 @@ streams   SERVER                      conn_cur: open WebSockets and event stream
 PERIOD identifies a counting period, which starts whenever the canary weight changes. It is
 `NO_PERIOD` for an autoscaled service outside a rollout. SIDE is `stable`, `canary`, or `chosen` for
 canary requests that matched a header, cookie or preview host. KIND is `BUCKET-STATUS`: the index of
-a latency histogram bucket and the HTTP status code. Streams routed by canary weight are missing
-from `streams`, since they already use all of HAProxy's sticky counters.
+a latency histogram bucket and the HTTP status code. `streams` omits requests that were routed by
+canary weight, since these requests already use all of HAProxy's sticky counters.
 
+A request counts as logged when HAProxy formats its log line, which increments the counters above.
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
-any rule or logging. Dropped requests are therefore counted as those that ended but were not logged.
+any rule or logging. A request that ended but was not logged therefore counts as dropped.
 A request that was logged without a response was abandoned by its client.
 """
 

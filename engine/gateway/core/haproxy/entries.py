@@ -1,7 +1,7 @@
 """Build the HAProxy map entries through which the fixed rules (see `rules.py`) serve a route.
 
 map      key                 value
-routes   ADDRESS:PORT        the serial of the route that accepts connections there
+routes   ADDRESS:PORT        the serial number of the route that accepts connections there
 routes   SERIAL              the plan for requests to the route's port
 routes   acme/NAME           the ACME account thumbprint for the host's HTTP-01 challenges
 routes   https/NAME          1: the name has a certificate
@@ -39,7 +39,10 @@ HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
 MAPS: Final = (ROUTES, HOSTS, PROXIES)
 SAMPLE_RANGE: Final = 2**32
-"""Each request draws a sample in this range; it goes to the canary if that is below THRESHOLD."""
+"""The range of a request's sample, a number that decides between the stable and canary tasks.
+
+The request goes to the canary if its sample is below the plan's `PlanField.THRESHOLD`.
+"""
 
 
 class EntryKey(NamedTuple):
@@ -54,14 +57,14 @@ class PlanField(IntEnum):
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
     CANARY and MATCHED are destinations: the HTTP backend, the gRPC backend, and the stick table key
-    that counts the request, delimited by `~`. A destination ends with three optional parts: `wait`
-    and the route's serial, if requests wait for a cold start; and the backend for retryable
-    requests, if the destination has more than one task. MATCHED is the canary destination for
-    requests that match a header or cookie.
+    that counts the request, delimited by `~`. Three optional parts follow. If requests wait for a
+    cold start, the first two are `wait` and the route's serial number. If the destination has more
+    than one task, the third is the backend for retryable requests. MATCHED is the canary
+    destination for requests that match a header or cookie.
     """
 
     TRUST = 1
-    """The trusted proxies: `nobody`, `everybody`, or the serial that keys them in `PROXIES`."""
+    """The trusted proxies: `nobody`, `everybody`, or their serial number in `PROXIES`."""
     THRESHOLD = 2
     """The canary weight, scaled to `SAMPLE_RANGE`."""
     SEQUENCE = 3

@@ -1,7 +1,8 @@
 """HAProxy's request rules, which implement routing, canary weights and sticky sessions.
 
 The rules are the same for all routes. They look up a route's plan, a string with its backends and
-canary settings, in the maps that `entries.py` builds.
+canary settings, in the maps that `entries.py` builds. A plan has one destination (a group of
+backends) for the stable tasks and, during a rollout, further destinations for the canary tasks.
 
 Every rule costs time, even if its condition is false. The rules are therefore ordered from the
 common case to the rare one, and `allow` skips the rest as soon as the backend is known.
@@ -196,8 +197,8 @@ def _render_match_rules() -> str:
     """Return the rules that split by header, cookie or sticky session, and otherwise by weight.
 
     `txn.wanted` is the expected value of a header or cookie, and `txn.chosen` is the destination
-    of a matching request. `txn.place` is the user's sequence number, and `txn.draw` is the sample
-    that is compared with the canary threshold.
+    of a matching request. `txn.place` is the sequence number that was assigned to the user.
+    `txn.draw` is a 32-bit sample; if it is below the threshold, the request goes to the canary.
     """
     matches = ""
     for index in range(MAX_MATCHES):
