@@ -70,9 +70,9 @@ def list_claims(env: ClusterEnv) -> list[ClaimStatus]:
 
 
 async def move_claim(env: ClusterEnv, name: str, node_ref: str) -> list[str]:
-    """Bind a slot or a volume to another node. Tasks start there only if it has their volumes.
+    """Pin a slot or a volume to another node, and return any warnings.
 
-    Returns warnings.
+    The data is not copied, and tasks start on the new node only if their volumes exist there.
     Errors:  NoSuchClaim, ClaimInUse, NoSuchNode, AmbiguousRef.
     """
 
@@ -88,11 +88,11 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
 
     Errors:  ClaimInUse.
     """
-    # An earlier argument of the same command may have moved this claim too.
+    # Skip claims already on the node: they may have moved with another claim in the same command.
     moved = {claim.id: claim for claim in claims if claim.node_id != node.id}
     for claim in (queue := [*moved.values()]):
         for other in (c for source in claim.sources for c in tx.claims.by(source=source)):
-            # The slots of one stateful service can be moved one by one.
+            # The slots of one stateful service can be moved independently.
             is_sibling = not (claim.source or other.source) and (
                 other.service_name == claim.service_name
             )
@@ -105,9 +105,9 @@ def move_claims(tx: Transaction, claims: Iterable[Claim], node: Node) -> list[st
 
 
 async def release_claim(env: ClusterEnv, name: str) -> list[str]:
-    """Let the tasks of a claim start on any node, with new volumes. No volume is deleted.
+    """Release a claim, and return any warnings.
 
-    Returns warnings.
+    Its tasks may then start on any node, with new volumes. No volume is deleted.
     Errors:  NoSuchClaim, ClaimInUse.
     """
 
@@ -211,16 +211,16 @@ def _get_slot_state(view: View, claim: Claim) -> tuple[ClaimState, str]:
 
 def _get_source_state(view: View, claim: Claim) -> tuple[ClaimState, str]:
     tasks = _list_tasks(view, claim)
-    live = [
+    live_tasks = [
         task
         for task in tasks
         if task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     ]
-    if not live:
+    if not live_tasks:
         return ClaimState.UNUSED, "no task mounts it"
     running = [
         task
-        for task in live
+        for task in live_tasks
         if task.status.State is TaskState.RUNNING and is_up(view.nodes.get(task.node_id))
     ]
     return _get_tasks_state(view, running or tasks)

@@ -1,21 +1,24 @@
 """Reconcile the tasks of a service with its spec.
 
-    reconcile.py                           runs the steps below on a draft (draft.py)
-    replicated.py  global_.py  jobs.py     fill the slots of each mode; restart.py replaces failures
-    updater.py  dirty.py  overlap.py       rolling updates: which tasks, and in which order
-    handover.py  immediate.py              when an old task stops; rollbacks that do not wait
-    canaries.py                            the tasks of a rollout, in place of the updater
+A *slot* is the position of one replica, and holds its current and past tasks.
+
+    reconcile.py                           runs the steps below on a draft of the tasks (draft.py)
+    replicated.py  global_.py  jobs.py     fill the slots for each service mode
+    restart.py                             replaces failed tasks
+    updater.py  dirty.py  overlap.py       choose the tasks and the order for a rolling update
+    handover.py  immediate.py              handle stop-first replacement and immediate rollbacks
+    canaries.py                            creates canary tasks; replaces the updater in a rollout
     reload_planning.py                     reloads a task's secrets instead of replacing the task
-    failover.py  anchors.py                tasks that still serve on a down node
-    dependencies.py                        `skep.depends_on`
+    failover.py  anchors.py                handle tasks that still serve traffic on a down node
+    dependencies.py                        implements the label `skep.depends_on`
     apply_actions.py                       writes a plan into a transaction
 
 Invariants:
 - Everything is a pure function of the stored objects, so a new leader continues where the old one
   stopped. Tasks store their attempt count, restart times and start time, and the progress of an
   update is derived from the tasks.
-- Reconciling again at the same time, after a plan is applied, gives an empty plan, except after a
-  rollback, which changes the spec.
+- Reconciliation is idempotent: once a plan is applied, reconciling again with the same timestamp
+  gives an empty plan, except after a rollback, which changes the spec.
 - A slot has one runnable task. An old task and its successor overlap only when an update
   starts the new one first, or when a task moves to balance the load (rebalance.py, move.py) or to
   leave a drained node (orchestrator/drain/), or when a lease expires (expiring_leases.py).

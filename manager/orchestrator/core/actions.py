@@ -46,7 +46,7 @@ class SetWaitReason(Struct, frozen=True):
 
 
 class DeleteTask(Struct, frozen=True):
-    """Delete an ended task."""
+    """Delete a terminated task."""
 
     task_id: str
 
@@ -65,14 +65,17 @@ class SetUpdateStatus(Struct, frozen=True):
 
 
 class RollBack(Struct, frozen=True):
-    """Restore a service's previous spec after a failed update, with this status."""
+    """Restore a service's previous spec after a failed update, and set its update status."""
 
     service_id: str
     status: UpdateStatus
 
 
 class RecordRelease(Struct, frozen=True):
-    """Record that a service's tasks have started with a release (see dependencies.py)."""
+    """Record that a release of a service has run, so that it no longer waits for dependencies.
+
+    `release` is a digest of the task template (see dependencies.py).
+    """
 
     service_id: str
     release: str

@@ -1,6 +1,6 @@
 """Detect updates that cannot complete, and format and parse the reason why an update waits.
 
-The reason is in the update's message, which Docker's CLI prints.
+The reason is appended to the update's status message, which Docker's CLI prints.
 
 A start-first update is *blocked* if the old tasks occupy all nodes. An update is *stranded* if it
 has moved all tasks to nodes which the other nodes cannot reach.
@@ -60,15 +60,15 @@ def explain_blocked_update(view: View | Transaction, service: Service) -> str:
 
 
 def explain_no_capacity(view: View | Transaction, service: Service) -> str:
-    """Return why an old task leaves no room for a new task on any node; "" if one has room."""
+    """Return why the old tasks leave no capacity for a new task, or "" if a new task fits."""
     return _find_capacity_conflict(view, service, build_sample_task(service))
 
 
 def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
-    """Return why an update must not count as complete yet; "" if it may.
+    """Return why an update is stranded and must not complete yet, or "" if it is not stranded.
 
-    The scheduler detects a network partition only once a task is affected, possibly too late. The
-    update is not delayed if the old tasks were cut off as well.
+    The scheduler detects a network partition only once a task is affected, and may have placed all
+    new tasks by then. The update is not delayed if the old tasks were on partitioned nodes too.
     """
     if not draft.view.cut_off or draft.view.omitted is not None:
         return ""
