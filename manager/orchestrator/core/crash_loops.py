@@ -1,7 +1,7 @@
-"""Count a slot's crashes. Each task inherits the count, so that it needs no task history.
+"""Count a slot's crashes. Each task inherits its predecessor's count, so no history is needed.
 
-A crash is a task that fails while it should run. An exit with 0, a shutdown, and the restart of a
-node do not count. The count resets once the slot has gone without a crash for `STABLE_NS`.
+A task crashes if it fails while it should be running. Exit code 0, a shutdown and a node restart
+do not count. The count resets once the slot has gone without a crash for `STABLE_NS`.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from skep.process.printable import sanitize_line
 from skep.process.times import MINUTE_NS, SECOND_NS
 
 STABLE_NS: Final = 10 * MINUTE_NS
-"""How long a slot must run without a crash until its earlier crashes are forgotten."""
+"""How long a slot must run without a crash before its earlier crashes are forgotten."""
 
 MAX_CRASHES: Final = 3
 """The number of consecutive crashes that counts as a slow crash loop (see `is_in_slow_loop`)."""
@@ -52,9 +52,9 @@ def count_crashes(task: Task, spec: TaskSpec, now_ns: int) -> CrashCount | None:
 
 
 def is_in_slow_loop(task: Task) -> bool:
-    """Return whether a live task follows several crashes that were not all early exits.
+    """Return whether a live task is in a slow crash loop: repeated crashes, not all early exits.
 
-    Such a task looks healthy for a while. `consecutive_early_exits` covers the other loops.
+    Such a task looks healthy for a while. `consecutive_early_exits` detects fast crash loops.
     """
     crashes = task.crashes
     return (
@@ -84,6 +84,6 @@ def _get_expiry_ns(task: Task, crashes: CrashCount) -> int:
 
 
 def is_steady(task: Task, *, is_node_up: bool) -> bool:
-    """Return whether a task fills its slot, regardless of how long it has run."""
+    """Return whether a task is running on a node that is up, and is not in any crash loop."""
     is_crashing = task.consecutive_early_exits >= CRASH_LOOP_EXITS or is_in_slow_loop(task)
     return is_node_up and task.status.State is TaskState.RUNNING and not is_crashing

@@ -62,7 +62,10 @@ def restart_policy(spec: TaskSpec) -> RestartSettings:
 def update_policy(
     spec: ServiceSpec, *, is_rollback: bool, overlaps_by_default: bool = False
 ) -> UpdateSettings:
-    """Return a service's policy for updates or rollbacks."""
+    """Return a service's policy for updates or rollbacks.
+
+    If `overlaps_by_default` is true, the order defaults to start-first instead of stop-first.
+    """
     configured = spec.RollbackConfig if is_rollback else spec.UpdateConfig
     config = configured or DEFAULT_UPDATE
     overlaps = overlaps_by_default and not (configured and configured.Order)
@@ -80,7 +83,7 @@ def update_policy(
 def get_service_policy(
     service: Service, *, is_rollback: bool, overlaps_by_default: bool = False
 ) -> UpdateSettings:
-    """Return the policy of a stored service, whose rollback may be immediate."""
+    """Return a stored service's policy. An immediate rollback replaces all tasks at once."""
     policy = update_policy(
         service.spec, is_rollback=is_rollback, overlaps_by_default=overlaps_by_default
     )

@@ -1,9 +1,9 @@
 """Startup dependencies between services: `skep.depends_on=db:healthy,migrate:complete`.
 
-The label delays only releases that have not run yet.
 A *release* is a task template, ignoring its placement, its `ForceUpdate` and the versions of its
-secrets and configs. A release has run if one of its tasks has. Tasks are eventually deleted, so a
-service with dependencies also stores the digests of its last releases that ran.
+secrets and configs. The label delays a release only until one of its tasks has run. Tasks are
+eventually deleted, so a service with dependencies also stores the digests of its most recently
+started releases.
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ _DIGEST_LENGTH: Final = 16
 
 
 def parse_dependencies(spec: ServiceSpec) -> list[Dependency]:
-    """Return a service's dependencies, skipping invalid entries stored by older releases."""
+    """Return a service's dependencies, skipping invalid entries stored by older Skep versions."""
     text = spec.Labels.get(DEPENDS_ON.name)
     return [*filter(None, map(parse_dependency, split_dependencies(text)))] if text else []
 
 
 def uses_new_syntax(spec: ServiceSpec) -> bool:
-    """Return whether release 0.2.0 would reject the label, or parse it differently."""
+    """Return whether Skep 0.2.0 would reject the label, or parse it differently."""
     text = spec.Labels.get(DEPENDS_ON.name, "")
     if len(text) > MAX_DEPENDENCIES_LENGTH:
         return False
@@ -128,7 +128,7 @@ class DependencyWait(NamedTuple):
 def find_wait(view: View | Transaction, service: Service) -> DependencyWait:
     """Return why a service's new tasks must wait: for unmet dependencies, or for a down node.
 
-    Dependencies order deploys and updates. A release that has run never waits for them again.
+    Dependencies apply only to deploys and updates: a release that has run never waits for them.
     Any update also waits for a down node whose tasks could not reach the new tasks (anchors.py).
     """
     unmet = "" if service.is_removed else describe_unmet_conditions(view, service)

@@ -32,7 +32,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     """
     if task.spec_version == service.spec_version:
         return False
-    # With the label `skep.stateful`, a slot gets or loses its claim and its DNS name.
+    # Changing the label `skep.stateful` adds or removes a slot's volume claim and DNS name.
     has_stateful_changed = is_stateful_task(task) != is_stateful(service.spec)
     if (
         has_stateful_changed
@@ -56,14 +56,14 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
 
 
 def is_stale(service: Service, task: Task, node: Node | None) -> bool:
-    """Return whether a task is dirty, or has kept its old files because its reload failed."""
+    """Return whether a task is dirty, or has failed to reload its secrets and configs."""
     return is_dirty(service, task, node) or bool(get_reload_error(task))
 
 
 def needs_update(service: Service, task: Task, node: Node | None) -> bool:
-    """Return whether a rolling update replaces a task: it is stale, or bound to other addresses.
+    """Return whether a task needs a rolling update: it is stale, or its bind addresses changed.
 
-    The addresses of host-mode ports come from a label, so rollouts ignore them.
+    Host-mode ports take their bind addresses from a service label, which canary rollouts ignore.
     """
     if is_stale(service, task, node):
         return True

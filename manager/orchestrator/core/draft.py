@@ -68,7 +68,7 @@ class ServiceDraft:
     """A service's planned tasks by slot, and the actions needed to reach that state.
 
     `target_state` is the state that tasks should reach: RUNNING, or COMPLETE for jobs.
-    `omitted` summarizes the slots that the draft leaves out, until a step includes them.
+    `omitted` summarizes the slots whose tasks are not loaded; a step loads them with `include`.
     """
 
     def __init__(self, view: ServiceView, now_ns: int, new_id: NewId) -> None:
@@ -138,7 +138,7 @@ class ServiceDraft:
         """Return whether a slot's old task may still run, so that the new one must wait.
 
         A task on a down node may keep running, and cannot be stopped until the node reconnects. A
-        new task on another node does not wait for that. An unassigned task does wait, since it may
+        new task on another node does not wait for it. An unassigned task does wait, since it may
         be scheduled on the same node.
         """
         if not self.may_still_be_running(old):
@@ -232,7 +232,7 @@ class ServiceDraft:
         return [[task for task in tasks if task not in canaries], canaries]
 
     def group_by_version(self) -> list[tuple[list[Task], ...]]:
-        """Return each slot's tasks in two groups, stable and canary; one outside of a rollout."""
+        """Group the slots' tasks into stable and canary, or into one group outside a rollout."""
         slots = self.slots()
         groups_by_slot = [
             self.split_by_version(slots[key]) for key in sorted(slots, key=slot_order)
@@ -305,7 +305,7 @@ class ServiceDraft:
         return task is not None and not is_up(self.nodes.get(task.node_id))
 
     def _get_template(self, version: Service) -> Task:
-        """Return the task that new tasks of a version are copied from, so they share its values."""
+        """Return the prototype for a version's new tasks, cached so that they share its fields."""
         if self._template is None or self._template[0] is not version:
             task = new_task(self.view, "", self.now_ns, desired=self.target_state, version=version)
             self._template = version, task
@@ -332,7 +332,7 @@ class ServiceDraft:
         self._wake_times_ns.append(time_ns)
 
     def wait_until(self, time_ns: int) -> bool:
-        """Return whether a time is still ahead; if so, request a reconciliation at that time."""
+        """Return whether `time_ns` is in the future; if so, schedule a reconciliation for then."""
         if self.now_ns < time_ns:
             self.wake_at(time_ns)
         return self.now_ns < time_ns

@@ -1,8 +1,9 @@
 """Replace tasks whose leased secrets are about to expire, using the service's update policy.
 
 A node reports `LEASE_EXPIRING` for a task that cannot reload its credentials at runtime. The
-replacement has the same spec, and names the old task in `ending_task_id`. It blocks the batch until
-it runs, so if Vault fails, the remaining tasks keep running. This is not an update of the service.
+replacement has the same spec, and refers to the old task in `ending_task_id`. It counts against the
+policy's parallelism until it is running, so if Vault fails, the remaining tasks keep running. The
+replacement does not count as an update of the service.
 """
 
 from __future__ import annotations
@@ -64,7 +65,10 @@ def _stop_replaced_tasks(draft: ServiceDraft) -> None:
 
 
 def _is_busy(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
-    """Return whether a slot's replacement is starting, has just failed, or is within the delay."""
+    """Return whether a slot counts against the policy's parallelism.
+
+    It does if its replacement is starting, has just failed, or is waiting out the update delay.
+    """
     if not tasks or not tasks[-1].ending_task_id:
         return False
     newest = tasks[-1]

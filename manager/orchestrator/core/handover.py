@@ -3,9 +3,9 @@
     create the replacement ──► it can start ──► stop the old task ──► start the replacement
       the old task still runs    it has a node, its image and secrets; dependencies are met
 
-Updates, rollbacks, rotations and drains all replace a task this way, unless they use start-first.
-The replacement names the old task in `replaced_task_id`, which keeps it in READY, and lets the
-scheduler count the resources that the old task will free.
+This sequence is a *handover*. Updates, rollbacks, secret rotations and drains all use it, unless
+they use start-first. The replacement refers to the old task in `replaced_task_id`. That field holds
+the replacement in READY, and lets the scheduler count the resources that the old task will free.
 """
 
 from __future__ import annotations
@@ -78,8 +78,9 @@ def list_handovers(draft: ServiceDraft, tasks: list[Task]) -> list[tuple[Task, T
 
 
 def hand_over(draft: ServiceDraft) -> None:
-    """Stop old tasks whose replacements are ready, within the disruption budget; skip drains.
+    """Stop old tasks whose replacements are ready, within the disruption budget.
 
+    Tasks that a node drain is moving are skipped.
     A task on a down node cannot be stopped, so it keeps serving until its replacement is healthy.
     """
     for old, new in list_handovers(draft, draft.tasks):
@@ -138,7 +139,7 @@ def explain_wait(draft: ServiceDraft, new: Task) -> str:
 def _must_defer(draft: ServiceDraft, old_tasks: list[Task], version: Service | None) -> bool:
     """Return whether a replacement must not be created before its dependencies are met.
 
-    With an older manager in the cluster, the old task stops as soon as its replacement exists.
+    If any manager is too old to support handovers, creating the replacement stops the old task.
     """
     return (
         not draft.view.may_hand_over
