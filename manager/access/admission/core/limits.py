@@ -1,4 +1,4 @@
-"""A scope's host names, ports and Vault paths: validate them, and apply them to specs."""
+"""Validate the host names, ports and Vault paths that a scope allows, and enforce these limits."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ def _list_ports(spec: ServiceSpec) -> set[tuple[int, str]]:
 
 
 def list_vault_requirements(path: str, scope: AccessScope | None) -> list[Requirement]:
-    """Return the requirements of a Vault path. Outside any scope, it needs an entitlement.
+    """Return the rights required to read a Vault path; unscoped stacks need an entitlement.
 
     A valid path contains no `..` or escapes, even after a node has expanded its placeholders.
     """
@@ -110,7 +110,8 @@ def check_hosts(review: Review, stack: str, spec: ServiceSpec, old: ServiceSpec 
         subject = f"the host {name}{path} of service {spec.Name}"
         if entry is None:
             raise PermissionDenied(f"the hosts of the scope {scope.Name} do not allow {subject}")
-        # A wildcard does not cover a host that another scope uses: a longer path could hijack it.
+        # A wildcard entry does not allow a host that another scope already uses, because a route
+        # with a longer path could hijack that scope's traffic.
         services_on_host = review.tx.services.by(host=name) if entry.name != name else ()
         owners = (get_owner(other) for other in services_on_host if other.spec.Name != spec.Name)
         if any(rights.get_scope(owner) is not scope for owner in owners):
@@ -136,7 +137,10 @@ def iter_disallowed_hosts(
 def _find_host_rule(
     scopes: ScopeIndex, scope: AccessScope, name: str, path: str
 ) -> HostRule | None:
-    """Return the entry of `Hosts` that allows a route; None if another scope's is more specific."""
+    """Return the entry in the scope's `Hosts` that allows a route.
+
+    Returns None if no entry matches, or if another scope has a more specific match.
+    """
     index = _index_hosts(scopes)
     wildcards = (f"*{name[start:]}" for start, char in enumerate(name) if char == ".")
     for key in (name, *wildcards):

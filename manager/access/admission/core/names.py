@@ -40,14 +40,14 @@ def expand_safe_placeholders(text: str, service_name: str) -> str | None:
 def check_dns_names(
     rights: Rights, stack: str, spec: ServiceSpec, old: ServiceSpec | None, network: Network
 ) -> None:
-    """Check a service's new names on a network outside its scope. Errors: PermissionDenied."""
+    """Check a service's new DNS names on a network outside its scope. Errors: PermissionDenied."""
     existing_names = set() if old is None else _list_dns_names(old, stack, network.id)
     for name in sorted(_list_dns_names(spec, stack, network.id) - existing_names):
         _check_dns_name(rights, stack, name, spec.Name, network.spec.Name)
 
 
 def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
-    """Return a service's DNS names on a shared network, omitting its short-name alias."""
+    """Return a service's DNS names on a shared network, except the alias without stack prefix."""
     configs = [c for c in (*spec.TaskTemplate.Networks, *spec.Networks) if c.Target == network_id]
     aliases = {alias for config in configs for alias in config.Aliases}
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
@@ -56,7 +56,10 @@ def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
 
 
 def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network: str) -> None:
-    """Allow only names that the scope has reserved: any other may be in use on another network."""
+    """Reject a DNS name that the scope has not reserved.
+
+    Such a name could shadow a service or a domain that clients reach through another network.
+    """
     expanded = expand_safe_placeholders(name, service)
     reserving_stack = rights.scopes.find_reserving_stack(expanded or "")
     if (
@@ -72,8 +75,9 @@ def _check_dns_name(rights: Rights, stack: str, name: str, service: str, network
 
 
 def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> None:
-    """Check a volume's name. The node checks ownership at task start, as only it knows the owner.
+    """Check that a service may use a volume name.
 
+    Only the node knows who owns a volume, so the node checks ownership when the task starts.
     Errors:  PermissionDenied.
     """
     rights.require("use", "volume", stack, source)
@@ -91,7 +95,7 @@ def check_volume_name(rights: Rights, stack: str, source: str, service: str) -> 
 
 
 def _may_expand_outside_scope(rights: Rights, stack: str, name: str, service: str) -> bool:
-    """Return whether a name's placeholders could expand to a name of another scope."""
+    """Return whether a name's placeholders could expand to a name reserved by another scope."""
     prefix, is_literal = get_fixed_prefix(name, service)
     if is_literal:
         return False

@@ -40,7 +40,10 @@ def choose_new_owner(review: Review, kind: Resource, new: Owned) -> str:
 
 
 def _check_not_id(review: Review, kind: Resource, name: str) -> None:
-    """Refuse a name that would shadow an id, or block `NAME.ID`, which a rotation needs."""
+    """Reject a name that is, or ends with, the id of another object.
+
+    Such a name would shadow the id, or block a rotation, which renames old versions to `NAME.ID`.
+    """
     suffix = name.rpartition(".")[2].lower()
     tables = (review.tx.tasks, *(rows for _, rows in review.list_owned_tables()))
     if len(suffix) >= _SHORT_ID_LENGTH and any(rows.find_by_prefix(suffix) for rows in tables):
@@ -51,8 +54,9 @@ def _check_not_id(review: Review, kind: Resource, name: str) -> None:
 
 def _check_prefix_unused(review: Review, kind: Resource, name: str) -> None:
     rights = review.rights
-    # A label such as `skep.http.certificate=tls` resolves to STACK_tls first. Stacks outside all
-    # scopes reserve no names, so protect their prefixes here.
+    # A label such as `skep.http.certificate=tls` resolves to STACK_tls first, so creating that name
+    # could hijack another stack's reference. Only stacks in a scope reserve their name prefix, so
+    # the prefixes of all other stacks are protected here.
     reserved_length = len(rights.scopes.find_reserving_stack(name))
     prefixes = (name[:end] for end in range(reserved_length + 1, len(name)) if name[end] == "_")
     for other in prefixes:
@@ -63,8 +67,8 @@ def _check_prefix_unused(review: Review, kind: Resource, name: str) -> None:
             )
 
 
-def check_owner_kept(kind: Resource, old: Owned, new: Owned) -> None:
-    """Refuse a stack label that names another owner. Errors: PermissionDenied."""
+def check_owner_unchanged(kind: Resource, old: Owned, new: Owned) -> None:
+    """Reject a change that moves an object to another stack. Errors: PermissionDenied."""
     owner, label = get_owner(old), new.spec.Labels.get(NAMESPACE_LABEL, "")
     is_relabelled = label and label not in (owner, old.spec.Labels.get(NAMESPACE_LABEL))
     if is_relabelled or get_owner(new) != owner:

@@ -20,9 +20,9 @@ T = TypeVar("T", bound=StoredObject)
 class Review:
     """The state that the admission rules share.
 
-    changes:      the old and the new object, by kind and id. None if it does not exist.
-    service_ids:  the services whose revisions, rollouts and tasks may change too.
-    is_undo:      the change undoes a stack's deploy, which the scope's limits never prevent.
+    changes:      (old, new) pairs by kind and id; old is None on creation, and new on deletion.
+    service_ids:  the authorized services, whose revisions, rollouts and tasks may change too.
+    is_undo:      the change rolls back a stack deploy, and is exempt from the scope's limits.
     """
 
     def __init__(self, tx: Transaction, rights: Rights, *, is_undo: bool = False) -> None:
@@ -35,7 +35,8 @@ class Review:
             self.changes.setdefault(table.kind, {})[changed.id] = old, new
         self.service_ids: set[str] = set()
         revisions = self.list_changes(STACK_REVISIONS)
-        # A deploy that supersedes another also ends the old one, but is still subject to limits.
+        # Updating an unfinished stack revision counts as an undo, unless the transaction also
+        # creates a revision: a deploy that supersedes another is still subject to the limits.
         self.is_undo = is_undo or (
             any(old and new and not old.state.is_final for old, new in revisions)
             and all(old for old, _ in revisions)
@@ -51,7 +52,7 @@ class Review:
         return self.tx.rows(table).get(object_id) if change is None else change[0]
 
     def list_owned_tables(self) -> list[tuple[Resource, Rows[Any]]]:
-        """Return the tables of the objects that a stack consists of."""
+        """Return the tables of the object kinds that a stack can own."""
         tx = self.tx
         return [
             ("service", tx.services),

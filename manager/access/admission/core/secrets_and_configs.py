@@ -1,7 +1,7 @@
 """Admission of secrets and configs: authorize a restricted user's writes to them.
 
 A rotation stores a new version under the same name, and renames the old version, whose label
-`skep.version-of` then holds the original name. All versions of a name have the same owner.
+`skep.version-of` then holds the original name. All versions of an object have the same owner.
 """
 
 from __future__ import annotations
@@ -13,7 +13,11 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.fields import list_label_requirements
 from manager.access.admission.core.limits import list_vault_requirements
-from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
+from manager.access.admission.core.owners import (
+    check_owner_unchanged,
+    choose_new_owner,
+    store_owner,
+)
 from manager.access.admission.core.references import iter_label_secrets
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import require_existing_entitlements
@@ -51,7 +55,7 @@ SecretOrConfig = Secret | Config
 _SWARM_LABELS: Final = (ACME_CA.name, VAULT_CA.name, NOTIFY_SECRET.name)
 """The swarm's labels that name a secret or config. A secret wins over a same-named config."""
 _CONFINED_DRIVERS: Final = ("generate", "vault")
-"""The drivers that respect scopes. Any other driver may return a value of another scope."""
+"""The secret drivers that enforce scopes. Any other driver could return another scope's secrets."""
 
 
 def admit_secret_or_config(
@@ -83,12 +87,13 @@ def _admit_update(
 ) -> None:
     stack, name = get_owner(old), get_original_name(old)
     if old.spec == new.spec:
-        # Only the version numbers have changed. Removing another version can do that too.
+        # Only the version numbers have changed. That also happens when another version is removed,
+        # so the right to delete is sufficient.
         if not review.rights.allows("delete", kind, stack):
             review.rights.require("update", kind, stack, name)
         return
     review.rights.require("update", kind, stack, name)
-    check_owner_kept(kind, old, new)
+    check_owner_unchanged(kind, old, new)
     if _is_renamed_by_rotation(old, new):
         return
     gains_version_label = is_older_version(new) and not is_older_version(old)
@@ -103,7 +108,7 @@ def _build_version_label_error(review: Review, kind: Resource, name: str) -> Adm
 
 
 def _is_renamed_by_rotation(old: SecretOrConfig, new: SecretOrConfig) -> bool:
-    """Return whether a new version has taken this one's name. Users cannot rename an object."""
+    """Return whether a rotation renamed the object. Users cannot rename objects directly."""
     labels = {**old.spec.Labels, VERSION_OF_LABEL: old.spec.Name}
     return new.spec.Name != old.spec.Name and new.spec.Labels == labels
 
@@ -111,21 +116,21 @@ def _is_renamed_by_rotation(old: SecretOrConfig, new: SecretOrConfig) -> bool:
 def _choose_version_owner(
     review: Review, table: Table[Any], kind: Resource, new: SecretOrConfig
 ) -> str:
-    """Return the owner of a new object. A new version of a name inherits the name's owner."""
+    """Return the owner of a new object. A new version inherits the owner of earlier versions."""
     versions = [v for v in list_versions(review.tx.rows(table), new.spec.Name) if v.id != new.id]
     if not versions:
         return choose_new_owner(review, kind, new)
     for version in versions:
         review.rights.require("update", kind, get_owner(version), new.spec.Name)
     stack = get_owner(versions[-1])
-    check_owner_kept(kind, versions[-1], replace(new, owner=stack))
+    check_owner_unchanged(kind, versions[-1], replace(new, owner=stack))
     return stack
 
 
 def _admit_spec(
     review: Review, table: Table[Any], kind: Resource, stack: str, new: SecretOrConfig
 ) -> None:
-    """Check the entitlements of a spec, and the user's rights on the services that use it."""
+    """Check the entitlements that a spec requires, and the user's rights on services using it."""
     rights, name = review.rights, get_original_name(new)
     labels = {key: value for key, value in new.spec.Labels.items() if key != VERSION_OF_LABEL}
     swarm_labels = get_swarm_labels(review.tx)
@@ -133,7 +138,7 @@ def _admit_spec(
         name.lower() for label in _SWARM_LABELS for name in parse_secret_names(swarm_labels, label)
     }
     requirements = [
-        # The entitlement None means that only an administrator may do it.
+        # Only an administrator (entitlement None) may write an object that the swarm itself uses.
         *require_if(name.lower() in names_used_by_swarm, "the swarm's use", None),
         *list_label_requirements(labels, LabelScope.SECRET),
         *apply_rules(new.spec, SECRET_AND_CONFIG_RULES),
@@ -150,7 +155,7 @@ def _admit_spec(
 def _iter_services_using(
     review: Review, table: Table[Any], stored: SecretOrConfig
 ) -> Iterator[Service]:
-    """Yield the services that use any version of a name, as they were before the transaction."""
+    """Yield the services that use any version of an object, as they were before the transaction."""
     tx, name = review.tx, get_original_name(stored)
     ids = {stored.id, *(version.id for version in list_older_versions(tx.rows(table), name))}
     service_ids = {

@@ -8,7 +8,11 @@ from msgspec.structs import replace
 
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
-from manager.access.admission.core.owners import check_owner_kept, choose_new_owner, store_owner
+from manager.access.admission.core.owners import (
+    check_owner_unchanged,
+    choose_new_owner,
+    store_owner,
+)
 from manager.access.admission.core.quota import (
     compute_scope_usage,
     iter_missing_limits,
@@ -53,7 +57,7 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
         rights.require("delete", "service", stack, name)
     elif not _is_scale_or_restart(old, new) and not _is_abort(review, old, new):
         rights.require("update", "service", stack, name)
-        check_owner_kept("service", old, new)
+        check_owner_unchanged("service", old, new)
         _admit_spec(review, stack, old, new)
     elif old.id not in review.changes.get(ROLLOUTS.kind, ()) or not rights.allows(
         "control", "rollout", stack
@@ -63,7 +67,7 @@ def admit_service(review: Review, old: Service | None, new: Service | None) -> N
 
 
 def require_existing_entitlements(review: Review, service: Service) -> None:
-    """Require the entitlements of a service's existing spec and of its rollback target.
+    """Check that the user has the entitlements for a service's current spec and rollback target.
 
     Errors:  PermissionDenied.
     """
@@ -134,7 +138,10 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
 
 
 def choose_confinement(review: Review, stack: str) -> Confinement:
-    """Return how nodes must restrict a user's services; NONE if a policy scope already does."""
+    """Return the confinement: the restrictions that nodes apply to the user's services.
+
+    Returns NONE if the stack is in a scope of the access policy, which already restricts them.
+    """
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
     return Confinement.STACK if get_access_policy(review.tx) is None else Confinement.NONE
@@ -143,7 +150,7 @@ def choose_confinement(review: Review, stack: str) -> Confinement:
 def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
     """Authorize a one-off task's creation, start or removal. Errors: PermissionDenied.
 
-    A one-off task exposes as much as `exec` in a task of its service, and needs the same right.
+    A one-off task gives the same access as `exec` in its service, so it needs the same right.
     """
     service = review.tx.services.get(task.service_id)
     stack = get_owner(service)
@@ -180,7 +187,7 @@ def _require_entitlements(review: Review, stack: str, spec: ServiceSpec) -> None
 
 
 def _check_claims(review: Review, stack: str, new: Service) -> None:
-    """Refuse a name whose slots are still bound to the volumes of another scope."""
+    """Reject a service name that would inherit the volume claims of another scope."""
     rights = review.rights
     for claim in review.tx.claims.by(service=new.spec.Name):
         if rights.get_scope(get_owner(claim)) is not rights.get_scope(stack):
