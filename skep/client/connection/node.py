@@ -38,7 +38,8 @@ def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
     except ErrorResponse as error:
         if error.http_status != 404:
             raise
-    # Releases before 0.4.0 have no levels. From 0.3.0 on, this field holds Docker's version.
+    # Releases before 0.4.0 report no level, so derive it from `Version`. Since 0.3.0, that field
+    # holds a Docker version number instead of Skep's.
     return get_level_of_release(api.get("/version", dict[str, Any]).get("Version", ""))
 
 
@@ -54,7 +55,8 @@ def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
 def require_flag_support(api: ApiClient, flags: Sequence[str]) -> None:
     """Fail if the manager would ignore flags that were added in 0.4.0. Errors: SkepError.
 
-    A 0.4.0 manager itself rejects requests with these flags while any other manager is older.
+    Only the connected manager is checked: if it runs 0.4.0, it rejects these flags as long as any
+    other manager is older.
     """
     try:
         if flags:
@@ -68,7 +70,7 @@ def require_flag_support(api: ApiClient, flags: Sequence[str]) -> None:
 
 
 def fetch_node_problems(api: ApiClient, *, probes_paths: bool) -> list[Finding]:
-    """Return a node's problems; empty on release 0.3.0 and on managers without an engine."""
+    """Return a node's problems. Nodes on 0.3.0 and managers without an engine report none."""
     query = {"probe": 1 if probes_paths else None}
     try:
         return api.get("/skep/health", NodeDiagnosis, query=query, timeout_s=_TIMEOUT_S).Problems

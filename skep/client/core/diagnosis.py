@@ -1,4 +1,7 @@
-"""The checks of `skep doctor`: find problems in the status of a daemon and its managers."""
+"""The checks of `skep doctor`: find problems in the status of a daemon and its managers.
+
+The checks return one line of text per problem. A finding is a problem that the server has detected.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,8 @@ from skep.api.types.overview import Finding, FindingLevel, Overview
 from skep.api.types.swarm import LocalNodeState
 
 _MIN_FREE_BYTES = 1 << 29
-# Nodes renew their certificates long before this margin. A certificate within it means that the
-# node has been offline, or its renewals have been rejected, for weeks.
+# Nodes renew their certificates early. If a certificate is this close to expiry, the node has been
+# offline, or its renewals have been rejected, for weeks.
 _EXPIRY_MARGIN = timedelta(days=7)
 _EXPIRY_MARGIN_FRACTION = 0.15
 _FREE_SPACE_TEXT = " MiB are free at "
@@ -121,7 +124,7 @@ def format_node_problem(finding: Finding) -> str:
 
 
 def add_node_problems(overview: Overview, findings: Sequence[Finding]) -> Overview:
-    """Add a node's own findings to an overview, omitting duplicates of `no-leader`."""
+    """Add a node's findings to an overview, except those that a missing leader already explains."""
     if any(problem.Reason in ("no-leader", "leader-unreachable") for problem in overview.Problems):
         findings = [f for f in findings if f.Reason not in ("no-session", "manager-unreachable")]
     levels = Counter(finding.Level for finding in findings)
