@@ -1,4 +1,4 @@
-"""Settings of automatic unlocking: `auto-unlock` in daemon.json, and the manager's flag.
+"""Auto-unlock settings, read from `auto-unlock` in daemon.json or from a manager flag.
 
 The settings appear on a command line, so they hold paths to credential files, never credentials.
 """
@@ -24,7 +24,7 @@ class VaultLoginSettings(_Settings, frozen=True, kw_only=True):
 
 
 class TransitSettings(_Settings, frozen=True, kw_only=True):
-    """A key of Vault's transit engine, and either a token or a login for it."""
+    """A key in Vault's transit engine, and the token file or login used to authenticate."""
 
     address: str
     key: str
@@ -47,7 +47,7 @@ class TransitSettings(_Settings, frozen=True, kw_only=True):
 
 
 class UnlockCommands(_Settings, frozen=True, kw_only=True):
-    """Two programs with their arguments. Each reads standard input and writes standard output."""
+    """The commands that encrypt and decrypt the unlock key, from stdin to stdout."""
 
     encrypt: list[str]
     decrypt: list[str]
@@ -59,7 +59,7 @@ class UnlockCommands(_Settings, frozen=True, kw_only=True):
 
 
 class AutoUnlockSettings(_Settings, frozen=True, kw_only=True):
-    """The service that encrypts the unlock key for a manager's disk."""
+    """Selects how a manager encrypts its unlock key on disk: with Vault or external commands."""
 
     vault: TransitSettings | None = None
     command: UnlockCommands | None = None

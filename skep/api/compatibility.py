@@ -1,7 +1,7 @@
 """Compatibility levels, and the table of changes between releases that can affect scripts.
 
 An upgraded cluster stays at the level of its previous release until an operator changes the level.
-A change marked `is_kept` is gated: it does not apply below its level. The code,
+A gated change (`is_kept`) applies only at or above the level that introduced it. The code,
 `skep upgrade --check` and docs/compatibility-levels.md all take the changes from this table.
 """
 
@@ -33,8 +33,9 @@ class Compatibility(Struct, frozen=True):
 class BehaviorChange(Struct, frozen=True):
     """A difference between two releases.
 
-    subject, before, after:  `subject` followed by `before` or `after` forms a sentence.
-    is_kept:  older levels keep the old behaviour; otherwise the change applies to all levels.
+    subject, before, after:  the old and new behaviour. `subject` followed by either `before` or
+        `after` forms a sentence.
+    is_kept:  whether older levels keep the old behaviour. If False, the change always applies.
     needs_swarm:  the change does not affect nodes outside a swarm.
     """
 
@@ -46,7 +47,7 @@ class BehaviorChange(Struct, frozen=True):
     level: CompatibilityLevel = CompatibilityLevel.V0_3
 
     def describe(self) -> str:
-        """Return both behaviours as one line, since the new one may refer to the old."""
+        """Describe the old and new behaviour on one line, since `after` may refer to `before`."""
         return f"{self.subject}. Old: {self.before}. New: {self.after}."
 
     def is_newer_than(self, level: CompatibilityLevel) -> bool:

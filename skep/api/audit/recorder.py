@@ -81,10 +81,12 @@ _POLICY_PATH: Final = "/cluster/access"
 class AuditEnv:
     """The dependencies of a process's audit log.
 
-    process:         DAEMON or MANAGER. Both share a node's directory.
-    describe_object: returns an object's state, in processes that have no store to report changes.
-    retried_errors:  the request had no effect, and will be retried; only the retry is recorded.
-    unknown_errors:  the request may or may not have had an effect.
+    process:         DAEMON or MANAGER. Both processes on a node write to the same directory.
+    describe_object: returns a snapshot of an object. It is needed only in processes without a
+                     store, since the store reports changes itself.
+    retried_errors:  errors that mean the request had no effect and will be retried. Only the retry
+                     is recorded.
+    unknown_errors:  errors after which it is unknown whether the request took effect.
     """
 
     directory: Path
@@ -155,9 +157,9 @@ class AuditRecorder:
         if audit.error and outcome.result is AccessResult.SUCCEEDED:
             outcome = Outcome(AccessResult.FAILED, outcome.status, audit.error)
         if not audit.is_delegated and is_end_recorded(audit.opening, outcome.result):
-            audit.owned = audit.owned or self._find_created(request, audit)
+            audit.owned = audit.owned or self._find_created_object(request, audit)
             if outcome.result is AccessResult.REFUSED:
-                audit.owned = audit.owned or self._find_queried(request, audit)
+                audit.owned = audit.owned or self._find_queried_object(request, audit)
             elif outcome.result is AccessResult.SUCCEEDED:
                 self._add_change(request.operation, audit)
             self._add_container_name(request.operation, audit)
@@ -198,14 +200,18 @@ class AuditRecorder:
                 audit.user = identify(request.principal, self._env.source, time.time()).user
         return audit
 
-    def _find_created(self, request: AccessRequest, audit: AuditAnnotations) -> OwnedObject | None:
+    def _find_created_object(
+        self, request: AccessRequest, audit: AuditAnnotations
+    ) -> OwnedObject | None:
         """Look up a newly created object through the route of its DELETE operation."""
         collection, _, action = request.operation.path.rpartition("/")
         reference = find_created_reference(audit.exchange) if action == "create" else ""
         match = find_operation("DELETE", f"{collection}/{reference}") if reference else None
         return None if match is None else self._find_object(*match)
 
-    def _find_queried(self, request: AccessRequest, audit: AuditAnnotations) -> OwnedObject | None:
+    def _find_queried_object(
+        self, request: AccessRequest, audit: AuditAnnotations
+    ) -> OwnedObject | None:
         """Look up the object that a request names in its query string rather than its path."""
         path = find_queried_path(request.operation, audit.exchange)
         match = find_operation("GET", path) if path else None

@@ -1,4 +1,4 @@
-"""Choose which requests the audit log records, and build their records, truncating long text."""
+"""Decide which requests to audit, and build their size-limited audit records."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ _GRPC_SERVERS: Final = Server.BUILDKIT | Server.BUILD_CLIENT
 _RECORDED_GRPC_CALLS: Final = frozenset(
     {"ControlSolve", "ControlPrune", "ControlUpdateBuildHistory"}
 )
-"""The gRPC calls that represent a build, a prune, and a change of the history."""
-_AUXILIARY: Final = frozenset(
+"""The gRPC calls that represent a build, a prune, and an update to the build history."""
+_AUXILIARY_OPERATIONS: Final = frozenset(
     {
         *("ContainerExec", "ExecResize", "ContainerResize", "ContainerArchiveInfo", "Session"),
         "OneOffRenew",
@@ -59,7 +59,10 @@ _REFUSAL_PREFIX: Final = "permission denied: "
 
 
 def get_verb(request: AccessRequest) -> str:
-    """Return a record's verb. Two operations differ from the table, which lists minimum rights."""
+    """Return the verb to record for a request.
+
+    The operation table lists only the minimum right, which understates what two operations do.
+    """
     match request.operation.name:
         case "ServiceUpdate":
             return "update"
@@ -70,10 +73,14 @@ def get_verb(request: AccessRequest) -> str:
 
 
 def is_recorded(request: AccessRequest) -> bool:
-    """Return whether an allowed request is recorded. A refused one always is."""
+    """Return whether an allowed request is recorded. Refused requests are always recorded."""
     operation = request.operation
     name = operation.name
-    if get_verb(request) in _PLAIN_READS or name in _AUXILIARY or operation.server in _GRPC_SERVERS:
+    if (
+        get_verb(request) in _PLAIN_READS
+        or name in _AUXILIARY_OPERATIONS
+        or operation.server in _GRPC_SERVERS
+    ):
         return name in _RECORDED_GRPC_CALLS
     return True
 
@@ -174,8 +181,8 @@ def _is_target_change(
         return True
     if request.operation.resource not in {change.kind, "access"}:
         return False
-    is_by_id = bool(request.target) and not owned.name and change.id.startswith(short_id(name))
-    return is_by_id or change.name == name
+    matches_id = bool(request.target) and not owned.name and change.id.startswith(short_id(name))
+    return matches_id or change.name == name
 
 
 def _get_origin(principal: Principal) -> str:
@@ -242,7 +249,7 @@ class Outcome(Struct, frozen=True):
 
 
 class _Response(Struct):
-    """The fields that report an error in a response or a progress line, or a new object's id."""
+    """The fields of a response or progress line that report an error or identify a new object."""
 
     message: str = ""
     error: str = ""
@@ -285,7 +292,7 @@ def _classify_response(exchange: Exchange) -> tuple[AccessResult, str]:
 
 
 def _may_quote_secrets(operation: Operation, exchange: Exchange, status: int) -> bool:
-    """Return whether an error may quote an invalid value of the body, or a build's argument."""
+    """Return whether an error may quote an invalid value from the body or a build argument."""
     is_invalid_body = exchange.has_body and status == HTTPStatus.BAD_REQUEST
     return is_invalid_body or operation.resource == "build"
 
