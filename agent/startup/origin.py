@@ -29,8 +29,9 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """The legacy behaviours that a node keeps; the defaults are those of a new node.
 
     allows_anonymous_tls:      `tls` without a CA file accepts every client, as in 0.1.0.
-    has_exact_registry_ports:  an insecure registry without a port means only 443, as in 0.2.0.
-    compatibility_level:       the release whose behaviour to keep; 0.3.0 did not write it.
+    has_exact_registry_ports:  an insecure registry with no port matches only 443, as in 0.2.0.
+    compatibility_level:       the release whose behaviour to keep. Files written by 0.3.0 lack
+                               this field, so it defaults to that release.
     """
 
     allows_anonymous_tls: bool = False
@@ -40,13 +41,14 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
 NEW_ORIGIN: Final = Origin(compatibility_level=NEWEST_LEVEL)
 """The origin of a data root created by this release."""
+# The origin of a data root created by 0.2.0. As the most restrictive, it is also the fallback.
 _STRICT_ORIGIN: Final = Origin(
     has_exact_registry_ports=True, compatibility_level=CompatibilityLevel.V0_2
 )
 
 
 def read_origin(data_root: Path) -> Origin:
-    """Return the origin of a data root; the strict defaults if it cannot be read."""
+    """Return the origin of a data root, or the most restrictive origin if it cannot be read."""
     try:
         roots = [data_root, *_list_remapped_roots(data_root)]
         for root in roots:
@@ -63,7 +65,7 @@ def read_origin(data_root: Path) -> Origin:
 
 
 def write_origin(data_root: Path, origin: Origin) -> None:
-    """Write origin.json. A write error is only logged; the next startup uses strict defaults."""
+    """Write origin.json. A failure is only logged; the next startup uses `_STRICT_ORIGIN`."""
     path, content = data_root / _FILE, msgspec.json.encode(origin)
     try:
         if not path.exists() or path.read_bytes() != content:
@@ -93,7 +95,10 @@ async def set_node_level(settings: LiveSettings, level: CompatibilityLevel) -> N
 
 
 async def follow_cluster_level(settings: LiveSettings, name: str) -> None:
-    """Adopt the cluster's level. Ignore an empty name; treat an unknown name as the newest."""
+    """Adopt the cluster's compatibility level, given by name.
+
+    An empty name is ignored, and an unknown level is treated as the newest known level.
+    """
     if not name:
         return
     level = CompatibilityLevel(name) if name in [*CompatibilityLevel] else NEWEST_LEVEL

@@ -29,7 +29,7 @@ _MAX_PID_BYTES = 64
 
 
 class DataRootInUse(SkepError):
-    """Another daemon uses the data root, or the pid file names a running one."""
+    """Another daemon is using the data root, or the pid file belongs to a running daemon."""
 
 
 class NotAPidFile(SkepError):
@@ -52,12 +52,12 @@ class RemappedRoot(Struct, frozen=True):
 def lock_data_root(
     data_root: Path, exec_root: Path, remapped: RemappedRoot | None = None
 ) -> Iterator[None]:
-    """Create, lock and mark a daemon's directories.
+    """Create and lock the daemon's directories, and add marker files that identify them as Skep's.
 
     The lock is a flock(2), which is released when the process exits. The lock file is never
     removed, because another daemon may already have locked it.
 
-    Errors:  ForeignDirectory, without any change; DataRootInUse, DataRootInaccessible.
+    Errors:  ForeignDirectory, before anything is modified; DataRootInUse, DataRootInaccessible.
     """
     effective_root = remapped.path if remapped else data_root
     with ExitStack() as stack:
@@ -152,12 +152,12 @@ def _is_ignored(entry: os.DirEntry[str], marker: str) -> bool:
             return is_own_plugins_directory(Path(entry.path).resolve().parent.name, files)
         is_remapped_root = marker == DATA_ROOT_MARKER and REMAPPED_ROOT_NAME.fullmatch(entry.name)
         return bool(is_remapped_root) and not find_foreign_entries(os.listdir(entry.path), marker)
-    # A socket of systemd or another program holds no data, and is never replaced while in use.
+    # Ignore sockets, such as systemd's: they hold no data, and are never replaced while in use.
     return stat.S_ISSOCK(entry.stat(follow_symlinks=False).st_mode)
 
 
 def _create_marker(data_root: Path) -> None:
-    """Create the database file early, so that it marks the directory even if startup fails."""
+    """Create the marker (the database file) early, so that it exists even if startup fails."""
     os.close(os.open(data_root / DATA_ROOT_MARKER, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
 
 
@@ -180,7 +180,7 @@ def _check_traversable(directory: Path, remapped: RemappedRoot) -> None:
 def write_pid_file(path: Path | None) -> Iterator[None]:
     """Write the daemon's pid file, and remove it on exit. Do nothing if the path is None.
 
-    Errors:  DataRootInUse if the file names a running engine; NotAPidFile.
+    Errors:  DataRootInUse if the file holds the pid of a running daemon; NotAPidFile.
     """
     if path is None:
         yield

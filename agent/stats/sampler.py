@@ -14,14 +14,15 @@ from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-# How long before a heartbeat the reading starts. A late reading waits for the next heartbeat.
+# Start each reading this long before the heartbeat. If it finishes late, the next heartbeat
+# reports it.
 _LEAD_TIME_S = 0.3
 # With a very short heartbeat period, only some heartbeats carry samples.
 _MIN_INTERVAL_S = 2.0
 
 
 class UsageSampler:
-    """Samples usage for the heartbeats of a session. A heartbeat never waits for it.
+    """Samples resource usage in the background, so that sampling never delays a heartbeat.
 
     `period_s` is the minimum time between readings; the leader sets it in a large cluster.
     """
@@ -37,7 +38,7 @@ class UsageSampler:
         self._is_failing = False
 
     async def run(self) -> None:
-        """Take readings until cancelled. The first is the baseline of the session's reports."""
+        """Take readings until cancelled. The first reading of a session serves as the baseline."""
         self._reported = self._latest = None
         while True:
             await self._take_reading()
@@ -46,7 +47,7 @@ class UsageSampler:
             await self._clock.sleep(self._due_s - self._clock.now_s())
 
     def schedule(self, delay_s: float) -> None:
-        """Schedule a reading, if one is due, just before the heartbeat in `delay_s` seconds."""
+        """Schedule a reading, if due, just before the next heartbeat (`delay_s` from now)."""
         due_s = self._clock.now_s() + delay_s
         baseline_s = self._clock.now_s() if self._reported is None else self._reported.node.time_s
         if self._is_failing or due_s - baseline_s >= self.period_s:

@@ -1,4 +1,8 @@
-"""Watch the machine's addresses: restart the node on a new address, or report a lost address."""
+"""Watch for changes to the machine's IP addresses.
+
+An address is "lost" when the node is configured to use it, but the machine no longer has it. The
+node then restarts with a new address if it can, and otherwise reports a problem.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ _AUTOLOCK_TIMEOUT_S = 3.0
 
 
 async def update_saved_addresses(env: SwarmEnv, state: SavedNodeState) -> SavedNodeState:
-    """Return a resuming node's state with the machine's current addresses. Errors are logged."""
+    """Replace lost addresses in the saved state before the node resumes. Errors are logged."""
     try:
         machine = await _inspect_machine(env, source="")
     except SkepError as error:
