@@ -6,7 +6,7 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """The result of a command. Only commands that wait use the codes from 4 to 6."""
+    """The result of a command. Codes 4 to 6 are used only by commands that wait for a result."""
 
     OK = 0
     FAILED = 1
@@ -14,11 +14,11 @@ class ExitCode(IntEnum):
     HALTED = 3
     """The operation has stopped, and needs manual intervention."""
     TIMED_OUT = 4
-    """--timeout has passed; the operation continues."""
+    """The --timeout expired, but the operation continues in the background."""
     UNKNOWN = 5
     """The result is unknown: the object is gone, or the daemon does not respond."""
     FORCED = 6
-    """A drain has ended, but only because its deadline stopped tasks."""
+    """A drain finished, but some tasks had to be stopped when its deadline expired."""
     CHANGES = 7
     """A plan with --detailed-exitcode has found changes."""
     RUN_FAILED = 125

@@ -1,4 +1,4 @@
-"""Make the commands from 0.2.0 target the local node, regardless of Docker's current context."""
+"""Backward compatibility for commands that ignored Docker's current context in release 0.2.0."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _TIMEOUT_S = 5.0
 
 
 def prefer_local_node(args: argparse.Namespace, socket: str = DEFAULT_SOCKET) -> None:
-    """Set `args.host` to this machine's daemon, if its compatibility level requires that."""
+    """Point `args.host` at the local daemon if that daemon's compatibility level is 0.2.0."""
     if not DOCKER_CONTEXT.is_disabled_at(_find_local_level(socket)):
         return
     args.host = f"unix://{socket}"

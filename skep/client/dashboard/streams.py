@@ -1,4 +1,7 @@
-"""Relay an API stream or an exec terminal to a WebSocket."""
+"""Relay an API stream or an exec terminal to a WebSocket.
+
+The first message on the WebSocket is a status message, which holds the HTTP status and any error.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ class WebSocketRelay:
         self._is_exec = self._has_sent_status = False
 
     def refuse(self, error: SkepError) -> None:
-        """Send an error as the status, and close."""
+        """Report an error in the status message, and close the WebSocket."""
         self._reader.start()
         self._close(self._send_error(error))
 
@@ -77,7 +80,7 @@ class WebSocketRelay:
         return iter(lambda: stream.recv(_CHUNK_BYTES), b"")
 
     def _send_error(self, error: SkepError) -> int:
-        """Send an error as the status, unless a status was already sent; return the close code."""
+        """Report an error unless the status message was already sent; return the close code."""
         if self._has_sent_status:
             return CLOSE_BROKEN
         status = error.http_status if isinstance(error, ErrorResponse) else error.http

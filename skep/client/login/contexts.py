@@ -1,4 +1,8 @@
-"""Write and remove the Docker context of a login, in the format of `docker context create`."""
+"""Write and remove the Docker contexts of `skep login`, in the format of `docker context create`.
+
+A login context holds the user's client certificate. A worker context points at another node of the
+same cluster, and holds a copy of that certificate.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ class LoginRecord(Struct, frozen=True):
 
 
 class WorkerRecord(Struct, frozen=True):
-    """The metadata of another node's context, which reuses the `Login` context's certificate."""
+    """The metadata of a worker context. `Login` is the name of its login context."""
 
     Host: str
     Login: str
@@ -63,7 +67,7 @@ class LoginContext:
         return _read_record(self._meta_dir, _LOGIN_KEY, LoginRecord)
 
     def read_worker(self) -> WorkerRecord | None:
-        """Return the context's metadata, if `write_worker` wrote it."""
+        """Return the worker record, or None if this is not a worker context."""
         return _read_record(self._meta_dir, _WORKER_KEY, WorkerRecord)
 
     def list_workers(self) -> dict[str, str]:
