@@ -1,4 +1,4 @@
-"""Keep a service's current secrets in a rollback. Configs count as code, and are rolled back.
+"""Preserve a service's current secrets across a rollback. Configs, like code, are rolled back.
 
 This applies to the services of stacks that use the 0.4.0 defaults. Other services revert to the
 secret versions in their earlier spec, as in Docker, and get a warning.
@@ -32,9 +32,10 @@ def keeps_secrets(view: View | Transaction, service: Service) -> bool:
 def with_current_secrets(
     view: View | Transaction, service: Service, target: ServiceSpec
 ) -> ServiceSpec:
-    """Return an earlier spec with the secret versions now in use, falling back to the latest.
+    """Return the earlier spec `target` with the secret versions that the service currently uses.
 
-    Versions that an unfinished update has introduced are rolled back: they may be why it fails.
+    A secret that the service no longer uses gets its latest version. Versions introduced by an
+    unfinished update are rolled back, since they may have caused the update to fail.
     """
     current_ids = _index_secret_ids(view, service.spec)
     if has_unfinished_update(service):

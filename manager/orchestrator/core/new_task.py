@@ -1,4 +1,7 @@
-"""Build a new task from the spec of its service, and mark it if it needs a newer node."""
+"""Build a new task from the spec of its service, and label it with its node requirements.
+
+A node's *wire version* is the version of the manager-agent protocol that it supports.
+"""
 
 from __future__ import annotations
 
@@ -62,9 +65,9 @@ def new_task(
 
 
 def with_wire_version(tx: Transaction, task: Task) -> Task:
-    """Return a task with the wire version that its secrets and networks need, for the scheduler.
+    """Return the task labelled with the minimum wire version that its secrets and networks need.
 
-    The task is also labelled with the drivers of its node-local networks.
+    Another label lists the drivers of its node-local networks. The scheduler reads both labels.
     """
     container = task.spec.ContainerSpec
     if container is None or not (container.Secrets or task.spec.Networks):

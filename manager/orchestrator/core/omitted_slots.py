@@ -8,7 +8,7 @@ from typing import Final
 from manager.state.objects.task import Task
 
 SlotKey = int | str
-"""A slot's number, or the node for a global service."""
+"""Identifies a slot (one replica): its number or, in a global service, its node id."""
 
 MAX_SLOTS_PER_PASS: Final = 500
 """How many slots of a large service are classified, filled or removed at a time."""
@@ -19,8 +19,8 @@ class OmittedSlots:
 
     load:      returns the stored tasks of a slot.
     included:  the slots that are not omitted.
-    filled:    maps each slot with one runnable task to the task's node id ("" until it runs).
-    starting:  the filled slots whose task does not run yet.
+    filled:    maps each slot with one runnable task to the task's node id ("" if not running).
+    starting:  the filled slots whose task is not running yet.
     outdated:  the filled slots that the update has not replaced yet.
     updated:   the filled slots that the current update has finished replacing.
     canaries:  the filled slots that have a runnable canary task, usually beside a stable task.

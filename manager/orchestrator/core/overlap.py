@@ -1,8 +1,8 @@
 """Decide whether a task may run beside its replacement (start-first), or must stop first.
 
     `with_safe_order`          forces stop-first if a claimed volume allows only one writer
-    `starts_first_by_default`  decides for an update with no order, under the 0.4.0 stack defaults
-    `explain_stop_first`       decides for a drain, which also honours the label `skep.drain.order`
+    `starts_first_by_default`  chooses the order if the spec sets none (0.4.0 stack defaults)
+    `explain_stop_first`       chooses the order for a node drain, honouring `skep.drain.order`
 
 The order is chosen whenever a task is replaced, and is not stored in the spec, so that it reflects
 all later changes to the service, including those made with `docker service update`.
@@ -49,13 +49,14 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
-"""Not counted as writable data, since Compose files often omit `ro` for them. Devices do count."""
+"""Treated as read-only, since Compose files often omit `ro` for them. Devices are not exempt."""
 
 
 def with_safe_order(state: State, service: Service) -> Service:
     """Return the service with the order forced to stop-first if its data allows only one writer.
 
-    The stored spec keeps its order, since some data, such as image volumes, is only found later.
+    The stored spec is not changed, since some data, such as the volumes that an image declares, is
+    discovered only after the spec has been stored.
     """
     if service.is_removed or not find_exclusive_source(state, service):
         return service
@@ -79,7 +80,7 @@ def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
     spec = service.spec
     if is_rolling_back_immediately(service):
         parallelism = update_policy(spec, is_rollback=False).parallelism
-        # A rolling update runs tasks of both releases side by side too.
+        # A rolling update would also run old and new tasks side by side.
         if has_several_replicas(spec) and 0 < parallelism < get_replicas(spec):
             return not explain_conflict(view, service) or not explain_no_overlap(view, service)
     elif not has_new_defaults(view, spec):
@@ -101,7 +102,7 @@ def explain_no_overlap(view: View | Transaction, service: Service) -> str:
 
 
 def explain_conflict(view: View | Transaction, service: Service) -> str:
-    """Return why a task and its replacement conflict in any order; "" if they do not."""
+    """Return why a task and its replacement would conflict if both ran; "" if they would not."""
     spec = service.spec
     if is_stateful(spec):
         return "it is stateful"
@@ -210,7 +211,8 @@ def _asks_for_start_first(spec: ServiceSpec) -> bool:
 def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
     """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
 
-    needs_label: at the cluster's compatibility level, overlap requires `skep.drain.order`.
+    needs_label: the cluster's compatibility level lets tasks overlap only if the service opts in
+                 with the label `skep.drain.order`.
     """
     if is_stateful(spec):
         return "its slot is bound to a volume of this node"

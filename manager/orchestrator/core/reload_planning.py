@@ -36,7 +36,7 @@ def may_reload(service: Service, task: Task, node: Node | None) -> bool:
     """Return whether a reload would bring a task up to date.
 
     A task that is still starting is replaced instead: it may have read the old files, and may not
-    handle the signal yet.
+    be ready to handle the reload signal.
     """
     if task.status.State is not TaskState.RUNNING or task.status.Err == UNHEALTHY:
         return False
@@ -51,7 +51,7 @@ def may_reload(service: Service, task: Task, node: Node | None) -> bool:
 def _with_new_references(
     old: TaskSpec, new: TaskSpec, labels: Mapping[str, str]
 ) -> TaskSpec | None:
-    """Return `old` with the secrets and configs of `new`; None unless a reload can do that.
+    """Return `old` with the secrets and configs of `new`, or None if they cannot be reloaded.
 
     A reload requires changed references, unchanged targets and unchanged environment variables.
     """
@@ -95,8 +95,8 @@ def try_reload(draft: ServiceDraft, tasks: list[Task], version: Service) -> bool
 def occupies_batch_slot(draft: ServiceDraft, tasks: list[Task], policy: UpdateSettings) -> bool:
     """Return whether an up-to-date slot still counts against a rollout's reload parallelism.
 
-    A rollout has no failure action for rotations. Instead, a slot whose task has failed blocks the
-    batch until the replacement has run for `--update-monitor`.
+    No failure action applies to a secret rotation during a rollout. Instead, a slot whose task has
+    failed keeps counting until its replacement has run for the `--update-monitor` period.
     """
     if not tasks or not is_reloadable(tasks[-1].service_labels):
         return False

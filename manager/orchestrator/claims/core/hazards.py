@@ -190,6 +190,7 @@ def _iter_missing_volume_hazards(
 
 
 def _locate(state: State, claim: Claim, source: str) -> str:
+    # For example, "the volume db on node-1".
     return f"{describe_data(source)} on {get_hostname(state, claim)}"
 
 
