@@ -1,7 +1,7 @@
-"""Parse env files: Compose's `.env` format, and secrets whose lines become variables.
+"""Parse env files: Compose `.env` files, and secrets that define environment variables.
 
-Any part of such a file may be secret, even a name if the file is malformed, so errors report only
-the line number.
+Errors report only the line number and never quote the file. In a malformed file, even text that
+looks like a variable name may be part of a secret.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class InvalidLine(InvalidArgument):
 
 
 class Assignment(NamedTuple):
-    """A variable of a `.env` file.
+    """A variable assignment in a `.env` file.
 
     value: without quotes and escapes; None for a bare name.
     is_literal: the value was in single quotes, so `$` is not expanded in it.
@@ -62,7 +62,7 @@ class Assignment(NamedTuple):
 
 
 def iter_assignments(text: str) -> Iterator[Assignment]:
-    """Yield the variables of Compose's format, unexpanded. Errors: InvalidLine."""
+    """Yield the assignments in a Compose `.env` file, unexpanded. Errors: InvalidLine."""
     position, line = 0, 1
     while (start := _match_end(_BLANK, text, position)) < len(text):
         line += text.count("\n", position, start)
@@ -74,7 +74,8 @@ def iter_assignments(text: str) -> Iterator[Assignment]:
 def parse_env_secret(content: bytes) -> dict[str, str]:
     """Return the variables of a secret: a `.env` file, or a JSON object of Vault fields.
 
-    A value can refer only to earlier lines. Errors: InvalidArgument, with only the reason.
+    A value can refer only to variables set on earlier lines.
+    Errors:  InvalidArgument. Its message does not name the secret.
     """
     text = _decode(content)
     variables = _parse_object(text) if text.lstrip().startswith("{") else _parse_lines(text)
@@ -99,13 +100,13 @@ def _parse_assignment(text: str, position: int, line: int) -> tuple[Assignment, 
     if not text.startswith(("'", '"'), start):
         end = _match_end(_REST_OF_LINE, text, start)
         return Assignment(line, name, text[start:end].partition(" #")[0].rstrip()), end
-    closed = _match_end(_QUOTED, text, start)
-    if closed == start:
+    quote_end = _match_end(_QUOTED, text, start)
+    if quote_end == start:
         raise InvalidLine(line, "the value lacks its closing quote")
-    end = _match_end(_REST_OF_LINE, text, closed)
-    if not _BLANK.fullmatch(text, closed, end):
+    end = _match_end(_REST_OF_LINE, text, quote_end)
+    if not _BLANK.fullmatch(text, quote_end, end):
         raise InvalidLine(line, "text follows the closing quote: put the whole value in quotes")
-    value = text[start + 1 : closed - 1]
+    value = text[start + 1 : quote_end - 1]
     if text[start] == "'":
         value = _ESCAPE.sub(lambda escape: escape[0].replace("\\'", "'"), value)
         return Assignment(line, name, value, is_literal=True), end
@@ -137,7 +138,7 @@ def _parse_lines(text: str) -> dict[str, str]:
     return variables
 
 
-def _expand(line: int, value: str, earlier: Mapping[str, str]) -> str:
+def _expand(line: int, value: str, defined_variables: Mapping[str, str]) -> str:
     """Expand `$NAME`, `${NAME}`, `${NAME:-default}` and `$$`.
 
     An unknown variable is an error. Compose would drop it, truncating a password like `pa$sword`.
@@ -146,7 +147,9 @@ def _expand(line: int, value: str, earlier: Mapping[str, str]) -> str:
 
     def substitute(match: re.Match[str]) -> str:
         nonlocal length
-        text = "$" if match[0] == "$$" else earlier.get(match["bare"] or match["name"] or "")
+        text = (
+            "$" if match[0] == "$$" else defined_variables.get(match["bare"] or match["name"] or "")
+        )
         if match["operator"] and (text is None or (not text and match["operator"] == ":-")):
             text = match["default"]
         if text is None:

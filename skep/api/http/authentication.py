@@ -30,10 +30,11 @@ _UNVERIFIED_BY_LISTENER: Final = frozenset(
 
 
 class AuthenticationGate:
-    """ASGI middleware in front of the forwarders, which run before the access check.
+    """ASGI middleware that authenticates TCP clients before their requests are forwarded.
 
-    Without it, any client of the port could make a node read bodies, query registries and open
-    tunnels. The process that serves a request still authorizes it.
+    Forwarding happens before the access check, so without this gate anyone who can reach the port
+    could make a node read request bodies, query registries and open tunnels. The process that
+    serves a request still authorizes it.
     """
 
     def __init__(self, app: ASGIApp, access: AccessControl) -> None:
@@ -49,11 +50,11 @@ class AuthenticationGate:
     async def _serve_tcp(self, scope: Scope, receive: Receive, send: Send) -> None:
         principal, state = get_principal(scope), scope["state"]
         if principal.kind is PrincipalKind.TOKEN and principal not in self._accepted_tokens:
-            await self._limit_guesses(principal, scope["method"], scope["path"])
+            await self._validate_token(principal, scope["method"], scope["path"])
         if self._is_unauthenticated(principal):
             self._accepted_tokens.discard(principal)
             await self._require_public(principal, scope["method"], scope["path"])
-            # Read here, so that a slow client holds no connection to the manager.
+            # Read the body now, so that a slow client cannot tie up a connection to the manager.
             receive = replay_body(await read_public_body(Request(scope, receive)), receive)
         elif ON_AUTHENTICATED_KEY in state and principal.kind is not PrincipalKind.ANONYMOUS:
             state[ON_AUTHENTICATED_KEY]()
@@ -75,7 +76,7 @@ class AuthenticationGate:
             async with self._access.check(principal, method, path):
                 pass  # the check raises the refusal, and records it
 
-    async def _limit_guesses(self, principal: Principal, method: str, path: str) -> None:
+    async def _validate_token(self, principal: Principal, method: str, path: str) -> None:
         """Validate a token, rate-limited by client address. Errors: TooManyFailures."""
         try:
             async with limit_failures(self._failures, principal.address):
@@ -84,7 +85,7 @@ class AuthenticationGate:
             await self._access.record_refusal(principal, method, path, error)
             raise
         except Unauthenticated:
-            pass  # the request may still be a public one
+            pass  # the operation may be public, and then needs no token
 
     def _accept_token(self, principal: Principal) -> None:
         """Exempt a valid token at this address from rate limiting. Errors: Unauthenticated."""
