@@ -40,7 +40,7 @@ class OmittedSlots:
         self.missing: set[SlotKey] = set()
 
     def include(self, keys: Iterable[SlotKey]) -> list[Task]:
-        """Include slots, and return the tasks of the slots that were omitted until now."""
+        """Mark slots as included, and return the tasks of any that were previously omitted."""
         tasks = []
         for key in [key for key in keys if key not in self.included]:
             self.forget(key)
