@@ -13,7 +13,7 @@ from skep.client.output.progress import Progress
 from skep.process.times import parse_duration_ns
 
 Poll = Callable[[Progress], ExitCode | None]
-"""Shows the operation's state, and returns its result; None while it is in progress."""
+"""A callback that shows the operation's progress, and returns an exit code once it has ended."""
 
 _POLL_S = 0.5
 _MIN_REQUEST_TIMEOUT_S = 5.0
@@ -30,7 +30,7 @@ def add_timeout_flag(
 
 
 def parse_seconds(text: str) -> float:
-    """Parse a flag's positive duration; a bare number is in seconds. Errors: ArgumentTypeError."""
+    """Parse a positive duration; a bare number means seconds. Errors: ArgumentTypeError."""
     duration_ns = parse_duration_ns(f"{text}s" if text.isdecimal() else text)
     if not duration_ns:
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration: write 90s, 5m or 1h30m")
@@ -45,7 +45,10 @@ def is_transient(error: SkepError) -> bool:
 
 
 def wait(args: argparse.Namespace, poll: Poll, *, on_timeout: str) -> ExitCode:
-    """Call `poll` until it has a result. `on_timeout` names the work that continues."""
+    """Call `poll` until it returns an exit code.
+
+    on_timeout: a message, shown on a timeout or Ctrl-C, that says which work is still running.
+    """
     progress = Progress(args)
     try:
         return _poll_until_done(poll, progress, args.timeout, on_timeout)

@@ -1,6 +1,7 @@
 """Choose a provider and a flow, and get an ID token.
 
-In the device flow of RFC 8628, the user confirms a code in a browser on any machine.
+This module also implements the device flow (RFC 8628), in which the user confirms a code in a
+browser on any machine.
 """
 
 from __future__ import annotations
@@ -41,10 +42,10 @@ _MAX_FAILURES_IN_A_ROW: Final = 3
 
 
 class IdTokenOptions(Struct, frozen=True, kw_only=True):
-    """The user's login options. An empty value is detected from the environment.
+    """The user's login options. Options that are left empty are inferred from the environment.
 
     flow:           `browser` or `device`.
-    last_provider:  the provider of the login to be renewed, which is preferred among several.
+    last_provider:  the provider of the previous login. It is preferred if several are suitable.
     """
 
     provider: str = ""
@@ -65,7 +66,10 @@ def is_ci_job() -> bool:
 def prepare_login(
     providers: Sequence[LoginProvider], options: IdTokenOptions, request: CertificateRequest
 ) -> IdTokenLoginRequest:
-    """Get an ID token, which may take the user minutes; return the request that redeems it."""
+    """Get an ID token, and return the login request that redeems it.
+
+    This can block for minutes while the user logs in to the provider.
+    """
     is_job = not options.flow and (bool(options.token_file) or is_ci_job())
     provider = _choose_provider(providers, options, is_job=is_job)
     token, has_nonce = _read_token(options.token_file) if is_job else "", False

@@ -11,9 +11,16 @@ from typing import Literal, TextIO
 
 Color = Literal["red", "green", "yellow", "bold", "dim"]
 
-# Until text is written, a lone surrogate stands for each colour code. No decoded text contains
-# one, so coloured text can be formatted and escaped like any other, and users cannot forge it.
-_MARKS = {"red": "\ud801", "green": "\ud802", "yellow": "\ud803", "bold": "\ud804", "dim": "\ud805"}
+# Colours are represented by lone surrogates, which `print_lines` replaces with ANSI codes. Decoded
+# input never contains these characters, so coloured text can be formatted and escaped like any
+# other text, and user input cannot inject colours.
+_COLOR_MARKERS = {
+    "red": "\ud801",
+    "green": "\ud802",
+    "yellow": "\ud803",
+    "bold": "\ud804",
+    "dim": "\ud805",
+}
 _RESET = "\ud800"
 _CODES = {0xD800 + index: f"\x1b[{code}m" for index, code in enumerate((0, 31, 32, 33, 1, 2))}
 _NO_CODES = dict.fromkeys(_CODES)
@@ -29,8 +36,8 @@ def is_terminal(stream: TextIO | None = None) -> bool:
 
 
 def colored(text: str, color: Color) -> str:
-    """Mark text for a colour, which the functions of this package show on a terminal."""
-    return f"{_MARKS[color]}{text}{_RESET}" if _has_colors(sys.stdout) else text
+    """Wrap text in colour markers, which `print_lines` turns into ANSI codes on a terminal."""
+    return f"{_COLOR_MARKERS[color]}{text}{_RESET}" if _has_colors(sys.stdout) else text
 
 
 def escape(text: str) -> str:
