@@ -24,7 +24,7 @@ from skep.process.tasks import wait_first
 
 
 class SwarmMembership:
-    """Holds the node while this machine is in a swarm. Operations that change it take the lock."""
+    """Holds the node while this machine is in a swarm. Take `lock` to change the membership."""
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
@@ -73,19 +73,20 @@ class SwarmEnv:
     """The dependencies of the swarm operations.
 
     host_interfaces:     returns the machine's current interfaces and addresses.
-    find_source_address: returns the local address that routes to managers (host:port), or "".
+    find_source_address: returns the source address of the route to the given managers, or "".
     find_connected_source: the same, but only if one of the managers accepts a connection.
     ask_source_address:  asks a manager, with a join token, for this node's source address.
-    list_addresses:      returns all of the machine's addresses; this is cheap enough for a poll.
+    list_addresses:      returns all of the machine's addresses; cheap enough to poll.
     list_link_names:     returns the names of all interfaces, including those that are down.
     host_networks:       returns the networks that the machine is on.
     describe:            returns the node's description.
     new_node:            creates a node from a saved state.
-    remove_tasks:        removes the containers of the node with this id (of all nodes for ""),
+    remove_tasks:        removes the task containers of the given node id (of any node if ""),
                          and the swarm's other resources; failures are logged.
-    launch_early:        prestarts a manager process, which a node can claim within the block.
+    launch_early:        a context manager that prestarts a manager process for the node to adopt.
     join_timeout_s:      how long a client waits for a join.
-    manager_timeout_s:   how long a client waits for a new swarm's session, or for its manager.
+    manager_timeout_s:   how long a client waits for a new swarm's first session, or for a response
+                         from the local manager.
     recovery_timeout_s:  how long a client waits until a manager has started and read its state.
     """
 

@@ -1,6 +1,7 @@
 """A session's heartbeats, and the pings between them.
 
-A lost connection is only detected by sending, and the heartbeat period may be minutes.
+A broken connection is only noticed when something is sent on it. The heartbeat period can be
+minutes long, so pings are sent in between to detect failures sooner.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ class Heartbeats:
     send:                   sends a heartbeat with a timeout; returns the next heartbeat period.
     before_send:            called with the delay in seconds until the next heartbeat.
     ping:                   pings the leader with a timeout; None if the manager is local.
-    wait_for_other_leader:  given the expected latency, returns once the leader has changed.
+    wait_for_other_leader:  runs while a response is pending, and returns if another manager has
+                            become the leader. Its argument is the expected response latency.
     """
 
     clock: Clock
@@ -38,9 +40,9 @@ class Heartbeats:
     wait_for_other_leader: Callable[[float], Awaitable[LeaderRedirect]]
 
     async def run(self, period_s: float, latency_s: float) -> LeaderRedirect:
-        """Send heartbeats until a response is late because the leader changed; return a redirect.
+        """Send heartbeats until the leader changes, and return a redirect to the new leader.
 
-        response_s:  the latency of the leader's last response.
+        latency_s:  the latency of the leader's last response.
         """
         while True:
             delay_s = period_s * (1 - _JITTER * self.random())

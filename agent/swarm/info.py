@@ -23,7 +23,10 @@ T = TypeVar("T")
 
 
 class SharedCall(Generic[T]):
-    """Runs one call at a time. Callers that arrive meanwhile share the next call."""
+    """Coalesces concurrent calls to a function.
+
+    Callers that arrive while a call is in flight all receive the result of the next call.
+    """
 
     def __init__(self, call: Callable[[], Awaitable[T]]) -> None:
         self._call = call
@@ -93,7 +96,8 @@ class SwarmView:
         """Return the manager's part of the status, or the reason why it is missing."""
         try:
             async with asyncio.timeout(_MANAGER_TIMEOUT_S):
-                # Check readiness first, so a short election ends before /info reports no leader.
+                # Check readiness first. This waits out a short election, during which /info would
+                # report that there is no leader.
                 reason = await self._fetch_not_ready_reason()
                 response = await fetch(self.manager, ManagerRequest(b"GET", b"/info"))
             if response.status != 200:
@@ -104,7 +108,7 @@ class SwarmView:
         return msgspec.structs.replace(info, Error=info.Error or reason)
 
     async def _fetch_not_ready_reason(self) -> str:
-        """Return why the manager is not ready, assuming that it knows a leader."""
+        """Return why the manager is not ready, or "". A timeout is attributed to a slow leader."""
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S):
                 response = await fetch(self.manager, ManagerRequest(b"GET", b"/health/ready"))

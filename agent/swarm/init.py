@@ -22,7 +22,7 @@ from skep.api.types.nodes import NodeDescription
 from skep.api.types.swarm import SwarmInitRequest
 from skep.process.tasks import run_to_completion, wait_first
 
-# The first session may take this multiple of the manager's startup time.
+# The timeout for the first session is at least this many times the manager's startup time.
 _SLOWDOWN_FACTOR = 3
 _STILL_STARTING = "the manager is still starting; this machine may be too slow or too busy"
 
@@ -105,8 +105,8 @@ async def _create_swarm(
 async def _wait_ready(env: SwarmEnv, node: SwarmNode, session_timeout_s: float) -> None:
     """Wait until the node is ready. Errors: InitTimedOut, or any from `SwarmNode.wait_ready`.
 
-    A manager that cannot start exits, so a manager that is still starting is merely slow. A slow
-    startup therefore extends the timeout for the session.
+    A manager exits if it fails to start, so a long startup only means that the machine is slow.
+    In that case, the timeout for the first session is extended in proportion.
     """
     started_s = env.clock.now_s()
     timeout_s = env.recovery_timeout_s
@@ -158,7 +158,7 @@ async def _restart_node(env: SwarmEnv, state: SavedNodeState, mode: ResumeSwarm)
 
 
 class RestoreRequest(Struct, frozen=True, kw_only=True):
-    """The body of POST /cluster/restore: a file on this machine, its key, and addresses."""
+    """The body of POST /cluster/restore: a local backup file, its key, and the node's addresses."""
 
     Path: str = ""
     Key: str = ""

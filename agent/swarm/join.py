@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 
 
 async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
-    """Join a swarm. Return once this node is a member and, as a manager, is ready to serve.
+    """Join a swarm. Return once this node is a member and, if it is a manager, ready to serve.
 
     Errors:  AlreadyInSwarm, BadAddress, BehindNat, InvalidArgument, or a rejection by the
              managers, all of which leave no state behind; JoinTimedOut, after which the join
@@ -107,12 +107,12 @@ class BehindNat(InvalidArgument):
 async def check_not_behind_nat(
     env: SwarmEnv, remotes: Sequence[str], token: str, chosen: str
 ) -> None:
-    """Ask a manager for the address from which this machine connects. Errors: BehindNat.
+    """Raise BehindNat if a manager sees a source address that does not belong to this machine.
 
     The join is refused only if NAT is certain. The user may have given a load balancer's address,
     or an address on another network, so the manager is asked again at the addresses that nodes use.
-    Errors are ignored: the manager may be too old for this check, and the join itself reports any
-    other error.
+    Failed requests are ignored: the manager may be too old for this check, and the join itself
+    reports any other error.
     """
     local_addresses = await env.list_addresses()
     for remote in remotes:

@@ -23,7 +23,7 @@ _REMOVAL_TIMEOUT_S = 10.0
 async def leave(env: SwarmEnv, *, force: bool) -> None:
     """Leave the swarm; return once the node and manager have stopped and their state is deleted.
 
-    Errors:  NotInSwarm. Without `force`: CannotLeaveWhileLocked, or the manager's refusal.
+    Errors:  NotInSwarm. Without `force`: CannotLeaveWhileLocked, or the manager's error response.
     """
     async with env.membership.lock:
         node = env.membership.node
@@ -74,7 +74,7 @@ async def _check_may_leave(env: SwarmEnv, node: SwarmNode) -> None:
 
 
 async def _request_removal(env: SwarmEnv, node: SwarmNode) -> None:
-    """Ask the other managers to remove this one; leave even if that fails."""
+    """Ask the other managers to remove this manager from Raft. A failure is only logged."""
     status = node.status
     if not status.is_manager or status.manager is not ManagerPhase.SERVING:
         return

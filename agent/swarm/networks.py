@@ -1,6 +1,7 @@
 """Network operations that span the engine's local networks and the swarm-scoped networks.
 
-Swarm-scoped networks are managed through the local manager, and so only on a manager node.
+Swarm-scoped networks are managed through the local manager, so this requires a manager node. A
+node whose containers use a swarm-scoped network also keeps a local copy (instance) of it.
 """
 
 from __future__ import annotations
@@ -116,7 +117,7 @@ async def list_node_networks(env: NodeNetworksEnv, filters: Filters) -> list[Net
 async def inspect_node_network(
     env: NodeNetworksEnv, ref: str, *, scope: str, is_verbose: bool
 ) -> Network:
-    """Inspect a network; a cluster network lists its containers on this node.
+    """Inspect a network. For a swarm-scoped network, only this node's containers are listed.
 
     `scope` is "local", "swarm" or "" for any. Predefined networks match "swarm" too, since services
     can use them.
@@ -159,7 +160,7 @@ async def create_node_network(
 ) -> NetworkCreateResponse:
     """Create a local network, or a swarm-scoped network through the local manager.
 
-    Errors:  any error of the engine or manager; NotManager and others without a local manager;
+    Errors:  any error of the engine or manager; NotManager and others if no manager runs here;
              ScopeDowngrade; NetworkExists, even if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
@@ -203,7 +204,7 @@ async def _check_driver(env: NodeNetworksEnv, request: NetworkCreateRequest) -> 
 
 
 async def remove_node_network(env: NodeNetworksEnv, ref: str) -> None:
-    """Remove a local or swarm-scoped network. Errors: as for creating a network."""
+    """Remove a local or swarm-scoped network. Errors: as for `create_node_network`."""
     local_record = await _find_local(env, ref)
     if local_record is not None:
         if env.guard is not UNRESTRICTED:
@@ -236,7 +237,7 @@ async def prune_node_networks(
 ) -> NetworkPruneResponse:
     """Remove unused local and swarm-scoped networks.
 
-    Errors:  InvalidFilter, InvalidArgument (until), Internal.
+    Errors:  InvalidFilter; InvalidArgument for an invalid `until` filter; Internal.
     """
     removed = (await prune(env.engine, filters, in_use)).NetworksDeleted or []
     if is_control_available(env.status()) and not filters.get("until", ()):
