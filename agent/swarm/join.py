@@ -92,7 +92,10 @@ def _validate(request: SwarmJoinRequest) -> None:
 
 
 class BehindNat(InvalidArgument):
-    """The source address that the managers see is not one of this machine's addresses."""
+    """The source address that the managers see is not one of this machine's addresses.
+
+    `chosen` is the address that this node would advertise; `seen` is the address the managers see.
+    """
 
     def __init__(self, chosen: str, seen: str) -> None:
         super().__init__(
