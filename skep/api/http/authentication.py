@@ -88,7 +88,7 @@ class AuthenticationGate:
             pass  # the operation may be public, and then needs no token
 
     def _accept_token(self, principal: Principal) -> None:
-        """Exempt a valid token at this address from rate limiting. Errors: Unauthenticated."""
+        """Exempt a valid (token, address) pair from rate limiting. Errors: Unauthenticated."""
         if self._is_unauthenticated(principal):
             raise Unauthenticated("the token is revoked, expired or unknown")
         if len(self._accepted_tokens) >= _MAX_ACCEPTED_TOKENS:
