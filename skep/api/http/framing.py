@@ -28,7 +28,7 @@ from skep.api.http.uvicorn_connection import Uvicorn, UvicornTransport
 
 HEAD_LIMIT_BYTES = 64 << 10
 READ_AHEAD_LIMIT_BYTES = 256 << 10
-# How much of a request body is still read after the response has been sent.
+# The maximum amount of a request body to drain after the response has been sent.
 DRAIN_LIMIT_BYTES = 1 << 20
 # How much input is discarded on a closing connection. A client that reads the response stops
 # sending well before this limit.
@@ -61,7 +61,7 @@ class RequestPhase(Enum):
 
 
 class ServerSite(Struct, frozen=True):
-    """State that a server shares with its connections. Hijacked connections leave the set."""
+    """State shared by a server and its connections. `connections` omits hijacked connections."""
 
     app: ASGIApp
     uvicorn: Uvicorn
@@ -69,7 +69,7 @@ class ServerSite(Struct, frozen=True):
 
 
 class FramingProtocol(asyncio.Protocol):
-    """An HTTP/1.1 connection that serves one request at a time, with half-close.
+    """An HTTP/1.1 connection that serves one request at a time and supports half-close.
 
     request_state: the initial `state` of each request's scope.
     """
@@ -257,9 +257,9 @@ class FramingProtocol(asyncio.Protocol):
 
     def _consume_chunked(self, data: bytes) -> bytes:
         """Feed the parser only up to a possible end of the body, and never any bytes after it."""
-        cut = self._chunks.find_end(data)
-        self._feed_body(data[:cut])
-        return data[cut:]
+        body_end = self._chunks.find_end(data)
+        self._feed_body(data[:body_end])
+        return data[body_end:]
 
     def _feed_body(self, data: bytes) -> None:
         if not self._is_responding:
@@ -316,7 +316,7 @@ class FramingProtocol(asyncio.Protocol):
             self.transport.close()
 
     def _update_reading(self) -> None:
-        """Stop reading the socket while a buffer is full, or while the input is held."""
+        """Pause reading while a buffer is full or `_hold_input` is in effect; otherwise resume."""
         must_pause = self._uvicorn is not None and (
             self._is_input_held
             or self._uvicorn_transport.is_paused
@@ -370,7 +370,7 @@ class FramingProtocol(asyncio.Protocol):
         return stream
 
     def _stop_serving(self) -> None:
-        """Release uvicorn, the watch and the timers: the connection carries no more requests."""
+        """Stop serving HTTP: detach uvicorn, close the hangup watch and cancel the timers."""
         uvicorn, self._uvicorn = self._uvicorn, None
         if uvicorn is None:
             return

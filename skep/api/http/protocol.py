@@ -1,4 +1,7 @@
-"""A client's connection as routes see it: its peer, hijacking, and detached bodies."""
+"""A client connection, with support for peer identification, hijacking and detached bodies.
+
+A detached body is read directly from the socket, bypassing the HTTP server.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from skep.api.http.unix_peers import is_unix_peer, peer_process_name, start_grou
 
 
 class DetachedBody(NamedTuple):
-    """The rest of a body: `buffered`, and then the bytes on the non-blocking socket `descriptor`.
+    """An unread request body: `buffered`, followed by data on the non-blocking `descriptor`.
 
     `remaining_bytes` is the rest of the body, or of the current chunk and its CRLF if `is_chunked`.
     The descriptor still belongs to the connection, so it is valid only until the next `await`.
@@ -31,8 +34,8 @@ class DetachedBody(NamedTuple):
 class HijackProtocol(FramingProtocol):
     """One client connection.
 
-    It implements `hijack.Connection`, as `skep.connection` in a scope's extensions. With a
-    `fixed_principal`, it never identifies its peer.
+    It implements `hijack.Connection`, and is exposed as the ASGI extension `skep.connection`.
+    If `fixed_principal` is set, it is used instead of the peer's identity.
     """
 
     def __init__(
@@ -46,7 +49,7 @@ class HijackProtocol(FramingProtocol):
         self._group_lookup: asyncio.Future[Principal] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Prepare the socket, and start to look up the groups of a Unix user."""
+        """Prepare the socket, and start looking up the peer's groups if it is a Unix user."""
         super().connection_made(transport)
         if self._request_state.get(BEHIND_DAEMON_KEY):
             enlarge_send_buffer(transport)
