@@ -340,7 +340,7 @@ class FramingProtocol(asyncio.Protocol):
             self.transport.close()
 
     def _reject_body(self, status: str) -> None:
-        """Reject an invalid body. If the response has already started, only close."""
+        """Reject an invalid body. If the response has started, just close the connection."""
         if self._uvicorn_transport.is_head_pending:
             self._reject(status)
         else:
