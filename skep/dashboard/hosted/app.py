@@ -36,7 +36,10 @@ log = structlog.get_logger(__name__)
 
 
 class HostedDashboard:
-    """ASGI middleware in front of the whole API. The predicates report current node state."""
+    """ASGI middleware that serves the dashboard in front of the API.
+
+    `has_policy`, `is_locked` and `is_manager` are callbacks that report the node's current state.
+    """
 
     def __init__(
         self,
@@ -53,12 +56,15 @@ class HostedDashboard:
         self._sign_on = SingleSignOn()
         try:
             self._check_available()
-        except Unavailable as error:  # without a policy, a browser may fail in the TLS handshake
+        except Unavailable as error:
+            # Log the reason here: without an access policy, a browser's TLS handshake may fail
+            # before it can be shown an error.
             log.warning("dashboard.unavailable", reason=error.message)
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         """Serve one request."""
-        # Links and images have no Origin header, yet a browser adds its client certificate to them.
+        # Detect browsers by Sec-Fetch-Site. Requests for links and images have no Origin header,
+        # but the browser still sends its client certificate with them.
         should_intercept = scope["scheme"] == "https" and (
             _is_for_dashboard(scope) or get_header(scope, b"sec-fetch-site")
         )

@@ -1,4 +1,4 @@
-"""Call the API of this process for a browser, as if a TCP client had sent the request.
+"""Call this process's API on behalf of a browser, as if a TCP client had sent the request.
 
 A call enters at the top of the API's middleware, with the browser's address and the session's
 token. The browser's certificate, cookies and Authorization header never reach the API.
@@ -47,10 +47,10 @@ class CallRefused(SkepError):
 
 
 class LocalConnection:
-    """Implements `Connection`, and ASGI's `receive` and `send`. It collects the response."""
+    """An in-memory `Connection` that buffers the response. Provides ASGI's `receive` and `send`."""
 
     wants_upgrade = False
-    principal = Principal(PrincipalKind.UNAUTHENTICATED)  # the scope's state has the real one
+    principal = Principal(PrincipalKind.UNAUTHENTICATED)  # the real principal is in the scope
     peer_certificate = b""
     peer_process = ""
 
@@ -127,7 +127,7 @@ class LocalApi:
         return connection.get_response()
 
     async def serve(self, call: ApiCall, body: bytes, connection: LocalConnection) -> None:
-        """Run a call with a JSON body. `connection` gets the response, also for an error."""
+        """Run a call with a JSON body, and send the response or error to `connection`."""
         headers = [(b"content-type", b"application/json"), (b"content-length", b"%d" % len(body))]
         scope = self._build_scope(call, headers if body else [], connection)
         await self._app(scope, replay_body(body, connection.receive), connection.send)

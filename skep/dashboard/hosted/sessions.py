@@ -43,7 +43,7 @@ _UNKNOWN_TOKEN_STATUSES: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.TOO_MANY_R
 
 
 class BrowserSession:
-    """The browser session of one request. All methods raise the errors of `LocalApi`."""
+    """The browser session that a request belongs to. Errors: the same as for `LocalApi`."""
 
     def __init__(self, api: LocalApi, headers: RequestHeaders, sign_on: SingleSignOn) -> None:
         # Behind a proxy, only the Host header has the address that the browser uses.
@@ -71,15 +71,15 @@ class BrowserSession:
         return render_json(SessionStatus("hosted", socket.gethostname(), is_logged_in, providers))
 
     async def begin_sign_on(self, body: bytes) -> DashboardResponse:
-        """Start a login at a provider."""
+        """Start a single sign-on login with an identity provider."""
         name = decode_login(body, FlowCreateRequest).provider
         return render_json(await self._sign_on.begin(self._api, name, self._redirect_uri))
 
     async def log_in(self, body: bytes) -> DashboardResponse:
         """Exchange a token, or the result of single sign-on, for a session cookie and key."""
         session = await self._create(decode_login(body, SessionCreateRequest))
-        # The leader does not wait for standalone followers, so read once to make this manager
-        # catch up with the new session.
+        # The leader does not wait for standalone managers (which have no engine) to apply the new
+        # session. Perform a read, which forces this manager to catch up.
         with suppress(SkepError):
             await self._api.call("LoginProviderList", object)
         cookie, key = split_token(session.Token, secrets.token_bytes(PAD_BYTES))

@@ -48,10 +48,11 @@ class FlowCreateResponse(Struct, frozen=True, rename={"url": "URL", "flow": "Flo
 
 
 class LoginFlow(Struct, frozen=True):
-    """The state of a login, which the page stores while the user is at the provider.
+    """The state of a login, which the page stores while the user signs in with the provider.
 
-    It needs no signature: the page is OAuth's public client, and it holds only the page's own
-    secrets: the OAuth state, the PKCE verifier, and the secret from which the nonce is derived.
+    It does not need to be signed. The page is a public OAuth client, and the flow contains only
+    that client's secrets: the OAuth state, the PKCE verifier, and the secret from which the nonce
+    is derived.
     """
 
     provider: str
