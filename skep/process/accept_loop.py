@@ -1,4 +1,4 @@
-"""Accept a listening socket's pending connections in batches, one per event loop iteration."""
+"""Accept a batch of a listening socket's pending connections in each event loop iteration."""
 
 from __future__ import annotations
 
@@ -22,38 +22,38 @@ class AcceptLoop:
 
     def __init__(
         self,
-        listening: socket.socket,
+        listener: socket.socket,
         on_connection: Callable[[socket.socket], None],
         on_error: Callable[[OSError], None],
     ) -> None:
-        self._listening = listening
+        self._listener = listener
         self._on_connection = on_connection
         self._on_error = on_error
         self._loop = asyncio.get_running_loop()
         self._is_closed = False
-        listening.settimeout(0)
+        listener.settimeout(0)
         self._resume()
 
     def close(self) -> None:
         """Close the listening socket."""
         if not self._is_closed:
             self._is_closed = True
-            self._loop.remove_reader(self._listening.fileno())
-            self._listening.close()
+            self._loop.remove_reader(self._listener.fileno())
+            self._listener.close()
 
     def _resume(self) -> None:
         if not self._is_closed:
-            self._loop.add_reader(self._listening.fileno(), self._accept)
+            self._loop.add_reader(self._listener.fileno(), self._accept)
 
     def _accept(self) -> None:
         for _ in range(_MAX_ACCEPTS_PER_ITERATION):
             try:
-                connection, _address = self._listening.accept()
+                connection, _address = self._listener.accept()
             except (BlockingIOError, ConnectionError):
                 return
             except OSError as error:
                 # The socket stays readable, so a retry now would spin.
-                self._loop.remove_reader(self._listening.fileno())
+                self._loop.remove_reader(self._listener.fileno())
                 self._loop.call_later(_RETRY_S, self._resume)
                 self._on_error(error)
                 return

@@ -15,7 +15,7 @@ from skep.process.tasks import run_to_completion
 async def run_command(
     *command: str, timeout_s: float, env: Mapping[str, str] | None = None
 ) -> CompletedProcess[bytes]:
-    """Run a command without input, and return its output. A time-out or a cancellation kills it.
+    """Run a command without input, and return its output. Kill it on timeout or cancellation.
 
     Errors:  TimeoutError; any other OSError if the command cannot start.
     """
@@ -30,9 +30,9 @@ async def run_command(
 
 
 async def start_child(*command: str, **options: Any) -> Process:
-    """Start a child, as `create_subprocess_exec` does. A cancellation kills it, and waits for it.
+    """Start a child process, and kill and reap it if the caller is cancelled meanwhile.
 
-    If `create_subprocess_exec` itself is cancelled, it does not reap the child that it started.
+    This wraps `create_subprocess_exec`, which does not reap its child when it is cancelled.
     """
     task = asyncio.create_task(asyncio.create_subprocess_exec(*command, **options))
     try:
@@ -44,7 +44,7 @@ async def start_child(*command: str, **options: Any) -> Process:
 
 
 async def kill_child(process: Process) -> None:
-    """Kill and reap a child. Tolerate a child that has already exited, as it may at a timeout."""
+    """Kill and reap a child process, which may already have exited just as a timeout expired."""
     with suppress(ProcessLookupError):
         process.kill()
     await process.wait()
