@@ -93,7 +93,7 @@ class LocalConnection:
 
 
 class LocalApi:
-    """An in-process API client acting as a request's sender. Errors: CallRefused, BadGateway."""
+    """An in-process API client that acts for a browser. Errors: CallRefused, BadGateway."""
 
     def __init__(self, app: ASGIApp, scope: Scope, token: str = "") -> None:
         connection = get_connection(scope)
