@@ -26,16 +26,16 @@ from msgspec.inspect import (
 
 from skep.api.errors import InvalidArgument
 
-# Decoding costs time and memory per value, however short. Map members are cheap, so their limit is
-# higher than that of array elements and objects, which are each validated later.
+# Even a short value takes time and memory to decode. Object members (key-value pairs) are cheap, so
+# their limit is higher than that of array elements and objects, which are each validated later.
 VALUE_LIMIT = 25_000
 MEMBER_LIMIT = 110_000
-# An entry of `ExposedPorts` or `PortBindings`. Clients send a range as one entry for each port.
+# Matches an entry of `ExposedPorts` or `PortBindings`. Clients send a range as one entry per port.
 _BINDING = rb'\{(?:"\w{1,8}": ?"[\w.:-]{0,45}"(?:, ?)?){0,2}\}'
 _PORT_ENTRY = re.compile(
     rb'"\d{1,5}/(?:tcp|udp|sctp)": ?(?:\{\}|\[%b(?:, ?%b)?\]),' % (_BINDING, _BINDING)
 )
-_MAX_PORT_ENTRIES = 4 * 65535  # every port of TCP and UDP, in both maps
+_MAX_PORT_ENTRIES = 4 * 65535  # every TCP and UDP port, in both maps
 _EXCESSIVE_NESTING = b"[" * 1000
 _MAX_CANONICAL_BYTES = 16 << 10
 _MAX_FIELDS = 1000
@@ -94,7 +94,7 @@ def check_value_count(raw: bytes) -> None:
 def decode_if_canonical(raw: bytes) -> dict[str, Any] | None:
     """Decode a small object if it re-encodes to the same text, which rules out duplicate keys.
 
-    Go's clients send such text, and this check takes a tenth of the time of `KeyScanner`.
+    Go clients send JSON in this form, and this check takes a tenth of the time of `KeyScanner`.
     """
     if len(raw) > _MAX_CANONICAL_BYTES:
         return None
@@ -127,7 +127,7 @@ class KeyScanner:
         self._folded_names = frozenset(spellings)
 
     def has_exact_keys(self, text: str) -> bool:
-        """Return whether all keys match their field names in case too. Thread-safe.
+        """Return whether all keys match their field names exactly, including case. Thread-safe.
 
         Errors:  DuplicateKey; json.JSONDecodeError.
         """

@@ -15,13 +15,13 @@ _Decorator = Callable[[Endpoint], Endpoint]
 
 
 class Depends(Struct, frozen=True):
-    """Marks a parameter whose value a coroutine function computes from the request."""
+    """Marks a parameter as injected: `dependency` computes its value from the request."""
 
     dependency: Dependency
 
 
 class RouteSpec(Struct, frozen=True):
-    """A declared route. `openapi_extra` is the result of `describe`."""
+    """A declared route. `openapi_extra` holds its OpenAPI metadata, as built by `describe`."""
 
     path: str
     endpoint: Endpoint
@@ -68,6 +68,6 @@ class Router:
 
 
 def find_dependency(parameter: inspect.Parameter) -> Dependency | None:
-    """Return the function that `Depends`, ours or FastAPI's, names for a parameter."""
+    """Return the dependency from a parameter's `Depends` marker (ours or FastAPI's), if any."""
     markers = (parameter.default, *getattr(parameter.annotation, "__metadata__", ()))
     return next((marker.dependency for marker in markers if hasattr(marker, "dependency")), None)

@@ -1,8 +1,8 @@
 """Run uvicorn's HTTP protocol on a connection that another protocol owns.
 
-uvicorn cannot hand a connection over to a route, and bounds neither heads nor pipelined requests.
-So `FramingProtocol` owns the socket, and uses uvicorn only through asyncio's `Protocol` and
-`Transport` and through ASGI. All uvicorn-specific code is here.
+uvicorn cannot hand a connection over to a route, and it does not limit the size of request headers
+or the number of pipelined requests. `FramingProtocol` therefore owns the socket, and uses uvicorn
+only through ASGI and asyncio's `Protocol` and `Transport`. All uvicorn-specific code is here.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ _SERVE_KEY: Final = "serve"
 _CONTINUE_STATUS_LINE: Final = b"HTTP/1.1 100 "
 # Disables uvicorn's keep-alive timeout. `FramingProtocol` closes idle connections instead, since
 # uvicorn does not see partial requests.
-_NEVER_S: Final = 365 * 24 * 3600
+_KEEP_ALIVE_TIMEOUT_S: Final = 365 * 24 * 3600
 
 
 class Uvicorn:
-    """The configuration and the running requests of one server.
+    """The uvicorn configuration and the in-flight requests of one server.
 
     header_lines: the headers of every response, as lines that end in CRLF.
     """
@@ -41,7 +41,7 @@ class Uvicorn:
             log_config=None,
             access_log=False,
             proxy_headers=False,
-            timeout_keep_alive=_NEVER_S,
+            timeout_keep_alive=_KEEP_ALIVE_TIMEOUT_S,
         )
         self._config.load()
 
@@ -87,11 +87,11 @@ class UvicornTransport(asyncio.Transport):
         return default if self._transport is None else self._transport.get_extra_info(name, default)
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
-        """Send response data. A head with Content-Length is sent with the body, saving a write."""
+        """Send response data. To save a write, headers with Content-Length wait for the body."""
         data = cast("bytes", data)
         if self.is_head_pending and not data.startswith(_CONTINUE_STATUS_LINE):
             self.is_head_pending = False
-            data = _complete_head(data, self._header_lines)
+            data = _rewrite_response_head(data, self._header_lines)
             if b"\r\nContent-Length: " in data:
                 self._held_head = data
                 return
@@ -126,7 +126,7 @@ class UvicornTransport(asyncio.Transport):
 
 
 @lru_cache(maxsize=64)  # most responses repeat an earlier head
-def _complete_head(head: bytes, header_lines: bytes) -> bytes:
+def _rewrite_response_head(head: bytes, header_lines: bytes) -> bytes:
     status_line, *lines = head.split(b"\r\n")
     headers = [line.partition(b":") for line in lines]
     rest = b"\r\n".join([name.title() + colon + value for name, colon, value in headers])
