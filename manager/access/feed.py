@@ -1,6 +1,7 @@
 """Stream the access policy, users and credentials to the nodes, and await their confirmation.
 
-The leader sends the state as *documents*: encoded objects, each under its own key.
+The leader sends the state as *documents*: encoded objects, each under its own key. Each node also
+receives its *excluded scopes*: the scopes that are not allowed to use that node.
 """
 
 from __future__ import annotations
@@ -193,7 +194,7 @@ class AccessFeed:
         view = self._store.view()
         policy, node = get_access_policy(view), view.nodes.get(node_id)
         if is_complete and POLICY_KEY not in documents:
-            # Send a policy without grants: only a session message may turn enforcement off.
+            # Send a policy without grants: only the dispatcher session may turn enforcement off.
             documents[POLICY_KEY] = POLICY_WITHOUT_GRANTS
         if may_scopes_differ and policy is not None and node is not None:
             excluded = encode_excluded_scopes(policy, node)
@@ -210,14 +211,14 @@ class AccessEnv(ClusterEnv):
 
 
 async def wait_for_nodes(env: AccessEnv) -> list[str]:
-    """Wait for the nodes' confirmations, on the leader; return a warning if some are missing."""
+    """Wait on the leader for nodes to confirm the current state; return a warning if any do not."""
     nodes = [node for node in env.store.view().nodes.scan() if _has_enforcing_daemon(node)]
     lagging_ids = {node.id for node in nodes}
     if (feed := env.access_feed()) is not None:
         # Wait for every node that is not down: after a failover, nodes re-register quickly.
-        live = [node.id for node in nodes if node.status.State is not NodeState.DOWN]
-        lagging_ids = lagging_ids.difference(live).union(
-            await feed.wait_confirmed(live, _CONFIRM_TIMEOUT_S)
+        live_ids = [node.id for node in nodes if node.status.State is not NodeState.DOWN]
+        lagging_ids = lagging_ids.difference(live_ids).union(
+            await feed.wait_confirmed(live_ids, _CONFIRM_TIMEOUT_S)
         )
     if not lagging_ids:
         return []
@@ -241,7 +242,10 @@ def encode_all(view: View) -> dict[str, bytes]:
 
 
 def encode_object(item: AccessObject) -> dict[str, bytes]:
-    """Return an object's documents. A removed policy has none; the session reports its removal."""
+    """Return an object's documents.
+
+    A removed policy has none, because the dispatcher session reports its removal to the nodes.
+    """
     match item:
         case StoredUser():
             return {USER_PREFIX + item.id: msgspec.json.encode(item.user)}

@@ -1,4 +1,4 @@
-"""A view of the cluster state, filtered to the objects of certain stacks.
+"""A view of the cluster state, filtered to the objects of a given set of stacks.
 
 Every read is filtered, and listing takes time proportional to the number of visible objects.
 Tables not named in this module appear empty. To follow a reference from a visible object, for
@@ -55,13 +55,13 @@ _OWNED_KINDS: Final = frozenset(
 _SERVICE_CHILD_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})
 _FILTERED_KINDS: Final = _OWNED_KINDS | _SERVICE_CHILD_KINDS | {ROLLOUTS.kind, STACK_REVISIONS.kind}
 _MAX_CHECKED_IDS: Final = 64
-"""Up to this many candidates are checked one by one, which saves listing the visible objects."""
+"""Index results up to this size are checked individually, to avoid listing all visible objects."""
 
-_NAMED_SERVICE: Final = re.compile(r"service '([^']+)'(?: \(\w+\))?")
+_SERVICE_NAME_PATTERN: Final = re.compile(r"service '([^']+)'(?: \(\w+\))?")
 
 
 def list_shared_names(scope: AccessScope, kind: str) -> list[str]:
-    """Return the names of the objects without an owner that a scope may use."""
+    """Return the names of the shared objects (owned by no stack) that a scope may use."""
     names = {
         NETWORKS.kind: scope.Networks,
         SECRETS.kind: scope.Secrets,
@@ -73,7 +73,7 @@ def list_shared_names(scope: AccessScope, kind: str) -> list[str]:
 class ScopedView(View):
     """A view of the objects owned by `stacks` or shared with `scopes`, plus cluster-wide ones.
 
-    narrower:  per-table overrides of `stacks`, keyed by table kind.
+    stacks_by_kind:  per-table overrides of `stacks`, keyed by table kind.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class ScopedView(View):
 
     @property
     def unfiltered(self) -> View:
-        """The same state with all objects."""
+        """A view of the same state that includes all objects."""
         return self._unfiltered
 
     def rows(self, table: Table[T]) -> Rows[T]:
@@ -209,4 +209,4 @@ def hide_service_names(message: str, state: View | Transaction, rights: Rights) 
         is_visible = service is None or rights.allows("list", "service", get_owner(service))
         return match[0] if is_visible else "a service of another scope"
 
-    return _NAMED_SERVICE.sub(hide, message)
+    return _SERVICE_NAME_PATTERN.sub(hide, message)
