@@ -1,7 +1,8 @@
 """Prepare a deploy's claims: adopt existing volumes, check placement, and report hazards.
 
 A claim pins a volume or bind mount to a node. The services that mount the same data (its consumers)
-form a *group*, which must run on one node. A *hazard* is a risk that the plan shows to the user.
+form a *group*, which must run on one node. To *adopt* existing data is to create a claim for the
+node that already holds it. A *hazard* is a risk that the plan shows to the user.
 """
 
 from __future__ import annotations
@@ -227,7 +228,10 @@ def _meets_constraints(changeset: Changeset, group: Sequence[VolumeConsumer], no
 def _explain_unplaceable(
     changeset: Changeset, change: _ServiceChanges, group: Sequence[VolumeConsumer]
 ) -> str:
-    """Return why a group cannot share a node. A pinned group's capacity is checked by dry run."""
+    """Return the reason that a group cannot run on a single node, or "" if it can.
+
+    If the group is already pinned, the scheduler's dry run checks the node's capacity instead.
+    """
     tx = changeset.tx
     if claims := list_group_claims(tx, group):
         if len({claim.node_id for claim in claims}) > 1:
@@ -254,7 +258,10 @@ def _explain_unplaceable(
 def _iter_renamed_services(
     changeset: Changeset, change: _ServiceChanges, declared: Collection[str], *, prunes: bool
 ) -> Iterator[ServiceSpec]:
-    """Yield a scaled-to-zero spec per renamed service: pruning would free its data too late."""
+    """Yield the old spec of each renamed service, scaled to zero replicas.
+
+    Pruning happens at the end of a deploy, too late to release the data for the new service.
+    """
     new = [
         consumer
         for name in declared
@@ -292,7 +299,7 @@ def _with_default_mode(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _get_placement_key(consumer: VolumeConsumer) -> object:
-    """Return the parts of a service that decide where it can run."""
+    """Return the fields of a service that determine where it can run."""
     placement = consumer.spec.TaskTemplate.Placement
     return (
         consumer.in_slot(1).mounts,

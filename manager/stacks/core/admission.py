@@ -1,4 +1,4 @@
-"""Checks of a stack as a whole. Each object also passes the checks of its own kind."""
+"""Validate a stack as a whole. Its individual objects are validated separately."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _NAME: Final = re.compile(r"[a-zA-Z0-9][-_.a-zA-Z0-9]{0,62}")
 
 
 def check_stack_spec(spec: StackSpec) -> None:
-    """Reject a stack with an invalid name, with duplicates, or past a limit.
+    """Reject a stack that has an invalid name or duplicate objects, or that exceeds a limit.
 
     Errors:  InvalidArgument.
     """
@@ -65,7 +65,7 @@ def check_deadline(deadline_ns: int) -> None:
 
 
 def iter_unsatisfiable_dependencies(tx: Transaction, service: Service) -> Iterator[str]:
-    """Describe each dependency for which a service's tasks would wait for ever."""
+    """Yield an error message for each dependency of a service that can never be satisfied."""
     for dependency in parse_dependencies(service.spec) if count_wanted_tasks(tx, service) else ():
         target = find_service(tx, service.spec, dependency.name)
         if target is None:

@@ -1,4 +1,4 @@
-"""Find a crash loop that a deploy has caused, although the tasks pass their monitor period."""
+"""Detect crash loops caused by a deploy, even if each task outlives the update's monitor period."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ def find_new_crash_loop(
         if (
             crashes
             and crashes.first_ns >= revision.meta.created_ns
-            # Ignore runs from before the last progress: a dependency may not have been ready.
+            # Ignore runs that started before the deploy last made progress, because a dependency
+            # may not have been ready yet.
             and crashes.last_ns - crashes.longest_run_ns > revision.progress_ns
             and task.spec == service.spec.TaskTemplate
             and not has_outlasted(task, crashes, now_ns)

@@ -1,7 +1,7 @@
 """Distinguish a server that has exited with code 0 from a completed one-shot command.
 
-Both have the label `skep.may-exit`, and neither is restarted. But `skep status` reports the server,
-and the next deploy starts it again, as `docker compose up` does.
+Both have the label `skep.may-exit`, and neither is restarted. However, `skep status` reports an
+exited server, and the next deploy starts it again, as `docker compose up` does.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ def has_exited_server(view: View | Transaction, service: Service, now_ns: int) -
 def is_exited_server(view: View | Transaction, service: Service, task: Task) -> bool:
     """Return whether a task that exited with code 0 was a server that other services depend on.
 
-    A setup command also has dependents, and may be healthy for a while, but it exits soon.
+    A setup command can also have dependents and be briefly healthy, so a task counts as a server
+    only if it ran for a long time, or was a health dependency still running when a deploy ended.
     """
     if not has_completed(task) or not task.running_ns:
         return False
@@ -61,7 +62,7 @@ def is_exited_server(view: View | Transaction, service: Service, task: Task) -> 
 
 
 def iter_rerun_hazards(tx: Transaction, changes: Iterable[StackChange]) -> Iterator[Hazard]:
-    """Yield a hazard for each completed command that a rollback would run again."""
+    """Yield a plan warning for each completed command that a rollback would run again."""
     for change in changes:
         service = tx.services.find(name=change.Name) if change.Tasks else None
         if service is None or change.Tasks is None or not change.Tasks.Replaced:

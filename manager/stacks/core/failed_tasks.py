@@ -30,7 +30,10 @@ _FAILED_DEPLOY_STATES: Final = (DeployState.ROLLING_BACK, DeployState.ROLLBACK_F
 
 
 class TaskOutput(Struct, frozen=True):
-    """The end of a task's log and its last failed health check, or why they were not read."""
+    """The tail of a task's log and the output of its last failed health check.
+
+    If they could not be read, `problem` gives the reason.
+    """
 
     log: bytes = b""
     health: bytes = b""
@@ -83,7 +86,7 @@ def _find_stuck_task(view: View, revision: StackRevision, service_id: str) -> li
 
 
 def describe_failed_task(view: View, task: Task, output: TaskOutput) -> FailedTask:
-    """Return the record of a task. Output that could reveal a secret is left out."""
+    """Build the failure record for a task, omitting output that could reveal a secret."""
     node = view.nodes.get(task.node_id)
     record = FailedTask(
         Name=task.name,
@@ -112,7 +115,7 @@ def _omit_output(record: FailedTask, reason: str) -> FailedTask:
 
 
 def _list_secrets(view: View, task: Task) -> list[Secret] | None:
-    """Return the versions of secrets that a task may have read; None if one is gone."""
+    """Return the secret versions that a task may have read, or None if any has been deleted."""
     container = task.spec.ContainerSpec
     ids = {reference.SecretID for reference in container.Secrets} if container else set()
     secrets = [*filter(None, map(view.secrets.get, ids))]
