@@ -35,7 +35,7 @@ async def export_index(
     *,
     with_attestations: bool,
 ) -> IndexRecord:
-    """Register a build's images, and point the names at an index of them.
+    """Register a build's images, create an index of them, and tag the index with `names`.
 
     The layers are compressed now, because the index pins the digests that a registry will see.
 
@@ -73,7 +73,7 @@ async def create_build_index(
     *,
     with_attestations: bool,
 ) -> IndexRecord:
-    """Create an index of a build's images, with the blobs that `records` refer to.
+    """Create an index of a build's images. `records` holds the exported record of each image.
 
     Errors:  InvalidArgument (invalid output of the SBOM scanner), NoSpaceLeft, Internal.
     """
@@ -125,7 +125,7 @@ async def _compress_layers(
 
 
 def _find_compressed_blobs(images: ImagesEnv) -> dict[str, str]:
-    """Return the compressed blobs that existing indexes list, by diff ID."""
+    """Map diff IDs to the digests of the compressed layer blobs in existing indexes."""
     blobs: dict[str, str] = {}
     for index in images.store.indexes.all().values():
         for entry in index.entries:

@@ -30,7 +30,7 @@ _SIGNATURE_BYTES = 4
 async def prepare_image_layers(
     env: BuildEnv, layer_ids: Sequence[str], leases: ExitStack
 ) -> list[tuple[Layer, LayerBlob]]:
-    """Prepare a chain's layers for an image: store each by its chain ID, and create its blob.
+    """Prepare built layers for an image: create their blobs and store them by chain ID.
 
     A layer that has no blob yet is packed into a tar archive. `leases` protects the layers and
     their blobs from removal.
@@ -47,8 +47,8 @@ async def prepare_image_layers(
     blobs = await asyncio.gather(*map(ensure_blob, layer_ids))
     new_chain_ids = chain_ids([blob.diff_id for blob in blobs])
     leases.enter_context(images.store.holding(new_chain_ids))
-    # Shield the renames: if cancelled before the cache record is updated, other builds could no
-    # longer find the renamed layer.
+    # Shield the renames. If the build were cancelled between a rename and the update of its cache
+    # record, other builds could no longer find the layer.
     await run_to_completion(
         asyncio.ensure_future(_rename_to_chain_ids(env, layer_ids, blobs, new_chain_ids))
     )
@@ -99,7 +99,7 @@ async def _rename_to_chain_ids(
 ) -> None:
     """Rename each layer that is not yet part of an image from its cache ID to its chain ID.
 
-    The records are written first, so that startup can finish the renames after a crash.
+    The cache records are written first, so that startup can finish the renames after a crash.
     """
     images = env.images
     async with AsyncExitStack() as locks:

@@ -1,7 +1,7 @@
-"""Compute content hashes for cache keys, over names, types, permissions, links and contents.
+"""Hash file names, types, permissions, links and contents for use in build cache keys.
 
-A directory's hash is computed from the hashes of its entries, so an unchanged directory needs only
-its cached hash. Timestamps are never hashed; owners are hashed only on request.
+A directory's hash is computed from the hashes of its entries, so cached hashes can be reused for
+unchanged directories. Timestamps are never hashed; owners are hashed only on request.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class ContentHasher:
         return f"sha256:{_combine_hashes(entries).hex()}"
 
     def _hash_directory(self, path: str, stats: os.stat_result, path_filter: PathFilter) -> bytes:
-        """Hash the contents of a directory that the filter includes."""
+        """Hash a directory's contents, skipping the entries that the filter excludes."""
         if path_filter.includes_all:
             return self._hash_subtree(path, stats, 0)[0]
         return self._hash_filtered(path, "", stats, path_filter, 0)[0]
@@ -112,9 +112,10 @@ class ContentHasher:
         path_filter: PathFilter,
         depth: int,
     ) -> tuple[bytes, bytes]:
-        """Like `_hash_subtree`, but only for included entries; b"" if there are none.
+        """Hash a subtree like `_hash_subtree`, but skip the entries that the filter excludes.
 
-        `relative_path` is the directory's path as the filter sees it.
+        The content digest is b"" if no entry is included. `relative_path` is the directory's path
+        as the filter sees it.
         """
         directory = self._read_directory(path, stats, depth)
         entries = {
@@ -168,7 +169,7 @@ class ContentHasher:
     def _scan(
         self, directory: int, cached_entries: Mapping[str, FileRecord]
     ) -> tuple[dict[str, FileRecord], tuple[str, ...]]:
-        """Return the files by name, and the names of the subdirectories, both sorted."""
+        """Return a directory's file records and subdirectory names, both sorted by name."""
         subdirs = []
         files = {}
         with os.scandir(directory) as items:
