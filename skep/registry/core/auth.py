@@ -30,7 +30,7 @@ _PARAMETER = re.compile(rf'\s*,?\s*({_TCHARS})\s*=\s*(?:"((?:[^"\\]|\\.)*)"|({_T
 
 
 class MalformedAuth(InvalidArgument):
-    """The X-Registry-Auth header is not base64url of a JSON object."""
+    """The X-Registry-Auth header is not a base64url-encoded JSON object."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(f"invalid X-Registry-Auth header: {reason}")
@@ -60,7 +60,7 @@ class _TokenResponse(msgspec.Struct):
 
 
 def auth_from_header(header: str) -> AuthConfig | None:
-    """Return the credentials of an X-Registry-Auth header; None if there are none.
+    """Return the credentials in an X-Registry-Auth header, or None if it has none.
 
     Clients differ, so parsing is lenient: base64 may be standard or URL-safe, with or without
     padding; keys are case-insensitive; and null counts as absent.
@@ -89,7 +89,7 @@ def registry_domain(address: str) -> str:
 
 
 def _decode_header(header: str) -> dict[str, Any]:
-    """Return the JSON object of a header, {} for an empty one. Errors: MalformedAuth."""
+    """Decode a header's JSON object, or return {} if the header is empty. Errors: MalformedAuth."""
     header = header.strip()
     if len(header) > _MAX_HEADER_LENGTH:
         raise MalformedAuth("too long")
@@ -207,12 +207,12 @@ def build_refresh_form(challenge: Challenge, scope: str, refresh_token: str) -> 
 
 
 def select_scopes(challenge: Challenge, scope: str) -> list[str]:
-    """Return the scopes to request: the space-separated `scope`, or else the challenge's."""
+    """Split `scope` into the scopes to request; if it is empty, use the challenge's scope."""
     return (scope or challenge.parameters.get("scope", "")).split()
 
 
 def parse_token_response(document: bytes) -> BearerToken:
-    """Return the token of a token server's response. Errors: InvalidArgument."""
+    """Extract the token from a token server's response. Errors: InvalidArgument."""
     try:
         response = msgspec.json.decode(document, type=_TokenResponse)
     except (msgspec.MsgspecError, RecursionError) as error:

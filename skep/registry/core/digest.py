@@ -20,12 +20,12 @@ def digest_of(content: bytes, algorithm: str = CANONICAL_ALGORITHM) -> str:
 
 
 def is_canonical(text: str) -> bool:
-    """Return whether the text is `sha256:` and 64 hex digits."""
+    """Return whether the text is `sha256:` followed by 64 hex digits."""
     return text.startswith(f"{CANONICAL_ALGORITHM}:") and is_digest(text)
 
 
 def algorithm_of(digest: str | None) -> str:
-    """Return the algorithm of a digest; the canonical algorithm for None."""
+    """Return the algorithm of a digest, or the canonical algorithm if `digest` is None."""
     return digest.partition(":")[0] if digest else CANONICAL_ALGORITHM
 
 
@@ -40,7 +40,7 @@ def layout_blob_path(digest: str) -> str:
 
 
 def parse_blob_path_algorithm(name: str) -> str:
-    """Return the digest algorithm in a blob's path; the canonical algorithm for other paths."""
+    """Return the digest algorithm in a blob path, or the canonical algorithm for any other path."""
     algorithm, _, hex_digits = name.removeprefix("blobs/").partition("/")
     is_blob = name.startswith("blobs/") and is_digest(f"{algorithm}:{hex_digits}")
     return algorithm if is_blob else CANONICAL_ALGORITHM

@@ -28,19 +28,20 @@ class RegistryEndpoint:
     is_mirror: bool = False
 
     def is_same_origin(self, url: str) -> bool:
-        """Return whether a URL is at the same scheme, host and port, after normalization."""
+        """Return whether a URL has this endpoint's scheme, host and port, after normalization."""
         return _parse_origin(url) == _parse_origin(self.url)
 
     def is_same_host(self, url: str) -> bool:
-        """Return whether a URL is at the same host, at any port."""
+        """Return whether a URL has this endpoint's host name, regardless of the port."""
         return urlsplit(url).hostname == urlsplit(self.url).hostname
 
 
 def list_endpoints(
     domain: str, insecure: Collection[str], mirrors: Sequence[str]
 ) -> list[RegistryEndpoint]:
-    """Return the endpoints to try, in order; `insecure` is the insecure subset of `list_hosts`.
+    """Return the endpoints to try, in order.
 
+    `insecure` contains the hosts returned by `list_hosts` that are considered insecure.
     An insecure registry is tried with TLS first, without verification, and then with plain HTTP.
     """
     if domain == DEFAULT_DOMAIN:
@@ -60,7 +61,7 @@ def list_endpoints(
 
 
 def list_hosts(domain: str, mirrors: Sequence[str]) -> list[str]:
-    """Return `host[:port]` of the endpoints that can be configured as insecure."""
+    """Return the `host[:port]` of each endpoint that can be configured as insecure."""
     return [urlsplit(url).netloc for url in mirrors] if domain == DEFAULT_DOMAIN else [domain]
 
 
