@@ -105,7 +105,7 @@ async def set_members(
             _store_member(env, network_id, net_state, member_id, member)
             if member is not None:
                 env.state.cancel_flow_deletion(network_id, member.addresses)
-        env.state.record_change(net_state)
+        env.state.notify_routes_changed(net_state)
         old_nodes = net_state.peers.nodes
         change = net_state.peers.update(
             {id_: to_peer(member, env.state.node_id) for id_, member in changes.items()}
@@ -157,7 +157,7 @@ async def set_services(
             else:
                 net_state.services[service_id] = service
                 new_targets |= targets_by_address(service, net_state.members)
-        env.state.record_change(net_state)
+        env.state.notify_routes_changed(net_state)
         retire_targets(env, network_id, old_targets, new_targets)
         # Store all services before computing their usable targets, because during a rollout the
         # result also depends on the canary service.
@@ -205,7 +205,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             if is_filtered or not net_state.members.keys() >= set(change.removed):
                 replaced_ids.add(service.id)
         replaced_targets = _usable_targets_by_vip(net_state, replaced_ids)
-        env.state.record_change(net_state)
+        env.state.notify_routes_changed(net_state)
         retire_targets(env, network_id, removed_targets, new_targets)
         weights = {
             vip: {**removed_targets.get(vip, {}), **new_targets.get(vip, {})}

@@ -187,7 +187,7 @@ class OverlayState:
         """Whether another node has a member on any network."""
         return any(net_state.peers.has_nodes for net_state in self._networks.values())
 
-    def record_change(self, net_state: NetworkState) -> None:
+    def notify_routes_changed(self, net_state: NetworkState) -> None:
         """Record that a network's members or services have changed."""
         net_state.version += 1
         self.changed.set()

@@ -1,7 +1,7 @@
 """Abort the connections to tasks whose node has stopped responding.
 
-HAProxy treats an aborted socket as a reset by the task: it retries an idempotent request on another
-task, and fails any other request. HAProxy's `shutdown sessions` command would fail both kinds.
+HAProxy treats an aborted socket as a connection reset: it retries idempotent requests on another
+task, and fails all other requests. HAProxy's `shutdown sessions` command would fail both kinds.
 Without the abort, the kernel would keep retransmitting a request for 15 minutes.
 """
 
@@ -39,7 +39,7 @@ log = structlog.get_logger(__name__)
 _FAST_POLL_S: Final = 0.1
 _FAST_POLLS: Final = 20
 _SLOW_POLL_S: Final = 2.0
-_STANDBY_POLL_S: Final = 0.25
+_DAEMON_DOWN_POLL_S: Final = 0.25
 _BACKOFF_FACTOR: Final = 4
 
 
@@ -51,8 +51,8 @@ class DeadConnectionReaper:
         self._get_worker = get_worker
         self._routes_changed = asyncio.Event()
 
-    def record_change(self) -> None:
-        """Record that tasks may have been removed."""
+    def notify_routes_changed(self) -> None:
+        """Wake the reaper after a route change, which may have removed tasks."""
         self._routes_changed.set()
 
     async def run(self, namespace: Path) -> Never:
@@ -117,7 +117,7 @@ async def watch_without_daemon(directory: Path, namespace: Path, clock: Clock) -
         started_s = clock.now_s()
         with suppress(OSError):  # HAProxy may be restarting
             await abort_dead_connections(api, namespace)
-        await clock.sleep(_compute_poll_delay_s(_STANDBY_POLL_S, clock.now_s() - started_s))
+        await clock.sleep(_compute_poll_delay_s(_DAEMON_DOWN_POLL_S, clock.now_s() - started_s))
 
 
 def _compute_poll_delay_s(interval_s: float, elapsed_s: float) -> float:
@@ -127,7 +127,8 @@ def _compute_poll_delay_s(interval_s: float, elapsed_s: float) -> float:
 
 # List and abort the TCP connections of a network namespace, as `ss` does.
 #
-# The functions block, and leave the calling thread in the namespace.
+# These functions are blocking, and leave the calling thread in the namespace. A connection's
+# "handle" is the sock_diag request payload that identifies its socket.
 # Source:  linux/inet_diag.h, linux/tcp.h.
 
 _NETLINK_SOCK_DIAG: Final = 4

@@ -1,7 +1,7 @@
 """The HAProxy implementation of the gateway's `Proxy` interface.
 
 Each route occupies a slot: a port and a set of backends. A change is first written to the slot's
-file and then sent to the worker through the runtime API, so a restarted HAProxy has all routes.
+file and then sent to the worker through the runtime API, so no route is lost if HAProxy restarts.
 If the worker's state is unknown, it is read back and reconciled with the slots.
 """
 
@@ -169,7 +169,7 @@ class HaProxy:
         )
 
     async def detach(self) -> None:
-        """Stop watching the proxy, and leave it running."""
+        """Stop supervising the proxy, but leave it running."""
         watcher, self._watcher = self._watcher, None
         if watcher is not None:
             await cancel(watcher)
@@ -198,7 +198,7 @@ class HaProxy:
                 self._prober.probe(self._namespace, self._pool[number])
 
     async def _apply_once(self, changes: Mapping[str, ProxyRoute | None]) -> None:
-        with self._invalidate_on_failure():
+        with self._invalidate_worker_on_error():
             if self._worker is None:
                 await self._synchronize()
             desired, scope = self._desired, ChangeScope()
@@ -256,7 +256,7 @@ class HaProxy:
             for number, results in pending.items():
                 self._store_slot(self._pool[number].with_probes(results), scope)
             if pending:
-                with _translate_errors("configure"), self._invalidate_on_failure():
+                with _translate_errors("configure"), self._invalidate_worker_on_error():
                     await run_to_completion(self._load(scope))
 
     async def _load(self, scope: ChangeScope) -> None:
@@ -266,7 +266,7 @@ class HaProxy:
             return
         await self._write_slots()
         await self._worker.update(self._desired, scope, self._clock.now_s())
-        self._dead_connections.record_change()
+        self._dead_connections.notify_routes_changed()
         await self._certificates.prune(self._desired.certificates.keys())
 
     async def _write_slots(self) -> None:
@@ -300,7 +300,7 @@ class HaProxy:
         await self._certificates.prune(self._desired.certificates.keys())
         await self._clear_stale_counts()
         self._worker, self._loaded_slot_count, self._failure = worker, len(self._pool), ""
-        self._dead_connections.record_change()
+        self._dead_connections.notify_routes_changed()
         return worker
 
     async def _wait_for_worker(self, config_hash: str = "") -> None:
@@ -346,7 +346,7 @@ class HaProxy:
                 await self._clock.sleep(_POLL_S)
 
     @contextlib.contextmanager
-    def _invalidate_on_failure(self) -> Iterator[None]:
+    def _invalidate_worker_on_error(self) -> Iterator[None]:
         try:
             yield
         except BaseException:
