@@ -1,7 +1,7 @@
 """A swarm node: its certificate, its session, and its manager if it has one.
 
 The certificate defines the role: a manager runs while the certificate has the manager role. When
-a session message shows another role, the node requests a new certificate.
+a session message announces a different role, the node requests a new certificate.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ class SwarmNode:
             await self._session.pause()
 
     def check_description(self) -> None:
-        """Tell the managers if a reload of the settings has changed the node's description."""
+        """Notify the managers if a configuration reload has changed the node's description."""
         if self._session is not None:
             self._session.check_description()
 
@@ -170,7 +170,7 @@ class SwarmNode:
 
     @property
     def health(self) -> HealthMonitor:
-        """The monitor of the node's current faults."""
+        """The node's health monitor."""
         return self._env.health
 
     @property
@@ -211,7 +211,7 @@ class SwarmNode:
         return self.status.is_manager and address in own_addresses
 
     async def wait_for_status(self) -> None:
-        """Wait a limited time for the local manager's state, after a start or a change of role."""
+        """Wait, with a timeout, for the node's status to settle after a restart or role change."""
         if deadline_s := self._status_deadline_s:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline_s):
@@ -496,7 +496,7 @@ class SwarmNode:
         # A worker may advertise the same address as a manager behind the same NAT.
         if address != self.state.advertise or not self.status.is_manager:
             return address
-        # The machine may lose its advertised address, and a connection to that would hang.
+        # If the machine has lost its advertised address, dialling that address would hang.
         return local_address(self.state.listen)
 
     def _list_dial_addresses(self) -> list[str]:

@@ -1,6 +1,7 @@
 """Wait until a promotion or demotion that a client has requested is complete.
 
-The daemon waits instead of the manager, since a demotion may stop the leader or the local manager.
+The wait happens in the daemon rather than in a manager, because a demotion may stop the leader or
+the local manager.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ async def wait_for_role_change(
     """
 
     async def poll() -> None:
-        # The demotion of this node itself is complete when its manager has stopped for good.
+        # If this node is being demoted, the change is complete once its own manager has stopped.
         while (own_node := membership.node) is not None and not own_node.status.is_worker:
             with suppress(SkepError):  # the leader may be changing
                 if node_id != own_node.node_id and await _is_settled(manager, node_id):
@@ -59,7 +60,10 @@ async def wait_for_role_change(
 
 
 async def _is_settled(manager: LocalManagerClient, node_id: str) -> bool:
-    """Return whether a role change is complete, or cannot proceed now. Errors: Unavailable."""
+    """Return whether the role change is complete, or cannot finish as the node is down or removed.
+
+    Errors:  Unavailable.
+    """
     try:
         node = await _get(manager, f"/nodes/{node_id}", Node)
     except NotFound:

@@ -6,6 +6,9 @@ connection. Session messages are passed to the node.
 
 A new session costs the leader far more than a heartbeat. So the agent keeps waiting for a slow
 leader, and switches only when another manager reports a new leader.
+
+The leader of a large cluster announces a reconnect window: the period over which agents spread
+their reconnects after losing a session. In a small cluster, the window is zero.
 """
 
 from __future__ import annotations
@@ -89,7 +92,7 @@ class SessionEnv:
     build_request:        returns the session request, given the id of the session to resume.
     credentials_changed:  waits until the given credentials are outdated.
     on_message:           receives each session message.
-    on_session_lost:      receives the reason why a session was lost.
+    on_session_lost:      receives the error that ended a session.
     session_loops:        returns the coroutines that run for as long as the session.
     send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
     before_heartbeat:     receives the delay in seconds until the next heartbeat.
@@ -216,7 +219,7 @@ class ManagerSession:
                 await self._back_off(_classify_failure(error), self._env.clock.now_s() - started_s)
                 continue
             if redirect is None:
-                # The session is restarted on purpose; the same manager is still the leader.
+                # The agent ended the session on purpose; the same manager is still the leader.
                 leader_address, redirects = address, 0
                 referrer = referrer if self._link.is_relayed else ""
             elif redirect.address and redirects < _MAX_REDIRECTS:
@@ -237,7 +240,7 @@ class ManagerSession:
     async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
         """Run a session with the leader: directly, or else through the referring follower.
 
-        Errors:  as `_connect`.
+        Errors:  SkepError if the session failed.
         """
         relay_fallback = self._env.relay_fallback
         if relay_fallback is None or any(map(self._env.is_own_manager, (address, referrer))):
@@ -279,7 +282,7 @@ class ManagerSession:
             return await self._ask_for_leader(client, address) is not None
 
     async def _find_reachable(self, address: str, *, may_change: bool = True) -> str:
-        """Return this address if it accepts connections, or else another manager's.
+        """Return `address` if it accepts connections, or else another manager's, if `allow_others`.
 
         Errors:  Unreachable.
         """
@@ -421,8 +424,8 @@ class ManagerSession:
     async def _wait_for_other_leader(self, address: str, expected_s: float) -> LeaderRedirect:
         """Ask the other managers in turn, until one reports a leader at another address.
 
-        expected_s:  how long the call may take. Each check costs a handshake, so a leader that is
-                     known to be slow gets twice that time.
+        expected_s:  the expected latency of the pending call to the leader. Each check costs a
+                     handshake, so the checks wait twice that long, up to the maximum back-off.
         """
         min_delay_s = min(2 * expected_s, _LEADER_CHECK_BACKOFF.max_s)
         checks = 0

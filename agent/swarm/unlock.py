@@ -15,14 +15,15 @@ from skep.api.errors import Unavailable
 from skep.api.swarm_errors import NotManager, SwarmNotLocked
 from skep.api.types.swarm import SwarmUnlockRequest, UnlockKeyResponse
 
-# How long a client waits until the manager has a quorum again.
+# How long an unlock request waits for the managers to regain quorum.
 _QUORUM_TIMEOUT_S = 3.0
 
 
 async def unlock(env: SwarmEnv, request: SwarmUnlockRequest) -> None:
     """Unlock the local manager, and wait briefly until the node is ready.
 
-    Errors:  SwarmNotLocked; NotManager and others without a local manager; InvalidUnlockKey.
+    Errors:  SwarmNotLocked; InvalidUnlockKey; NotManager or a similar error if no local manager is
+             running.
     """
     async with env.membership.lock:
         node = env.membership.node
