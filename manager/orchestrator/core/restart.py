@@ -1,4 +1,4 @@
-"""Restart supervisor: replace tasks that have ended, and tasks that have lost their node.
+"""Restart supervisor: replace tasks that have ended, and tasks whose node is unavailable.
 
 An ended task is replaced according to its restart policy. A task is *displaced* when its node is
 down, drained or removed, and is then replaced regardless of its policy. If no other node is
@@ -46,7 +46,10 @@ _STOP_MARGIN_NS = 30 * SECOND_NS
 _ANCHOR_POLL_NS = 5 * SECOND_NS
 
 MAX_RESTART_HISTORY = 1000
-"""Restart times kept for `--restart-window`. A higher `--restart-max-attempts` is never reached."""
+"""The maximum number of restart times kept for `--restart-window`.
+
+With a window, a `--restart-max-attempts` above this number is never reached.
+"""
 
 TOLERATED_EARLY_EXITS = 3
 """Consecutive early exits after which the crash-loop backoff applies."""
@@ -57,7 +60,7 @@ _EXITED_STATES = (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def restart_tasks(draft: ServiceDraft) -> None:
-    """Replace each slot's tasks that have ended or lost their node.
+    """Replace the ended and displaced tasks in every slot.
 
     In a rollout, a canary task is replaced by a canary task, and a stable task by a stable task.
     """
@@ -105,7 +108,7 @@ def _has_failover_failed(draft: ServiceDraft, old: Task, last: Task) -> bool:
 
 
 def _is_moving(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether a slot's task is moving to another node, and runs until it is replaced."""
+    """Return whether a slot is moving to another node while its old task keeps running."""
     runnable = [task for task in tasks if draft.is_runnable(task)]
     if any(is_drain_replacement(task, runnable, draft.nodes) for task in runnable):
         return True
@@ -202,7 +205,7 @@ def _count_attempts(task: Task, policy: RestartSettings, now_ns: int) -> int:
 
 
 def _is_displaced(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task must leave its node. Tasks of global services have no other node."""
+    """Return whether a task must move to another node. Tasks of global services never move."""
     if not task.slot or not task.node_id:
         return False
     node = draft.nodes.get(task.node_id)
@@ -233,7 +236,7 @@ def may_stay_on_down_node(task: Task, now_ns: int) -> bool:
 
 
 def _has_node_for_replacement(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a replacement can be scheduled; a global task needs its own node."""
+    """Return whether a replacement can be placed. A global task's node must be schedulable."""
     node = draft.nodes.get(task.node_id)
     return bool(task.slot) or (node is not None and is_schedulable(node))
 
@@ -267,7 +270,7 @@ def _restart(draft: ServiceDraft, task: Task) -> None:
 
 
 def _get_replaced_task_id(draft: ServiceDraft, task: Task) -> str:
-    """Return the id of the old task that `task` was replacing, for its retry to inherit."""
+    """Return the id of the old task that `task` was replacing, so the next attempt inherits it."""
     old = draft.find_replaced_task(task)
     if old is None and task.replaced_task_id:
         others = draft.slots()[get_slot_key(task)]

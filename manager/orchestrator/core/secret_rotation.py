@@ -16,10 +16,10 @@ from skep.api.types.tasks import TaskState
 
 
 def rotate_rollout_tasks(draft: ServiceDraft) -> None:
-    """Replace tasks that use outdated secrets: canary tasks by canary, and stable tasks by stable.
+    """Replace a rollout's tasks that use outdated secrets, keeping each on its own spec version.
 
-    The replacement starts first, so that even an invalid secret interrupts no traffic. The canary
-    and the stable tasks are each replaced in batches of `--update-parallelism`.
+    The replacement starts first, so that even an invalid secret does not interrupt traffic. Canary
+    tasks and stable tasks are replaced in separate batches of `--update-parallelism`.
     """
     for slots in draft.group_by_version():
         _rotate_slots(draft, slots)
@@ -66,7 +66,7 @@ def _has_replacement_exited(draft: ServiceDraft, newest: Task) -> bool:
 
 
 def rotate_job_tasks(draft: ServiceDraft) -> None:
-    """Replace a job's outdated tasks that still wait to start. Running tasks finish their work.
+    """Replace a job's outdated tasks that have not started yet, and let running tasks finish.
 
     If reloads are enabled, all running tasks reload at once, since a job has no update policy.
     """

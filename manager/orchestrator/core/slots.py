@@ -23,7 +23,10 @@ def is_global(service: Service) -> bool:
 
 
 def list_eligible_node_ids(view: View | Transaction, service: Service) -> list[str]:
-    """Return a global service's nodes, including any that have yet to reconnect to a new leader."""
+    """Return the ids of the nodes that are eligible to run a global service.
+
+    This includes nodes that have not yet reconnected after a leader change.
+    """
     return [
         node.id
         for node in restrict_nodes(view, service, view.nodes)
@@ -39,10 +42,10 @@ def group_slot_histories(
     node_ids: Collection[str] | None,
     among: Collection[Task] | None = None,
 ) -> dict[SlotKey, list[Task]]:
-    """Return the tasks of each slot that a service still has, oldest first.
+    """Group a service's tasks by slot, oldest first, skipping tasks marked for removal.
 
-    Earlier runs of a job are left out, and so are nodes outside `node_ids`, unless that is None.
-    If `among` is given, only those tasks are considered.
+    Tasks from earlier runs of a job are also skipped. If `node_ids` is not None, only tasks on
+    those nodes are included. If `among` is given, it is used instead of the service's stored tasks.
     """
     iteration = None if service.job is None else service.job.iteration
     histories: dict[SlotKey, list[Task]] = {}

@@ -2,14 +2,14 @@
 
 A slot is the position of one replica. `--update-order` decides whether the old task stops first or
 the new task starts first; either way, the old task runs until the new one can start (handover.py).
-A slot is busy while its new task starts, and then for `--update-delay`.
+A slot counts toward the parallelism while its new task starts, and then for `--update-delay`.
 A task that ends within `--update-monitor` of its start is a failure, which can trigger
 `--update-failure-action`. A task that only needs new secrets may be reloaded instead, and then
 counts as its own replacement.
 
 All progress is derived from the tasks. An update therefore continues under a new leader, and a
-second update only changes which slots are dirty. A rollback is an update to the previous spec that
-uses the rollback config.
+second update only changes which slots are dirty (outdated). A rollback is an update to the previous
+spec that uses the rollback config.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ def advance_update(draft: ServiceDraft) -> None:
 
 
 def is_updating(service: Service) -> bool:
-    """Return whether a service's update, rollout or rollback has not ended."""
+    """Return whether a service has an update, rollout or rollback that is running or paused."""
     status = service.update_status
     return service.job is None and status is not None and not status.CompletedAt
 
@@ -216,7 +216,10 @@ def _cancel_starting_replacements(draft: ServiceDraft) -> None:
 
 
 def _fall_back_if_unschedulable(draft: ServiceDraft) -> None:
-    """Fall back to stop-first if start-first was not set explicitly and both tasks do not fit."""
+    """Fall back to stop-first if the new task cannot be scheduled while the old task is running.
+
+    This does not apply if start-first was set explicitly.
+    """
     running = get_running_update(draft.service)
     if running is None or not any(map(is_refused_by_scheduler, draft.tasks)):
         return
@@ -351,7 +354,7 @@ def _measure_progress(
 
 
 def _is_unreachable(draft: ServiceDraft, key: SlotKey, task: Task) -> bool:
-    """Return whether a slot can only proceed on a node that is down; the update does not wait."""
+    """Return whether a slot is pinned to a down node, so that the update must not wait for it."""
     is_pinned = isinstance(key, str) or is_reloading(task)
     return is_pinned and is_temporarily_down(draft.nodes.get(task.node_id))
 

@@ -27,21 +27,25 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
     awaits_node:         the unmet dependency is a node whose daemon is down (anchors.py).
     held_versions:       the earlier spec versions whose tasks wait for dependencies too.
-    started_release:     the digest of a release that has run but is not yet recorded as started.
+    started_release:     the digest of the current task template, if a task has run with it and it
+                         has not been added to the service's `started_releases` yet.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
     aborted_ns:          when a global service's rollout was aborted, if that was its last update.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
-    may_store_reloads:   all managers can read a task's `reload`.
-    may_store_crashes:   all managers can read a task's `crashes`.
-    drains_stop_first:   the compatibility level makes drains stop-first unless a label overrides.
-    may_hand_over:       all managers can read a task's `replaced_task_id` (handover.py).
+    may_store_reloads:   a task's `reload` field may be written, since all managers support it.
+    may_store_crashes:   a task's `crashes` field may be written, since all managers support it.
+    drains_stop_first:   the compatibility level makes drains stop-first, unless a label sets
+                         the order.
+    may_hand_over:       an old task may run until its replacement can start (handover.py), since
+                         all managers support the `replaced_task_id` field.
     has_new_defaults:    the service's stack uses the 0.4.0 defaults.
     overlaps_by_default: updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
     has_claims:          the service has volume claims, which pin its tasks to their nodes.
     cut_off:             the nodes whose tasks are currently unreachable from other nodes.
-    anchored_task_ids:   the tasks that must stay on a down but serving node (anchors.py).
+    anchored_task_ids:   the tasks that must stay on a node whose daemon is down, but whose
+                         containers still serve traffic (anchors.py).
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
     """
 

@@ -29,8 +29,10 @@ def count_wanted_tasks(view: View | Transaction, service: Service) -> int:
 
 def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
     """Return whether a job runs on a schedule, or as the smoke test of another service."""
-    testers = view.services.by(label=ROLLOUT_SMOKE.name)
-    names = ((s.spec, ROLLOUT_SMOKE.read(s.spec.Labels)) for s in testers if not s.is_removed)
+    tested_services = view.services.by(label=ROLLOUT_SMOKE.name)
+    names = (
+        (s.spec, ROLLOUT_SMOKE.read(s.spec.Labels)) for s in tested_services if not s.is_removed
+    )
     return SCHEDULE.is_set(job.spec.Labels) or any(
         (test := find_service(view, spec, name)) and test.id == job.id for spec, name in names
     )
@@ -39,9 +41,10 @@ def _runs_on_demand(view: View | Transaction, job: Service) -> bool:
 def group_slots(
     view: View | Transaction, service: Service, now_ns: int
 ) -> dict[SlotKey, list[Task]]:
-    """Return each slot's tasks that should run, or else its last task if that has finished.
+    """Return the runnable tasks of each slot.
 
-    Earlier runs of a job are left out, and so are the nodes that a global service cannot use.
+    If a slot has none, its last task is returned, provided that it has exited and will not restart.
+    Earlier runs of a job are excluded, as are nodes that are not eligible for a global service.
     """
     node_ids = set(list_eligible_node_ids(view, service)) if is_global(service) else None
     slots = {}
@@ -53,5 +56,5 @@ def group_slots(
 
 
 def is_outdated(view: View | Transaction, service: Service, task: Task) -> bool:
-    """Return whether an update will replace or reload a task; never for the task of a job."""
+    """Return whether an update will replace or reload a task. Always False for job tasks."""
     return service.job is None and is_stale(service, task, view.nodes.get(task.node_id))
