@@ -33,7 +33,7 @@ _AT_HASH_ALGORITHMS: Final = ("sha256", "sha384", "sha512")
 class ProviderUser(Struct, frozen=True, kw_only=True):
     """The user that a token identifies. `name` and `groups` are prefixed with the provider name.
 
-    subject:  the provider's id for a person; the rule's user for a CI job.
+    subject:  for a person, the `sub` claim; for a CI job, the user that the matching rule names.
     """
 
     name: str
@@ -64,7 +64,7 @@ def derive_user(provider: Provider, claims: Mapping[str, Any]) -> ProviderUser:
 
 
 def needs_userinfo(policy: AccessPolicy, provider: Provider, claims: Mapping[str, Any]) -> bool:
-    """Return whether a person's ID token lacks the name, or groups that the policy may need."""
+    """Return whether an ID token lacks the name claim, or a groups claim that the policy uses."""
     name_claim, groups_claim = get_user_claim_names(provider)
     if _find_claim(claims, name_claim) is None:
         return True
@@ -83,7 +83,8 @@ def has_direct_grant(policy: AccessPolicy, provider: Provider, claims: Mapping[s
 def verify_access_token(claims: Mapping[str, Any], access_token: str) -> None:
     """Reject an access token that does not match the ID token's `at_hash`, if present.
 
-    Another application's token could yield other claims. Errors: InvalidIdToken.
+    With a token issued to another application, `/userinfo` could return different claims.
+    Errors: InvalidIdToken.
     """
     if len(access_token) > MAX_TOKEN_BYTES or not _BEARER_TOKEN.fullmatch(access_token):
         raise InvalidIdToken("its access token is malformed")
@@ -145,7 +146,7 @@ def _read_groups(provider: Provider, claims: Mapping[str, Any], user: str) -> li
 
 
 def _find_claim(claims: Mapping[str, Any], path: str) -> object:
-    """Return a claim, which may be nested. A name may contain dots, as a URL does."""
+    """Return the claim at a dotted path. Claim names, such as URLs, may themselves contain dots."""
     if path in claims:
         return claims[path]
     for name, value in claims.items():

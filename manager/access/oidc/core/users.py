@@ -1,6 +1,6 @@
-"""Store the users of OIDC providers, and accept each ID token once.
+"""Store the users of OIDC providers, and prevent the replay of ID tokens.
 
-A user is removed when a new policy no longer allows the login.
+A user is *orphaned*, and removed, when a new policy drops their provider, issuer or job rule.
 """
 
 from __future__ import annotations
@@ -69,14 +69,14 @@ def list_orphaned_users(state: View | Transaction, policy: AccessPolicy) -> list
 
 
 def remove_orphaned_users(tx: Transaction, policy: AccessPolicy) -> None:
-    """Remove orphaned users and their credentials. Grants to their names stay in the policy."""
+    """Remove orphaned users and their credentials. Their grants stay in the policy."""
     for user in list_orphaned_users(tx, policy):
         revoke_user(tx, user)
         tx.users.remove(user.ID)
 
 
 def _check_rename(policy: AccessPolicy, old_name: str, new_name: str) -> None:
-    """Refuse to release a name with grants, which the next account of that name would inherit."""
+    """Refuse a rename if the old name has grants, since its next owner would inherit them."""
     if any(grant.User == old_name for grant in policy.Grants):
         raise UserRefused(
             f"{old_name} is now called {new_name}, but has grants under the old name: an "
@@ -88,9 +88,9 @@ def _require_grant(policy: AccessPolicy, claimed: ProviderUser) -> None:
     groups = set(claimed.groups)
     if any(grant.User == claimed.name or grant.Group in groups for grant in policy.Grants):
         return
-    listed = sanitize_line(", ".join(claimed.groups)) or "none"
+    group_names = sanitize_line(", ".join(claimed.groups)) or "none"
     raise UserRefused(
-        f"{claimed.name} has no grant in this cluster (groups: {listed}): ask an administrator"
+        f"{claimed.name} has no grant in this cluster (groups: {group_names}): ask an administrator"
     )
 
 
