@@ -19,7 +19,7 @@ from agent.secrets.leases.task_leases import TaskLeases
 from agent.secrets.notices import TEMPORARY_ERRORS
 from skep.api.container_templates import TemplateContext, build_expander
 from skep.api.errors import InvalidArgument, SkepError
-from skep.api.labels.secret_variables import list_variable_ids
+from skep.api.labels.secret_variables import list_variable_source_ids
 from skep.api.templates.limits import Budget
 from skep.api.templates.values import OPTIONAL
 from skep.api.types.assignments import AssignedSecret, AssignedTask
@@ -71,7 +71,7 @@ async def follow(leases: TaskLeases, task: AssignedTask, switch_files: WriteFile
 
     switch_files:  updates the files and notifies the task; None if it does not reload its secrets.
     """
-    env_secret_ids = list_variable_ids(task.Spec, task.ServiceLabels)
+    env_secret_ids = list_variable_source_ids(task.Spec, task.ServiceLabels)
 
     def may_switch(lease: Lease) -> bool:
         is_env_secret = any(secret.id in env_secret_ids for secret in lease.request.secrets)

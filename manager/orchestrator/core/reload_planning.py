@@ -19,7 +19,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from skep.api.labels.change_mode import is_reloadable
-from skep.api.labels.secret_variables import list_variable_ids
+from skep.api.labels.secret_variables import list_variable_source_ids
 from skep.api.labels.tasks import has_same_tasks
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.services import ServiceSpec
@@ -64,7 +64,7 @@ def _with_new_references(
     if old_ids.keys() != new_ids.keys():
         return None
     replaced_ids = {id_ for target, id_ in old_ids.items() if id_ != new_ids[target]}
-    if not replaced_ids.isdisjoint(list_variable_ids(old, labels)):
+    if not replaced_ids.isdisjoint(list_variable_source_ids(old, labels)):
         return None
     return replace(old, ContainerSpec=replace(before, Secrets=after.Secrets, Configs=after.Configs))
 

@@ -1,4 +1,4 @@
-"""Validate an object's labels against the table: their names, scopes, values and prerequisites."""
+"""Validate the names, scopes, values and prerequisites of labels against their definitions."""
 
 from __future__ import annotations
 
@@ -68,9 +68,10 @@ class _LabelledObject(NamedTuple):
 
 
 def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
-    """Normalize a spec's label values for storage. `stored` begins with the current spec.
+    """Normalize a spec's label values for storage.
 
-    A task label keeps its stored value if the new one is equivalent, to avoid replacing the tasks.
+    `stored` lists the object's current spec, followed by any earlier ones. If changing a label
+    would replace the service's tasks, it keeps its current value when the new one is equivalent.
     """
     labels = spec.Labels | convert_new_syntax(spec, stored)
     for key, old in stored[0].Labels.items() if stored and isinstance(spec, ServiceSpec) else ():
@@ -131,7 +132,8 @@ def check_names(
     """Return a warning for each label that has Skep's prefix but no effect in this scope.
 
     stored: the object's current and earlier labels. These are never rejected, to allow updates.
-    Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument for too many.
+    Errors:  MistypedLabel, for a new label that is clearly a mistake; InvalidArgument, if there
+             are too many labels.
     """
     if scope not in _UNINDEXED_SCOPES and len(labels) > max([MAX_LABEL_COUNT, *map(len, stored)]):
         raise InvalidArgument(f"{len(labels)} labels are too many: the limit is {MAX_LABEL_COUNT}")
@@ -219,7 +221,7 @@ def _describe_no_effect(key: str, reason: str) -> str:
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    """Return whether a label has an effect in this scope. An invalid `AUTO` switch has none."""
+    """Return whether a label applies in this scope. An invalid auto/off label does not."""
     label = find_label(key)
     if label is None or scope not in label.scopes:
         return False

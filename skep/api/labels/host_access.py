@@ -1,7 +1,7 @@
 """The labels `skep.host.…`, which give a service's tasks privileges on their node.
 
-A node reports the privileges that it allows in its plugin list, which managers of all releases
-store. Each privilege has the name of its entitlement.
+A node advertises the privileges that it allows as entries in its plugin list, because managers of
+all releases store that list. Each privilege is named after the entitlement required to use it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _HARMLESS_OPTIONS: Final = frozenset(
 
 
 class Privilege(StrEnum):
-    """A group of labels that a node allows as a whole."""
+    """A kind of host access that a node may allow. Each kind covers one or more labels."""
 
     PRIVILEGED = "privileged"
     DEVICES = "devices"
@@ -72,7 +72,7 @@ class HostAccess(Struct, frozen=True, kw_only=True):
 
 
 def parse_host_access(labels: Mapping[str, str]) -> HostAccess | None:
-    """Parse a service's labels; return None if none has the prefix. Errors: InvalidSpec."""
+    """Parse a service's `skep.host.*` labels; None if there are none. Errors: InvalidSpec."""
     if not any(key.startswith(PRIVILEGES.prefix) for key in labels):
         return None
     return HostAccess(

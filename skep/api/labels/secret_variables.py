@@ -1,8 +1,8 @@
-"""Secret variables: the labels `skep.secrets.env.VARIABLE=TARGET`, and the values that they allow.
+"""Resolve secret variables: environment variables whose values come from secrets or configs.
 
-TARGET is the target of one of the service's secrets or configs. The variable gets the content of
-that file. With `skep.secrets.env-file=TARGET,…`, each line of such a file becomes a variable
-(env_files.py). Error messages from this module never include a value.
+The label `skep.secrets.env.VARIABLE=TARGET` sets VARIABLE to the content of the secret or config
+that is mounted at TARGET. With `skep.secrets.env-file=TARGET,…`, each line of such a file becomes a
+variable (env_files.py). Error messages from this module never include a variable's value.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ def list_variable_sources(spec: TaskSpec, labels: Mapping[str, str]) -> list[Var
     return [*dict.fromkeys([*find_sources(spec, labels).values(), *find_env_files(spec, labels)])]
 
 
-def list_variable_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
+def list_variable_source_ids(spec: TaskSpec, labels: Mapping[str, str]) -> set[str]:
     """Return the ids of the secrets and configs that supply a task's variables."""
     return {source.id for source in list_variable_sources(spec, labels)}
 

@@ -7,7 +7,7 @@ import pytest
 from skep.api.errors import InvalidArgument
 from skep.api.labels.secret_variables import (
     VARIABLE_LIMIT_BYTES,
-    list_variable_ids,
+    list_variable_source_ids,
     to_variable_value,
 )
 from skep.api.labels.table.secrets import SECRET_VARIABLE
@@ -44,7 +44,7 @@ SPEC = TaskSpec(
     ],
 )
 def test_target_names_a_secret_before_a_config(target: str, expected: set[str]) -> None:
-    assert list_variable_ids(SPEC, {f"{SECRET_VARIABLE.prefix}A": target}) == expected
+    assert list_variable_source_ids(SPEC, {f"{SECRET_VARIABLE.prefix}A": target}) == expected
 
 
 @pytest.mark.parametrize(
