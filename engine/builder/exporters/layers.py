@@ -139,7 +139,10 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
 
 
 async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
-    """Recompress a blob if needed; return the original, intermediate and final digests."""
+    """Convert a blob to the `requested` compression, unless that is "" or already in use.
+
+    Return the digests of the original blob, any intermediate blob, and the final blob.
+    """
     images = env.images
     current_compression = detect_compression(images.blobs.head(digest, _SIGNATURE_BYTES))
     digests = [digest]
