@@ -100,7 +100,7 @@ def _decode_header(header: str) -> dict[str, Any]:
 
 
 def _parse_auth(values: Mapping[str, Any]) -> AuthConfig | None:
-    """Return credentials, None if the values are empty. Errors: MalformedAuth."""
+    """Convert a JSON object to credentials, or to None if it is empty. Errors: MalformedAuth."""
     fields = {key.lower(): value for key, value in values.items() if value is not None}
     try:
         auth = msgspec.convert(fields, AuthConfig)
