@@ -41,7 +41,7 @@ _MESSAGE_IGNORED_WARNING: Final = "there is no new revision, so the message is n
 
 
 def get_settings(view: View | Transaction, stack: str) -> StackSettings:
-    """Return the settings that a client needs to read a stack's files."""
+    """Return the settings that a client needs in order to load a stack's Compose files."""
     latest = find_latest(view, stack)
     return StackSettings(
         Defaults=get_defaults(view, stack),
@@ -55,7 +55,7 @@ def find_matching_revision(
 ) -> StackRevision | None:
     """Return the last deployed revision, or None if the stack has since drifted from it.
 
-    Scaling, rotations and labels do not count as changes.
+    Scaling, secret rotations and label changes do not count as drift.
     """
     deployed = [r for r in list_revisions(view, stack) if r.state is DeployState.DEPLOYED]
     saved = deployed[-1].snapshot.services if deployed else {}
@@ -87,7 +87,7 @@ def add_revision(tx: Transaction, revision: StackRevision) -> StackRevision:
 
 
 def trim_history(tx: Transaction, stack: str) -> None:
-    """Delete the oldest revisions. Failures never displace a revision that a rollback can use."""
+    """Delete the oldest revisions. Failed deploys never evict a possible rollback target."""
     revisions = list_revisions(tx, stack)
     deployed = [revision for revision in revisions if revision.state is DeployState.DEPLOYED]
     others = [revision for revision in revisions if revision.state is not DeployState.DEPLOYED]
@@ -99,7 +99,7 @@ def list_predecessors(deployed: Sequence[StackRevision]) -> list[StackRevision]:
     """Return the revisions that precede the currently deployed revision, oldest first.
 
     A rollback counts as the revision that it restored, so a second rollback goes further back.
-    With the 0.3.0 defaults it undoes the first instead, as scripts written for 0.3.0 expect.
+    With the 0.3.0 defaults, a second rollback undoes the first, as scripts for 0.3.0 expect.
     """
     if deployed[-1].defaults is StackDefaults.V0_3:
         return [*deployed[:-1]]
@@ -138,7 +138,7 @@ def reword_for_rollback(
         placeholders = ("(present content)", "(content of that revision)")
         return FieldChange(field.Path, *placeholders) if is_content else field
 
-    if defaults is StackDefaults.V0_3:  # scripts may read these words
+    if defaults is StackDefaults.V0_3:  # scripts may depend on the old wording
         return [*changes]
     return [replace(change, Fields=[*map(reword, change.Fields)]) for change in changes]
 

@@ -1,8 +1,9 @@
 """Let a deploy, such as a hotfix, supersede a deploy in progress.
 
 The new deploy starts from the partially updated stack, but inherits the *baseline*, the snapshot
-that a rollback restores. So if it fails, its rollback undoes both deploys. It never stops a running
-job of the replaced deploy. A snapshot's `contents` are its secrets and configs.
+that a rollback restores. If the new deploy fails, its rollback therefore undoes both deploys. It
+never stops a running job of the superseded deploy, which the code calls `replaced`. A snapshot's
+`contents` are its secrets and configs; a *rotation* updates one of them outside a deploy.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def find_in_progress(view: View | Transaction, stack: str) -> StackRevision | No
 
 
 def list_running_jobs(view: View | Transaction, revision: StackRevision) -> list[str]:
-    """Return the names of the jobs that a deploy has started, and that still run."""
+    """Return the names of the jobs that a deploy has started and that are still running."""
     services = (view.services.find(name=name) for name in list_written_services(revision))
     return [s.spec.Name for s in filter(None, services) if is_running_job(view, s)]
 
@@ -96,7 +97,7 @@ def take_over(tx: Transaction, replaced: StackRevision, revision: StackRevision)
 def with_rotated_baseline(tx: Transaction, revision: StackRevision) -> StackRevision:
     """Return the revision, with rotations made since it started merged into its baseline.
 
-    Otherwise the replacing deploy, which starts later, would mistake them for deploy writes.
+    Otherwise the superseding deploy would mistake them for changes made by the earlier deploy.
     """
     baseline, rotated_ids, contents = revision.baseline, {}, []
     for saved in baseline.contents:
@@ -145,7 +146,7 @@ def list_related_version_ids(
 
 
 def list_written_services(revision: StackRevision) -> list[str]:
-    """Return the names of the services that a deploy, or one that it replaced, has written."""
+    """Return the names of the services written by a deploy or by any deploy that it superseded."""
     return sorted({*revision.inherited_names, *(watched.name for watched in revision.watched)})
 
 

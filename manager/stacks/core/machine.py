@@ -1,20 +1,20 @@
-"""The state machine of a deploy. Each new state is also an event.
+"""The state machine of a deploy. Each state transition emits an event.
 
-    DEPLOYING ◄──► PAUSED          a rollout waits for a user; no deadline runs
+    DEPLOYING ◄──► PAUSED          a rollout is waiting for a user; the deadline is suspended
       │  └─ all ready ─► DEPLOYED
       └─ failure, deadline ─► ROLLING_BACK ─ all ready ─► ROLLED_BACK
                                    └─ failure, deadline ─► ROLLBACK_FAILED
 
     any state ─ another command replaces or removes a service ─► SUPERSEDED
 
-While it is DEPLOYING or PAUSED, a deploy goes through its steps (phases.py), each of one phase:
+While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each step has a phase:
 
     IMAGES ─ pulled ─► DEPENDENCIES ─ ready ─► JOBS ─ complete ─► SERVICES
                             ▲───── further jobs ─────┘
 
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
-A service that was ready once stays ready, so that a node which fails during a long canary does not
+Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
 undo the deploy. The functions are pure: transitions.py carries out the effects of a new state.
 """
 
@@ -41,7 +41,7 @@ def advance(
 ) -> tuple[StackRevision, int]:
     """Return the revision in its next state, and the time at which to evaluate it again.
 
-    A time of 0 means that only a change in the store needs a new evaluation.
+    A time of 0 means that it need not be evaluated again until the store changes.
     """
     if superseded := _find(services, ServiceState.SUPERSEDED):
         return _enter(revision, DeployState.SUPERSEDED, now_ns, _describe(superseded)), 0
@@ -115,7 +115,7 @@ def _wait(
     # A service that was created ahead of its step may crash until a later step is applied.
     later = {n for step in revision.next_steps if step.writes for n in step.services}
     crashing = _find([s for s in unready if s.name not in later], ServiceState.CRASHING)
-    # A service may crash only because another one, which it needs, is still starting.
+    # A service may crash only because one of its dependencies is still starting.
     if crashing and ServiceState.STARTING not in states:
         return fail(revision, _describe(crashing), now_ns, unready), 0
     if revision.state is not DeployState.ROLLING_BACK:

@@ -179,7 +179,7 @@ def _check_crash_loop(
     crashes = find_new_crash_loop(view, revision, service, now_ns)
     if crashes is None:
         return progress
-    # Hold off while a service that it may need is still starting, or has only just become ready.
+    # Hold off while a possible dependency is still starting or has only just become ready.
     others = [s for s in services if s is not progress and s.id not in revision.ready_ids]
     if any(s.state is ServiceState.READY for s in others) or is_any_unavailable(
         view, (s.id for s in others if s.state is ServiceState.STARTING)
@@ -196,7 +196,7 @@ def _check_crash_loop(
 def _assess_later_change(
     view: View | Transaction, revision: StackRevision, service: Service
 ) -> tuple[ServiceState, str] | None:
-    """Assess a spec change made during the deploy. Scaling and rotations are ignored."""
+    """Assess a spec change made during the deploy, ignoring scaling and secret rotations."""
     status = service.update_status
     if status is not None and has_rollback_status(service):
         return ServiceState.FAILED, status.Message
@@ -239,7 +239,7 @@ def _assess_tasks(
     is_in_monitor_period = max(monitor_ends_ns, default=0) > now_ns
     if len(started) >= wanted and not is_in_monitor_period and not is_updating(service):
         return progress
-    # Only first attempts count as progress, or a crash loop would defer the deadline for ever.
+    # Only first attempts count as progress, or a crash loop would extend the deadline forever.
     progress_times_ns = [
         max(get_ready_ns(t), t.ended_ns) for t in started if t.reload or not t.attempt
     ]
@@ -283,7 +283,8 @@ def _find_blocker(
         return ServiceState.FAILED, pending.status.Err
     for task in failures:
         earlier = task.attempt if service.job is not None else task.consecutive_early_exits
-        # Ignore crashes from before the last service became ready: it may have been the cause.
+        # Ignore crashes from before another service last became ready, since they may have been
+        # caused by that service being unavailable.
         if earlier + 1 >= MAX_CRASHES and task.ended_ns > revision.progress_ns:
             return ServiceState.CRASHING, f"its tasks keep failing: {get_error(task)}"
     if dependencies := find_wait(view, service).reason:
@@ -292,7 +293,7 @@ def _find_blocker(
 
 
 def _count_old_tasks(view: View | Transaction, service: Service) -> int:
-    """Return how many tasks still run with an earlier spec."""
+    """Return the number of tasks that are still running an outdated spec."""
     return sum(
         task.status.State is TaskState.RUNNING
         and task.desired_state is TaskState.RUNNING
@@ -372,7 +373,7 @@ def _has_stopping_tasks(view: View | Transaction, service: Service) -> bool:
 def _iter_stopping_services(
     view: View | Transaction, revision: StackRevision
 ) -> Iterator[ServiceProgress]:
-    """Yield the services that a rollback has removed, and whose tasks still run."""
+    """Yield the services that a rollback has removed but whose tasks are still running."""
     for service in filter(None, map(view.services.get, revision.created_ids)):
         if _has_stopping_tasks(view, service):
             yield ServiceProgress(service.id, service.spec.Name, ServiceState.STOPPING)
@@ -386,7 +387,7 @@ def _describe_errors(failures: list[Task]) -> tuple[str, ...]:
 
 
 def get_error(task: Task) -> str:
-    """Return why a task has ended."""
+    """Return the reason that a task ended."""
     if task.status.State is TaskState.COMPLETE:
         return "the container exited with 0"
     return task.status.Err or task.status.Message or task.status.State.value

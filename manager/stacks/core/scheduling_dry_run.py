@@ -1,4 +1,4 @@
-"""Predict where a deploy's tasks run, by a dry run of the scheduler on the resulting state."""
+"""Predict where a deploy's tasks will run by simulating the scheduler on the resulting state."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def forecast_tasks(
 
 
 def list_likely_nodes(tx: Transaction, service: Service) -> tuple[tuple[str, ...], bool]:
-    """Return the candidate nodes for a service's new tasks, and whether all of them will get one.
+    """Return the candidate nodes for a service's new tasks, and whether each is sure to be used.
 
     The scheduler decides later, so in a small cluster all suitable nodes are listed. In a large
     cluster, the service's current nodes come first, followed by the nodes with the fewest tasks.
@@ -170,7 +170,7 @@ def _build_pending_task(tx: Transaction, service: Service, key: SlotKey) -> Task
 def _simulate_scheduling(
     dry_run: _DryRunScheduler, task_changes: Sequence[_TaskChanges]
 ) -> dict[str, Counter[str]]:
-    """Return the numbers of unplaced tasks, by service id and reason."""
+    """Count the unschedulable tasks, by service id and reason."""
     jobs = [t for t in task_changes if t.service.job is not None]
     services = [t for t in task_changes if t.service.job is None]
     dry_run.release(task for t in task_changes if not t.overlap for task in t.old)
