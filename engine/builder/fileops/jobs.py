@@ -1,7 +1,8 @@
 """The hash and copy jobs of COPY and ADD, which run in a thread or in the worker process.
 
-All arguments can be marshalled; descriptors refer to open directories. A daemon of the previous
-release may call `digest` and `copy` by name, so their names and parameter order must not change.
+All arguments can be marshalled, and directories are passed as open file descriptors. A daemon of
+the previous release may call `digest` and `copy` by name, so their names and parameter order must
+not change.
 """
 
 from __future__ import annotations
@@ -23,12 +24,13 @@ TYPE_CHECKING = False  # importing typing would slow down the worker process
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    # A part is the set of source paths that a COPY takes from one file tree:
     # (root fd, fds of the layers to hard-link files from, source paths, whether to unpack archives)
     OpenPart = tuple[int, Sequence[int], Sequence[str], bool]
     # (upper directory fd, lower directory fd or -1, scratch directory on the same file system)
     OpenLayer = tuple[int, int, str]
 
-# A thread finishes this much work in the time that a worker process needs to start.
+# A thread finishes this much work in the time it takes to start a worker process.
 MAX_THREAD_ENTRIES = 2000
 _MAX_THREAD_BYTES = 32 << 20
 
@@ -139,7 +141,7 @@ def needs_worker_process(
 
 
 class _SizeCounter:
-    """Counts entries until a limit is exceeded; sizes count only if `count_bytes`."""
+    """Counts entries, and bytes if `count_bytes` is set, until either exceeds its limit."""
 
     def __init__(self) -> None:
         self._entries = 0

@@ -28,8 +28,8 @@ class CopyConflict(Exception):
 class LayerDirectory:
     """A directory, with descriptors in the new layer (`upper`) and the lower layers (`lower`).
 
-    A descriptor is -1 where the directory does not exist. `times` are its atime and mtime in ns.
-    They are applied by `close`, because adding entries changes them.
+    A descriptor is -1 if the directory does not exist there. `times` holds the directory's atime
+    and mtime in ns. They are applied by `close`, because adding entries changes them.
     """
 
     __slots__ = ("_is_new", "lower", "name", "parent", "times", "upper")
@@ -53,7 +53,7 @@ class LayerDirectory:
 
     @classmethod
     def open_root(cls, upper: int, lower: int) -> LayerDirectory:
-        """Return the root directory. An empty layer copies the lower root's attributes."""
+        """Open the root directory. If the layer is empty, copy up the lower root's attributes."""
         if lower != _NO_FD and not os.listdir(upper):
             copy_up_attributes(lower, upper)
         times = get_times(os.fstat(upper))
@@ -94,11 +94,11 @@ class LayerDirectory:
         return LayerDirectory(self, name, upper, lower, get_times(stats))
 
     def new_child(self, name: str) -> LayerDirectory:
-        """Return a missing subdirectory, which is created when it gets its first entry."""
+        """Return a new subdirectory, which is not created on disk until it is first needed."""
         return LayerDirectory(self, name, _NO_FD, _NO_FD, is_new=True)
 
     def ensure_upper(self) -> int:
-        """Return the descriptor in the new layer, creating the directory and its parents."""
+        """Create the directory and its parents in the new layer if needed, and return `upper`."""
         if self.upper == _NO_FD:
             assert self.parent is not None
             parent_fd = self.parent.ensure_upper()
@@ -135,8 +135,8 @@ class LayerDirectory:
 class ResolvedPath:
     """The open directories along a path, with symlinks resolved inside the tree.
 
-    `directory` is the last directory that exists. `missing` are the remaining components, which do
-    not exist or are not directories.
+    `directory` is the last directory that exists. `missing` lists the remaining components, which
+    do not exist or are not directories.
     """
 
     def __init__(self, root: LayerDirectory, path: str) -> None:
