@@ -20,7 +20,7 @@ class RegistrySettings(Protocol):
 
     @property
     def insecure_registries(self) -> tuple[str, ...]:
-        """The hosts and CIDR ranges that need no TLS."""
+        """The hosts and CIDR ranges that may be contacted without TLS."""
 
     @property
     def is_insecure_on_any_port(self) -> bool:
@@ -71,7 +71,7 @@ class AuthProvider(Protocol):
 class DelegatedAuth(AuthConfig, frozen=True, kw_only=True):
     """Credentials that the build client keeps; the daemon requests tokens from `provider`.
 
-    `identity` is equal for equal credentials, and serves as the key of the token cache.
+    `identity` is a stable identifier of the credentials, used as the key of the token cache.
     """
 
     provider: AuthProvider
@@ -85,17 +85,17 @@ class BlobSource(Protocol):
         """Yield the content from its beginning."""
 
     def descriptor(self) -> tuple[str, int]:
-        """Return (digest, size) of the content, once a call of `chunks` has yielded all of it."""
+        """Return the content's (digest, size). Call this only after `chunks` is exhausted."""
 
 
 class Registry(Protocol):
-    """Reads from registries and writes to them; error messages are Docker's.
+    """A client that reads from and writes to registries. Its error messages match Docker's.
 
     `auth` holds the user's credentials for the reference's registry, and is sent only there.
     """
 
     async def manifest(self, reference: Reference, auth: AuthConfig | None) -> FetchedManifest:
-        """Return the manifest of a tag or digest; a digest is verified.
+        """Fetch a manifest by tag or digest, and verify it if a digest is given.
 
         Errors:  NotFound (no such manifest, repository, or no access), InvalidArgument (wrong
                  digest, too large), Internal (network or registry error).
@@ -104,7 +104,7 @@ class Registry(Protocol):
     async def read_blob(
         self, reference: Reference, blob: Descriptor, auth: AuthConfig | None
     ) -> bytes:
-        """Return a small blob, not verified; reading stops one byte after `blob.size`."""
+        """Read a small blob without verifying it; reading stops one byte past `blob.size`."""
 
     async def read_page(
         self,
@@ -133,7 +133,7 @@ class Registry(Protocol):
         """Append the missing part of a blob to a file; retry after a broken connection.
 
         Verifies the size, but not the content. `progress` gets the number of bytes in the file.
-        Errors:  as `manifest`; the file keeps the received part, to resume later.
+        Errors:  as `manifest`; the partial file is kept so that the download can be resumed.
         """
 
     async def tags(self, reference: Reference, auth: AuthConfig | None) -> list[str]:
@@ -142,7 +142,7 @@ class Registry(Protocol):
     async def blob_size(
         self, reference: Reference, digest: str, auth: AuthConfig | None
     ) -> int | None:
-        """Return the size of a blob in the repository, None if it does not exist there.
+        """Return the size of a blob in the repository, or None if it does not exist there.
 
         Skips mirrors, since this precedes a push.
         Errors:  Internal (network or registry error).
@@ -151,9 +151,10 @@ class Registry(Protocol):
     async def mount(
         self, reference: Reference, digest: str, origins: Sequence[str], auth: AuthConfig | None
     ) -> str:
-        """Mount a blob from another repository of the same registry; return its path, or "".
+        """Mount a blob from another repository in the same registry.
 
-        `origins` are the paths of candidate repositories, tried in order.
+        `origins` are the paths of candidate repositories, tried in order. Returns the path that the
+        blob was mounted from, or "" if every attempt failed.
         Errors:  as `blob_size`.
         """
 
@@ -177,7 +178,7 @@ class Registry(Protocol):
         """
 
     async def login(self, auth: AuthConfig) -> str:
-        """Check credentials with `auth.serveraddress`; return an identity token or "".
+        """Log in to the registry at `auth.serveraddress`; return an identity token or "".
 
         Errors:  LoginFailed (401), Internal (registry unreachable).
         """

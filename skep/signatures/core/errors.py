@@ -12,11 +12,11 @@ _MAX_REASON_LENGTH = 600
 
 
 class SignatureRejected(Exception):
-    """One signature is not accepted. The message is the reason, and may quote the signature."""
+    """A signature was rejected. The message gives the reason, and may quote the signature."""
 
 
 class NotSigned(Forbidden):
-    """No signer has signed the image. `reasons` explains each rejected signature."""
+    """No trusted signer has signed the image. `reasons` says why each signature was rejected."""
 
     def __init__(self, reasons: Sequence[str]) -> None:
         self.reasons = tuple(map(make_printable, reasons))

@@ -17,7 +17,7 @@ from skep.signatures.core.notation.signature import verify_notation_signature
 from skep.signatures.core.raw_signature import RawSignature, SignatureFormat, VerifiedSignature
 
 _NOTATION_FORMATS = (SignatureFormat.NOTATION_JWS, SignatureFormat.NOTATION_COSE)
-_LATEST_NS = 2**63 - 1  # certificates may last until the year 9999
+_MAX_EXPIRY_NS = 2**63 - 1  # certificates may last until the year 9999
 
 
 class KeylessCandidate(Struct, frozen=True, kw_only=True):
@@ -29,7 +29,11 @@ class KeylessCandidate(Struct, frozen=True, kw_only=True):
 
 
 class SignatureEvaluation(Struct, kw_only=True):
-    """The first accepted signature; or the keyless candidates, and why the others were rejected."""
+    """The result of evaluating an image's signatures.
+
+    `verified` is the first accepted signature. If there is none, `candidates` lists the keyless
+    signatures that still need verification, and `reasons` says why the others were rejected.
+    """
 
     verified: VerifiedSignature | None = None
     candidates: list[KeylessCandidate] = field(default_factory=list)
@@ -39,7 +43,7 @@ class SignatureEvaluation(Struct, kw_only=True):
 def evaluate_signatures(
     signatures: Sequence[RawSignature], digest: str, signers: Sequence[Signer], now_ns: int
 ) -> SignatureEvaluation:
-    """Search for a signature of the image `digest` by any of the signers, which must be valid."""
+    """Search for a signature of the image `digest` by any of the already validated `signers`."""
     now = datetime.fromtimestamp(now_ns / 1e9, UTC)
     evaluation = SignatureEvaluation()
     for raw in signatures:
@@ -67,7 +71,7 @@ def _verify(
     if signer.Notation:
         claims = verify_notation_signature(raw, digest, signer.Notation, now)
         _check_annotations(claims.annotations, signer)
-        expires_ns = min(int(claims.expires.timestamp()) * SECOND_NS, _LATEST_NS)
+        expires_ns = min(int(claims.expires.timestamp()) * SECOND_NS, _MAX_EXPIRY_NS)
         return VerifiedSignature(
             signer=signer.Name,
             identity=make_printable(claims.subject),
