@@ -158,7 +158,7 @@ class SwarmNode:
 
     @property
     def error_message(self) -> str:
-        """Why the node has no session yet, or why it accepts no tasks; otherwise ""."""
+        """The error that keeps the node from opening a session or accepting tasks; "" if none."""
         if self._session_error and not self._has_session:
             return f"no session with a manager: {self._session_error}"
         return self._env.worker.error_message

@@ -258,7 +258,7 @@ class ManagerSession:
             return await self._connect(address)
 
     async def _connect_directly(self, address: str) -> LeaderRedirect | None:
-        await self._find_reachable(address, may_change=False)
+        await self._find_reachable(address, try_other_managers=False)
         return await self._connect(address)
 
     def _classify_link_failure(self, error: Unavailable) -> LinkFailure:
@@ -275,14 +275,14 @@ class ManagerSession:
 
     async def _is_directly_reachable(self, address: str) -> bool:
         try:
-            await self._find_reachable(address, may_change=False)
+            await self._find_reachable(address, try_other_managers=False)
         except Unreachable:
             return False
         async with self._open_client(address) as client:
             return await self._ask_for_leader(client, address) is not None
 
-    async def _find_reachable(self, address: str, *, may_change: bool = True) -> str:
-        """Return `address` if it accepts connections, or else another manager's, if `allow_others`.
+    async def _find_reachable(self, address: str, *, try_other_managers: bool = True) -> str:
+        """Return `address` if it accepts connections, or else, if allowed, another manager's.
 
         Errors:  Unreachable.
         """
@@ -293,7 +293,7 @@ class ManagerSession:
         others = [
             other
             for other in self.peers.addresses
-            if may_change and other not in skipped and not self._env.is_own_manager(other)
+            if try_other_managers and other not in skipped and not self._env.is_own_manager(other)
         ]
         return await find_reachable([address, *others], self._check_port, self._env.clock)
 

@@ -1,6 +1,6 @@
 """The controller of one task's container: prepare, start, wait, shut down, remove.
 
-Every call may be repeated after a cancellation or a daemon restart: it continues from the
+Every method is idempotent: after a cancellation or a daemon restart, it continues from the
 container's current state.
 """
 
@@ -217,10 +217,10 @@ class TaskController:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
     async def _check_earlier_exit(self, container_id: str) -> None:
-        """Raise TaskFailed if a container that exited before this daemon started has failed."""
+        """Check a container that exited while the daemon was down; raise TaskFailed on failure."""
         exit_status = await self._env.executor.wait_exit(container_id)
         if exit_status.code == 0 and exit_status.error and MAY_EXIT.read(self._task.ServiceLabels):
-            # Report a failure: a server stopped by a shutdown exits with 0, but must be restarted.
+            # A server exits with 0 when the node shuts down; report a failure so that it restarts.
             raise TaskFailed(f"task: {exit_status.error}: {NODE_RESTARTED}")
         if exit_status.code != 0:
             raise NonZeroExit(
@@ -284,7 +284,7 @@ class TaskController:
         return [TaskFileMount(path, socket.path)]
 
     async def _reopen_socket(self, container_id: str) -> None:
-        """Serve the socket of a container that an earlier daemon may have created.
+        """Reopen the task's API socket, since the container may predate a daemon restart.
 
         A failure is only logged, since it must not fail a task whose container is running.
         """
@@ -310,7 +310,7 @@ class TaskController:
         return await self._env.files.write(self._task.ID, files, is_switchable=is_switchable)
 
     def _map_env_to_files(self, files: Sequence[TaskFile]) -> tuple[dict[str, str], dict[str, str]]:
-        """Return two maps of environment variables to host files: for secrets and for env files."""
+        """Map environment variables to host paths, separately for secrets and for env files."""
         task = self._task
         sources = find_sources(task.Spec, task.ServiceLabels)
         is_switchable = is_reloadable(task.ServiceLabels)

@@ -1,4 +1,7 @@
-"""Drive one task to its desired state, and report each step."""
+"""Drive one task to its desired state, and report each step.
+
+A reload updates the secrets and configs of a running task without replacing its container.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,7 @@ StatusCallback = Callable[[AssignedTask, TaskStatus], Awaitable[None]]
 
 
 class RuntimeController(Protocol):
-    """Runs a task as a container or as a plugin. Every call may be repeated."""
+    """Runs a task as a container or as a plugin. Every method is idempotent."""
 
     @property
     def container_id(self) -> str | None:
@@ -103,7 +106,7 @@ class TaskRunner:
         return self._controller.container_id
 
     def update(self, task: AssignedTask) -> None:
-        """Replace the desired state. Only a reload changes a task's spec."""
+        """Update the task's desired state. The spec is only updated for a reload."""
         if self.reloader is not None and task.ReloadNumber != self.task.ReloadNumber:
             self.task = replace(self.task, Spec=task.Spec, ReloadNumber=task.ReloadNumber)
             self.reloader.update(self.task)
@@ -136,7 +139,7 @@ class TaskRunner:
     async def _perform(self, step: TaskStep) -> tuple[bool, int | None]:
         """Execute a step; return whether it ran to completion, and the exit code if known.
 
-        The step is interrupted when the desired state changes to a shutdown.
+        The step is interrupted if the desired state requires the task to stop.
         """
         if step.call is ControllerCall.TRANSITION:
             return True, None
@@ -167,7 +170,7 @@ class TaskRunner:
         return None
 
     async def _wait(self) -> None:
-        """Wait until the container exits, and meanwhile perform its reloads."""
+        """Wait until the container exits, applying any reloads in the meantime."""
         exited = self._controller.wait(self._report_unhealthy)
         if self.reloader is None:
             await exited

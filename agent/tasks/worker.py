@@ -1,7 +1,7 @@
 """The worker: stores the node's assignments on disk, and runs and removes their tasks.
 
-Tasks continue without managers and across daemon restarts, since their assignments and statuses are
-on disk. Secrets are in memory only.
+Tasks keep running while the managers are unreachable and across daemon restarts, since their
+assignments and statuses are on disk. Secrets are kept in memory only.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ log = structlog.get_logger(__name__)
 # How long a stopping task waits for the managers to acknowledge its last status.
 _REPORT_TIMEOUT_S = 3.0
 _REMOVE_BACKOFF = Backoff(initial_s=0.5, max_s=60.0)
-# States that need no write to disk: after a crash, the step is simply repeated.
+# States that are not persisted: after a crash, the step is simply repeated.
 _TRANSIENT_STATES = frozenset({TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING})
 
 # States that trigger a disk check: a full disk can cause them without the error mentioning it.
@@ -103,7 +103,7 @@ class TaskWorker:
         self._group: asyncio.TaskGroup | None = None
         self._restored = asyncio.Event()
         self._disk = DiskFailureMonitor(env.records, env.clock)
-        # Tasks and networks not yet persisted, because the session broke or the disk failed.
+        # Tasks and networks not yet persisted, because the session was lost or the disk failed.
         self._unsaved_task_ids: set[str] = set()
         self._unsaved_network_ids: set[str] = set()
         self._credentials = TaskCredentials(
@@ -133,7 +133,7 @@ class TaskWorker:
 
     @property
     def error_message(self) -> str:
-        """Why the node accepts no new tasks; "" if it does."""
+        """The error that keeps the node from accepting new tasks; "" if there is none."""
         return self._disk.error_message
 
     def list_running_tasks(self) -> list[RunningTask]:
@@ -200,7 +200,7 @@ class TaskWorker:
         await self._store_unsaved()
         for task_id in current.tasks:
             self._start_runner(task_id)
-        # Includes tasks from before the restart that are no longer assigned.
+        # This also removes tasks that were restored from disk but are no longer assigned.
         for task_id in [id_ for id_ in self._runners if id_ not in current.tasks]:
             self._start_removal(task_id)
 
@@ -313,7 +313,7 @@ class TaskWorker:
         else:
             runner.update(task)
         status = self._credentials.annotate(task.ID, runner.status)
-        if _must_report(status, task.Status):
+        if _is_manager_status_stale(status, task.Status):
             self._reporter.report(task.ID, status)
 
     def _add(self, task: AssignedTask, status: TaskStatus) -> TaskRunner:
@@ -416,12 +416,12 @@ class TaskWorker:
         return self._env.networks.pin_networks([networks[id_] for id_ in ids if id_ in networks])
 
 
-def _must_report(status: TaskStatus, known: TaskStatus) -> bool:
+def _is_manager_status_stale(status: TaskStatus, manager_status: TaskStatus) -> bool:
     """Return whether the managers' copy of a task's state, reload status or messages is stale."""
-    if status.State > known.State or status.Reload != known.Reload:
+    if status.State > manager_status.State or status.Reload != manager_status.Reload:
         return True
-    message_changed = (status.Err, status.Message) != (known.Err, known.Message)
-    return status.State is known.State is TaskState.RUNNING and message_changed
+    message_changed = (status.Err, status.Message) != (manager_status.Err, manager_status.Message)
+    return status.State is manager_status.State is TaskState.RUNNING and message_changed
 
 
 def _may_reload(task: AssignedTask) -> bool:
