@@ -30,7 +30,10 @@ class UserRefused(PermissionDenied):
 def admit_user(
     tx: Transaction, policy: AccessPolicy, claimed: ProviderUser, token: IdToken
 ) -> User:
-    """Create or update a token's user. Errors: InvalidIdToken, UserRefused."""
+    """Create or update the stored user from `claimed`, the user that the token's claims describe.
+
+    Errors:  InvalidIdToken, UserRefused.
+    """
     _consume_token(tx, token)
     user = _find_by_subject(tx, claimed)
     if user is not None and user.Name != claimed.name:
