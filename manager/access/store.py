@@ -52,9 +52,9 @@ _SENSITIVE_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
     (SYNC_PROBLEMS, "secret"),
     (CONFIGS, "config"),
 )
-"""Tables that need list permission even when read by another operation, such as the overview."""
+"""Tables that require their own list permission in every operation, including the overview."""
 
-_MAX_INLINE_WRITES: Final = 8
+_MAX_WRITES_ON_EVENT_LOOP: Final = 8
 
 
 class _StoreWrapper:
@@ -105,9 +105,9 @@ class CheckedStore(_StoreWrapper):
 
 
 def build_request_env(env: ClusterEnv, request: Request) -> ClusterEnv:
-    """Return a request's environment, with auditing and either access or lockout checks."""
+    """Return a request's environment, whose store audits writes and checks rights or lockouts."""
     if (annotations := get_annotations(request.scope)) is not None:
-        # Wrap this store first, so that only changes that pass admission are audited.
+        # Make this the innermost wrapper, so that only changes that pass admission are audited.
         env = replace(env, store=AuditedStore(env.store, annotations))
     access = get_access_request(request.scope)
     if access is None or _is_stack_scoped(access.operation):
@@ -200,7 +200,10 @@ def restrict(env: E, request: Request) -> E:
 
 
 def _is_stack_scoped(operation: Operation) -> bool:
-    """Return False for logins, grants and the like, whose routes apply rules of their own."""
+    """Return whether an operation is authorized per stack.
+
+    Others, such as logins and grant changes, are authorized by their own routes.
+    """
     is_open = operation.reach in (AccessLevel.PUBLIC, AccessLevel.SELF)
     return not is_open and operation.resource not in ("access", "audit")
 
@@ -240,7 +243,7 @@ class AuditedStore(_StoreWrapper):
             raise
 
     async def _record(self, writes: list[Difference]) -> None:
-        if len(writes) <= _MAX_INLINE_WRITES:
+        if len(writes) <= _MAX_WRITES_ON_EVENT_LOOP:
             changes = _describe(self.view(), writes)
         else:
             changes = await asyncio.to_thread(_describe, self.view(), writes)

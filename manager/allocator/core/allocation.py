@@ -45,7 +45,7 @@ def holds_addresses(task: Task) -> bool:
 
 
 def has_same_allocations(old: Task | None, task: Task) -> bool:
-    """Return whether a changed task still has the same allocations."""
+    """Return whether a task has the same allocations as its previous version, `old`."""
     return (
         old is not None
         and old.networks == task.networks
@@ -76,7 +76,7 @@ class Allocation:
         self._outdated_since_ns: dict[str, int] = {}  # by node
         self._outdated_times_ns: list[int] | None = None  # the same times, sorted lazily
         self._quarantined: dict[str, Task] = {}
-        self._has_node_returned = False
+        self._has_node_caught_up = False
 
     @property
     def has_outdated_nodes(self) -> bool:
@@ -116,16 +116,19 @@ class Allocation:
             self._reserve_task(task)
 
     def recover_quarantine(self, task: Task) -> None:
-        """Restore a terminated task's quarantine on rebuild. Call before recording new owners."""
+        """Quarantine a terminated task's addresses again while the state is being rebuilt.
+
+        Call this before recording live objects, which may have been assigned the same addresses.
+        """
         if not holds_addresses(task) and self._is_known_to_outdated_node(task):
             self._reserve_task(task)
             self._quarantined[task.id] = task
 
     def release_quarantined(self) -> bool:
         """Release the addresses that no outdated node still uses; return whether there were any."""
-        if not self._has_node_returned:
+        if not self._has_node_caught_up:
             return False
-        self._has_node_returned, count = False, len(self._quarantined)
+        self._has_node_caught_up, count = False, len(self._quarantined)
         for task in [*self._quarantined.values()]:
             self.record_task(task, is_deleted=True)
         return len(self._quarantined) < count
@@ -143,10 +146,13 @@ class Allocation:
             self._outdated_since_ns.setdefault(node.id, node.meta.updated_ns)
             self._outdated_times_ns = None
         elif self._outdated_since_ns.pop(node.id, None) is not None:
-            self._outdated_times_ns, self._has_node_returned = None, True
+            self._outdated_times_ns, self._has_node_caught_up = None, True
 
     def _is_known_to_outdated_node(self, task: Task) -> bool:
-        """Return whether a node became outdated during the task's lifetime."""
+        """Return whether an outdated node may still route connections to a task.
+
+        This is the case if the node became outdated during the task's lifetime.
+        """
         attachment = task.spec.NetworkAttachmentSpec
         if not self._outdated_since_ns or (attachment is not None and attachment.Addresses):
             return False  # the user reassigns static addresses, so they are never quarantined

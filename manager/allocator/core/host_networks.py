@@ -64,12 +64,12 @@ def choose_default_pools(first_node: HostNetworks) -> list[str]:
         for subnet in summarize_subnets(host_subnets, len(host_subnets))
     ):
         return [DEFAULT_POOL]
-    free = [
+    free_pools = [
         pool
         for pool in _FALLBACK_POOLS
         if not any(contains(subnet, pool) for subnet in host_subnets)
     ]
-    return free or [DEFAULT_POOL]
+    return free_pools or [DEFAULT_POOL]
 
 
 def list_avoided_subnets(nodes: Iterable[Node]) -> set[str]:
@@ -83,7 +83,7 @@ def list_avoided_subnets(nodes: Iterable[Node]) -> set[str]:
 
 
 def list_node_addresses(node: Node) -> tuple[str, ...]:
-    """Return the addresses at which other nodes reach a node. Every release reports these."""
+    """Return the addresses at which other nodes reach a node. All Skep versions report them."""
     return tuple(filter(None, dict.fromkeys((node.status.Addr, node.data_path_address))))
 
 
@@ -143,15 +143,15 @@ def _list_known_networks(
 
 @lru_cache(maxsize=1 << 14)
 def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks) -> frozenset[str]:
-    """Return the networks that probably contain the machine's neighbours.
+    """Return the networks that probably contain a node's neighbouring hosts.
 
-    Clouds give a machine a /32 address, and a very wide network may be too large to avoid. In both
-    cases its neighbours are most likely in the /16 around it.
+    Some cloud providers give a node a /32 address, and a network wider than /16 may be too large to
+    avoid entirely. In both cases, the neighbours are most likely in the /16 of the node's address.
     """
     host_addresses = [
         subnet.removesuffix("/32") for subnet in networks.subnets if subnet.endswith("/32")
     ]
-    wide = [
+    wide_subnets = [
         subnet
         for subnet in (*networks.subnets, *networks.routes)
         if get_prefix_length(subnet) < _WIDE_PREFIX_LENGTH
@@ -160,7 +160,7 @@ def _guess_neighbour_networks(addresses: tuple[str, ...], networks: HostNetworks
     for address in (*addresses, *host_addresses):
         if block := guess_address_block(address):
             neighbour_networks.add(block)
-            if ":" not in address and (address in host_addresses or overlaps(block, wide)):
+            if ":" not in address and (address in host_addresses or overlaps(block, wide_subnets)):
                 neighbour_networks.add(
                     str(ip_network((address, _WIDE_PREFIX_LENGTH), strict=False))
                 )
