@@ -275,6 +275,7 @@ class HaProxy:
         self._dirty_slots.clear()
 
     async def _clear_stale_counts(self) -> None:
+        # Keep only the request counters of services that are in a canary rollout or autoscaled.
         requests, responses = await self._api.run(SHOW_TABLES)
         rollouts, autoscaled = self._desired.split_services, self._desired.counted_services
         await self._api.run(build_clear_commands(requests, responses, rollouts, autoscaled))
