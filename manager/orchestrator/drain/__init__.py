@@ -2,12 +2,13 @@
 
 `operations.py` starts a drain, and `loop.py` advances it through the states of `core/lifecycle.py`.
 The orchestrator moves tasks (`core/moves.py`), start-first or stop-first (`../core/overlap.py`),
-within each service's budget (`core/budget.py`). `operations.py` predicts a drain by running that
-code on a draft of the state (`simulation.py`).
+within each service's disruption budget (`core/budget.py`). For a dry run, `operations.py` runs the
+same code in a transaction that is never committed (`simulation.py`).
 
 Invariants:
-- A drain is stored in its node and each move in its tasks, so a new leader continues both.
+- Progress is stored in the node and task objects, so a new leader can resume a drain.
 - A task that writes to a volume stops before its replacement starts.
 - Every drain ends: at the deadline, all remaining tasks are stopped.
-- A drained node without a stored drain is emptied at once, as older managers expect.
+- If a node's availability is `drain` but it has no drain record, all of its tasks are evicted at
+  once, as older managers expect.
 """

@@ -1,4 +1,4 @@
-"""Start and inspect the drain of a node, and plan its hazards and moves (see simulation.py)."""
+"""Start and inspect node drains, and predict their task moves and hazards (see simulation.py)."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _MAX_DEADLINE_NS: Final = 7 * DAY_NS
 
 
 async def drain_node(env: ClusterEnv, ref: str, request: DrainRequest) -> DrainStatus:
-    """Drain a node, and let its jobs finish. For a running drain, only the deadline can change.
+    """Drain a node and let its jobs finish. If it is already draining, only update the deadline.
 
     Errors:  NoSuchNode, AmbiguousRef, InvalidArgument.
     """
@@ -96,7 +96,7 @@ def build_plan(
         Hazards=[
             *predict_move_hazards(view, placed),
             *predict_idle_service_hazards(simulation.view, tasks),
-            *_iter_downtimes(leaving, moves),
+            *_iter_downtime_hazards(leaving, moves),
         ],
         Moves=moves,
     )
@@ -155,7 +155,7 @@ def _choose_action(
     )
 
 
-def _iter_downtimes(tasks: Sequence[Task], moves: Sequence[DrainMove]) -> Iterator[Hazard]:
+def _iter_downtime_hazards(tasks: Sequence[Task], moves: Sequence[DrainMove]) -> Iterator[Hazard]:
     """Yield downtime hazards per service, by cause: pinned data, no eligible node, forced stop."""
     groups: dict[tuple[int, str], list[DrainMove]] = {}
     causes = (DrainAction.WAIT, DrainAction.NO_NODE)

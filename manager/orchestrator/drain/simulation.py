@@ -1,6 +1,7 @@
-"""Simulate a drain: run the orchestrator, the scheduler and the drain on a draft of the state.
+"""Simulate a drain against a draft: an uncommitted overlay on the cluster state.
 
-Nothing is committed. The nodes are simulated: every task starts, stops or completes at once.
+Each round runs the orchestrator, the scheduler and the drain state machine once. The nodes are
+simulated: every task starts, stops or completes immediately.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ class _DrainSimulation:
         self._nodes = {node.id: node for node in view.nodes}
         tasks = (task for node_id in node_ids for task in view.tasks.by(node=node_id))
         self._service_ids = {task.service_id for task in tasks if not task.ended_ns} - {""}
-        self._new_ids = (f"rehearsed{number:016}" for number in count())
+        self._new_ids = (f"rehearsed{round_number:016}" for round_number in count())
         self._wake_times_ns: dict[str, int] = {}
         self._visited_count = 0
 
@@ -101,12 +102,12 @@ class _DrainSimulation:
         self._start(request)
         self._advance_drains()  # the deadline may have passed already
         due_ids, idle_rounds = self._service_ids, 0
-        for number in range(_MAX_ROUNDS):
+        for round_number in range(_MAX_ROUNDS):
             for service_id in sorted(due_ids):
                 self._orchestrate(service_id)
             self._schedule()
             for service_id in sorted(due_ids):
-                self._run_tasks(service_id, number)
+                self._run_tasks(service_id, round_number)
             has_advanced = self._advance_drains()
             changed_ids = self._publish_changes()
             is_any_draining = any(is_draining(self._nodes[node_id]) for node_id in self._node_ids)
@@ -155,7 +156,7 @@ class _DrainSimulation:
                 pin_to_claim(self._view, self._view.tasks.require(task_id))
             )
 
-    def _run_tasks(self, service_id: str, number: int) -> None:
+    def _run_tasks(self, service_id: str, round_number: int) -> None:
         """Bring each task to its desired state. Stops are applied before starts."""
         rows = self._view.tasks
         tasks = [
@@ -171,7 +172,7 @@ class _DrainSimulation:
             if state is TaskState.COMPLETE and not is_leaving:
                 state = TaskState.RUNNING  # otherwise a long job would run all of its tasks
             if state > TaskState.RUNNING and is_leaving:
-                self._result.stops.setdefault(task.id, self._build_stop(task, number))
+                self._result.stops.setdefault(task.id, self._build_stop(task, round_number))
             if state > task.status.State and is_up(self._nodes.get(task.node_id)):
                 container = task.status.ContainerStatus or ContainerStatus()
                 status = TaskStatus(State=state, ContainerStatus=container)
@@ -179,11 +180,11 @@ class _DrainSimulation:
                 if state > TaskState.RUNNING:
                     self._release_volumes(task)
 
-    def _build_stop(self, task: Task, number: int) -> SimulatedStop:
+    def _build_stop(self, task: Task, round_number: int) -> SimulatedStop:
         slot = self._view.tasks.by(slot=slot_key(task.service_id, task.slot))
         drain = self._nodes[task.node_id].drain
         return SimulatedStop(
-            round=number,
+            round=round_number,
             was_replaced=any(t.id != task.id and t.status.State is TaskState.RUNNING for t in slot),
             is_after_deadline=drain is not None and task.name in drain.forced,
         )

@@ -1,6 +1,6 @@
-"""Report volume data that services without claims have left behind on another node, or may leave.
+"""Report services without volume claims that have left data on another node, or could do so.
 
-A *hazard* is one such finding, with a remedy. A *risk* is a hazard that has caused no loss yet.
+A *hazard* is one such finding, with a remedy. A *risk* is a hazard that has not yet lost any data.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ _VOLUME_CLAIMS_SCHEMA: Final = 4
 
 
 def list_data_hazards(
-    state: View | Transaction, services: Sequence[Service], placed: Iterable[Task] = ()
+    state: View | Transaction, services: Sequence[Service], placed_tasks: Iterable[Task] = ()
 ) -> list[Hazard]:
-    """Return the volume hazards of some services, with actual losses before potential risks.
+    """Return the volume hazards of the given services, with actual losses before potential risks.
 
     placed:  new tasks, each assigned to the node that the scheduler would choose.
     """
-    hazards = [*predict_move_hazards(state, placed)]
+    hazards = [*predict_move_hazards(state, placed_tasks)]
     hazards += filter(None, (find_stranded_data(state, service) for service in services))
     reported = {hazard.Object for hazard in hazards}
     unreported = (service for service in services if f"service {service.spec.Name}" not in reported)
@@ -47,7 +47,7 @@ def list_data_hazards(
 
 
 def list_risks(state: View | Transaction, services: Sequence[Service]) -> list[Hazard]:
-    """Return only the hazards that would cause a loss in a later drain, failure or deploy."""
+    """Return only the hazards that could cause data loss in a later drain, failure or deploy."""
     risks = filter(None, (_find_unpinned_volume_hazard(state, service) for service in services))
     return [*_iter_shared_volume_hazards(state, services), *risks]
 
@@ -61,10 +61,12 @@ def list_service_hazards(state: View | Transaction, service: Service) -> list[Ha
     return [*filter(None, [own_hazard]), *sharing_hazards]
 
 
-def predict_move_hazards(state: View | Transaction, placed: Iterable[Task]) -> Iterator[Hazard]:
-    """Yield a hazard for each service with a new task that is placed away from its data."""
+def predict_move_hazards(
+    state: View | Transaction, placed_tasks: Iterable[Task]
+) -> Iterator[Hazard]:
+    """Yield a hazard for each service whose new task is assigned to a node without its data."""
     moves: dict[str, list[tuple[Task, str, str]]] = {}
-    for task in placed:
+    for task in placed_tasks:
         service = state.services.require(task.service_id)
         for name in list_exposed_volumes(state, service, task.api_slot):
             copies = list_slot_volume_copies(state, service, task.slot, name)
@@ -85,13 +87,13 @@ def predict_move_hazards(state: View | Transaction, placed: Iterable[Task]) -> I
 
 
 def predict_idle_service_hazards(
-    state: View | Transaction, ended: Iterable[Task]
+    state: View | Transaction, node_tasks: Iterable[Task]
 ) -> Iterator[Hazard]:
     """Yield a hazard for each job or stopped service whose data is on one of the drained nodes.
 
-    ended:  the tasks of the drained nodes; tasks that have not ended are ignored.
+    ended:  the tasks on the drained nodes. Only those that have ended are considered.
     """
-    by_service = {task.service_id: task for task in ended if task.ended_ns}
+    by_service = {task.service_id: task for task in node_tasks if task.ended_ns}
     for service_id, task in by_service.items():
         service = state.services.get(service_id)
         names = list_exposed_volumes(state, service, task.api_slot) if service else []
@@ -171,7 +173,7 @@ def check_stranded_data(view: View) -> Iterator[Finding]:
 
 
 def list_cluster_risks(view: View) -> list[Hazard]:
-    """Return the hazards that have not caused a loss yet, and so do not count as problems."""
+    """Return the hazards that have not caused data loss yet, and so are not problems."""
     return list_risks(view, _list_services_with_volumes(view))
 
 

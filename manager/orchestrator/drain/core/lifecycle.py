@@ -6,8 +6,8 @@
 
 In `moving`, replicated tasks leave the node. In `stopping`, all remaining tasks stop. Tasks of
 global services therefore stop last: they often serve the other tasks, as proxies or log collectors.
-The drain ends once the node has also unmounted its cluster volumes: a node that is switched off
-earlier would leave them attached.
+The drain ends only once the node has also unmounted its cluster volumes, because they would stay
+attached if the node were powered off before that.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ def start_drain(now_ns: int) -> NodeDrain:
 
 
 def request_drain(node: Node, request: DrainRequest, now_ns: int) -> Node:
-    """Return a node after `skep node drain`. For a running drain, only the deadline can change."""
+    """Apply a `skep node drain` request to a node, and return the updated node.
+
+    If a drain is already in progress, only its deadline can change.
+    """
     drain = node.drain
     if node.spec.Availability != NodeAvailability.DRAIN:
         drain = replace(start_drain(now_ns), waits_for_jobs=True)
@@ -49,7 +52,7 @@ def request_drain(node: Node, request: DrainRequest, now_ns: int) -> Node:
 
 
 def apply_availability_change(node: Node, availability: str, now_ns: int) -> NodeDrain | None:
-    """Return a node's drain after a user has set its availability."""
+    """Return the drain record that results from setting a node's availability."""
     was_drained = node.spec.Availability == NodeAvailability.DRAIN
     if was_drained == (availability == NodeAvailability.DRAIN):
         return node.drain
@@ -97,7 +100,7 @@ def list_remaining_tasks(node: Node, tasks: Iterable[Task]) -> list[Task]:
 
 
 def list_mounted_volumes(node: Node, volumes: Iterable[Volume]) -> list[Volume]:
-    """Return the cluster volumes that their node has not released; [] if the node is down."""
+    """Return the cluster volumes that a node has not yet released; [] if the node is down."""
     return [
         volume
         for volume in (volumes if is_up(node) else ())

@@ -41,7 +41,7 @@ _RECONNECT_TIMEOUT_NS: Final = MINUTE_NS
 
 
 def move_drained_tasks(draft: ServiceDraft) -> None:
-    """Advance each move. In a rollout, stable and canary tasks move under separate budgets."""
+    """Move tasks off draining nodes. In a rollout, stable and canary have separate budgets."""
     if not any(is_moving_tasks(draft.nodes.get(task.node_id)) for task in draft.tasks):
         return
     draft.include(draft.omitted.starting)  # they count against the budget
@@ -80,11 +80,17 @@ def _spend_budget(
     waiting: list[Task],
     preparing_count: int,
 ) -> None:
-    """Stop the `due` tasks, then create replacements for the `waiting` tasks, within the budget."""
+    """Stop old tasks and create replacements, as far as the disruption budget allows.
+
+    due:              old tasks that are ready to be stopped.
+    waiting:          old tasks that move stop-first and have no replacement yet.
+    preparing_count:  the budget reserved for replacements that are still being prepared.
+    """
     max_stops = max(count_drain_stops(draft, slots), 0)
     for old in due[:max_stops]:
         draft.set_desired_state(old, TaskState.SHUTDOWN)
-    # Do not create replacements early: the default budget stops counting them after a timeout.
+    # Create a replacement only when there is budget to stop its old task. Otherwise it could wait
+    # past the move timeout, after which it no longer counts against the default budget.
     max_starts = max_stops - len(due) - preparing_count
     for old in waiting[: max(max_starts, 0)]:
         if draft.view.may_hand_over and not is_stateful(draft.service_for(old).spec):
@@ -117,7 +123,7 @@ def _is_retry_delayed(draft: ServiceDraft, last: Task) -> bool:
 
 
 def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
-    """Return whether a task may stop although its replacement does not run yet."""
+    """Return whether a task may stop even though its replacement is not running yet."""
     if new.id in draft.view.pinned_task_ids:
         return True
     if new.replaced_task_id and new.drained_node_id and can_start(draft, old, new):
@@ -128,8 +134,8 @@ def _may_stop(draft: ServiceDraft, old: Task, new: Task) -> bool:
 def _waits_for_node(draft: ServiceDraft, old: Task, new: Task) -> bool:
     """Return whether a task keeps running until the deadline if its replacement is unschedulable.
 
-    Release 0.3.0 never waited, and maintenance scripts rely on that. So without the newer defaults,
-    a task waits only if no task is available elsewhere, and its constraints allow another node.
+    Release 0.3.0 never waited, and maintenance scripts rely on that. So without the 0.4.0 defaults,
+    a task waits only if no other replica is available and its constraints allow another node.
     """
     drain = draft.nodes[old.node_id].drain
     if drain is None or not drain.waits_for_jobs:  # started by `docker node update`
@@ -158,7 +164,7 @@ def _fits_elsewhere(draft: ServiceDraft, old: Task) -> bool:
 def _is_unschedulable(draft: ServiceDraft, task: Task) -> bool:
     """Return whether no node can run a replacement, and none is expected to.
 
-    After a leader change or a daemon's restart, the scheduler refuses nodes until they reconnect.
+    After a leader change or a daemon restart, the scheduler skips nodes until they reconnect.
     """
     if is_temporarily_down(draft.nodes.get(task.node_id)):
         return True
