@@ -18,11 +18,15 @@ from engine.overlay.ingress import release_port, reserve_port
 from skep.api.errors import Forbidden, SkepError
 from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 
+# The key of the redirects for ports 80 and 443, which all routes with a host name share.
 _HOST_NAMES_KEY = "host names"
 
 
 class ServedRoutes:
-    """The node's routes by key. After an error or cancellation, call `replace` or `clear`."""
+    """The routes that this node serves. After an error or cancellation, call `replace` or `clear`.
+
+    Each route is identified by a string key.
+    """
 
     def __init__(self, env: OverlayEnv, proxy: Proxy, dnat: GatewayDnat) -> None:
         self._env = env
@@ -34,7 +38,7 @@ class ServedRoutes:
 
     @property
     def problems(self) -> list[str]:
-        """Messages that explain why host names cannot be served."""
+        """Messages that explain why host-based routing on ports 80 and 443 is unavailable."""
         return self._ports.problems
 
     def list_keys_on_network(self, network_id: str) -> list[str]:
@@ -60,7 +64,7 @@ class ServedRoutes:
         await self._dnat.update_rules(rules | {_HOST_NAMES_KEY: self._sync_host_name_ports()})
 
     async def replace(self, plans: Mapping[str, RoutePlan], *, replace_all: bool) -> None:
-        """Replace all plans and tables. Errors: Internal.
+        """Replace all route plans and rebuild the nftables tables. Errors: Internal.
 
         Unless `replace_all` is set, the proxy keeps the routes that a previous daemon configured.
         """

@@ -23,14 +23,14 @@ def merge_index(
     names: Sequence[str],
     holds: ExitStack,
 ) -> IndexRecord:
-    """Build the record of an index from `new_entries` and the existing entries of `names`.
+    """Build an index record from `new_entries` and the entries already stored under `names`.
 
     An entry is kept only if the index lists its digest, so unrelated images are never added. The
     index's blobs are protected from garbage collection until `holds` is closed.
     """
     old_entries = [entry for name in names for entry in list_entries(env, name)]
     entries_by_digest = {entry.listed.digest: entry for entry in (*old_entries, *new_entries)}
-    # An index may list an image's manifest as an attestation too.
+    # An index may list the same manifest as both an image and an attestation; prefer the image.
     entries_by_digest |= {
         entry.listed.digest: entry for entry in (*old_entries, *new_entries) if entry.image
     }
@@ -66,8 +66,8 @@ async def combine_platforms(
 ) -> IndexRecord | None:
     """Store a new index that combines a pulled image with the tag's images for other platforms.
 
-    Returns None if the pulled index already includes all of those images. The new index exists in
-    no registry, so a digest reference must not point to it.
+    Returns None if `pulled`, the index that came from the registry, already includes all of those
+    images. The new index exists only locally, so a digest reference must not point to it.
     Errors:  NoSpaceLeft, Internal.
     """
     index = env.store.indexes.get(tag)

@@ -70,7 +70,7 @@ class PlannedIndex:
 
 @dataclass(frozen=True, slots=True)
 class PlannedImage:
-    """An image in the archive: the member names of its blobs, and its normalized references.
+    """An image in the archive: the tar member names of its blobs, and its normalized references.
 
     `index` is the multi-platform index that lists the image; the references apply to both.
     """
@@ -83,7 +83,7 @@ class PlannedImage:
 
 
 class _InvalidDockerManifest(InvalidArgument):
-    """The manifest.json does not have Docker's format."""
+    """The archive's manifest.json is not in Docker's format."""
 
 
 def plan_archive(
@@ -134,8 +134,11 @@ def _plan_docker(staging: StagedArchive) -> list[PlannedImage]:
     return images
 
 
-def _list_layout(staging: StagedArchive) -> list[Descriptor]:
-    """Return the entries of index.json, or [] if it is invalid: manifest.json is used then."""
+def _list_layout_descriptors(staging: StagedArchive) -> list[Descriptor]:
+    """Return the entries of index.json, or [] if it is missing or invalid.
+
+    An invalid index.json is not an error here, because the load falls back to manifest.json.
+    """
     if "index.json" in staging.names():
         with suppress(InvalidArgument):
             layout = parse_manifest(staging.read("index.json", MAX_MANIFEST_BYTES))
@@ -146,7 +149,7 @@ def _list_layout(staging: StagedArchive) -> list[Descriptor]:
 def _list_layout_manifests(staging: StagedArchive) -> dict[str, PlannedEntry]:
     """Return the valid manifests of index.json, keyed by their config's archive path."""
     entries = {}
-    for descriptor in _list_layout(staging):
+    for descriptor in _list_layout_descriptors(staging):
         with suppress(InvalidArgument):
             if entry := _plan_entry(staging, descriptor):
                 entries[layout_blob_path(entry.manifest.config.digest)] = entry
@@ -164,7 +167,8 @@ def _has_same_layers(manifest: Manifest, members: Sequence[str]) -> bool:
 def _is_generated(entry: PlannedEntry) -> bool:
     """Return whether a manifest equals the one that the store generates for uncompressed layers.
 
-    Such a manifest is not kept, so that a push has the same result before and after a load.
+    Such a manifest is not stored, so that saving and loading an image does not change what a later
+    push uploads.
     """
     config, layers = entry.manifest.config, entry.manifest.layers
     generated = Manifest(
@@ -185,7 +189,7 @@ def _has_index(staging: StagedArchive) -> bool:
     """
     return any(
         _plan_index(staging, descriptor)
-        for descriptor in _list_layout(staging)
+        for descriptor in _list_layout_descriptors(staging)
         if descriptor.mediaType in INDEX_MEDIA_TYPES
     )
 

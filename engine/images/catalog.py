@@ -23,7 +23,7 @@ def encode_index_record(index: IndexRecord) -> bytes:
 
 
 def decode_index_record(document: bytes) -> IndexRecord:
-    """Undo `encode_index_record`."""
+    """Decode an index that was encoded by `encode_index_record`."""
     index = msgspec.json.decode(document, type=IndexRecord)
     return replace(index, image=index.image.removeprefix(_PARTIAL_PREFIX))
 
@@ -50,7 +50,7 @@ class IndexTable:
         return self._by_name
 
     def find_index_references(self, image_id: str) -> Collection[str]:
-        """Return the references whose index lists an image that is not their direct target.
+        """Return the references that point to another image but list this image in their index.
 
         Such references keep the image from being deleted.
         """
@@ -135,9 +135,9 @@ class ImageCatalog:
         return descriptor.digest if descriptor else ""
 
     def list_names(self, image_id: str) -> list[Reference]:
-        """Return an image's references, then a local digest for each repository that lacks one.
+        """Return an image's references, plus a local digest for each repository without a digest.
 
-        The order matters: scripts read `RepoDigests[0]` after a push.
+        Local digests come last, because scripts read `RepoDigests[0]` after a push.
         """
         names = [*map(parse_normalized, sorted(self.references_by_image.get(image_id, ())))]
         in_registry = {name.name for name in names if name.digest}
@@ -172,7 +172,10 @@ class ImageCatalog:
         return max(candidates)[1] if candidates else None
 
     def has_own_name(self, image_id: str, index_names: Iterable[str]) -> bool:
-        """Return whether an image has a tag, or a digest outside its indexes' repositories."""
+        """Return whether an image is referenced independently of the indexes in `index_names`.
+
+        This is the case if it has a tag, or a digest reference in a different repository.
+        """
         prefixes = tuple(f"{parse_normalized(name).name}@" for name in index_names)
         names = self.references_by_image.get(image_id, ())
         return not all(name.startswith(prefixes) for name in names)

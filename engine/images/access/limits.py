@@ -26,7 +26,8 @@ class ImageAccess:
     """The image access restrictions of one request or task.
 
     rights:             the user's permissions and entitlements; None for a task, which has no user.
-    scope_names:        the scopes in which the operation is allowed.
+    scopes:             all scopes that the access policy defines.
+    scope_names:        the names of the scopes in which the operation is allowed.
     default_namespace:  the namespace for new images, and for names that match no scope.
     """
 
@@ -37,7 +38,7 @@ class ImageAccess:
 
     @property
     def stack(self) -> str:
-        """The stack that owns the operation's events; "" unless there is exactly one scope."""
+        """The stack to which events are attributed; "" unless exactly one scope is allowed."""
         scopes = [] if self.scope_names is UNRESTRICTED else self._list_scopes()
         return scopes[0].stacks[0] if len(scopes) == 1 else ""
 
@@ -109,7 +110,10 @@ class ImageAccess:
         return [self.scopes.by_name[name] for name in sorted(names)]
 
     def _find_scope(self, reference: Reference) -> AccessScope | None:
-        """Return the allowed scope that owns a repository, by stack name or by its image list."""
+        """Return the allowed scope that owns a repository, if any.
+
+        A scope owns the repositories that are named after its stacks or are in its image list.
+        """
         if reference.domain == DEFAULT_DOMAIN:
             stack = self.scopes.find_reserving_stack(reference.familiar_name)
             if stack and self.has_stack(stack):

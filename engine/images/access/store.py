@@ -26,7 +26,8 @@ class _Projection:
 class ScopedImageStore(ImageStore):
     """An image store that overlays the namespaces of an `ImageAccess` on the shared images.
 
-    Writes change only those namespaces. Layers, blobs and GC holds are shared with the base store.
+    Writes change only those namespaces. Layers, blobs and garbage collection holds (leases) are
+    shared with the underlying store.
     `is_used_by_others` returns whether another user's container uses an image. If `include_shared`
     is false, the view contains only the images and names that the user may remove.
     """
@@ -57,7 +58,7 @@ class ScopedImageStore(ImageStore):
         return self._get_projection().catalog
 
     def list_reusable(self, repository: str) -> list[ImageRecord]:
-        """Return the visible images, and other users' images that were pulled or pushed."""
+        """Return the visible images, plus any image pulled from or pushed to `repository`."""
         store = self._store
         image_ids = set(self.catalog.images)
         for name, image_id in store.by_reference().items():
@@ -92,9 +93,10 @@ class ScopedImageStore(ImageStore):
         index: IndexRecord | None = None,
         owners: Collection[str] | None = None,
     ) -> None:
-        """Write an image and its names into the user's namespaces, ignoring `owners`."""
+        """Store an image and its names in the user's namespaces. `owners` is ignored."""
         default_namespace = self._access.default_namespace
-        # A pull or push used the user's own credentials, so its names go in the default namespace.
+        # Pulls and pushes use the user's own credentials, so their names are stored in the
+        # default namespace.
         is_pull_or_push = any("@" in name for name in references)
         namespaces = {
             name: default_namespace

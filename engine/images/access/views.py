@@ -26,14 +26,14 @@ def list_scopes(rights: Rights, verb: Action, kind: Resource) -> frozenset[str] 
 
 
 def get_default_namespace(scope_names: frozenset[str] | Unrestricted) -> str:
-    """Return the default image namespace of all users who have exactly these scopes."""
+    """Return the default image namespace, which users with the same set of scopes share."""
     return CLUSTER_NAMESPACE if scope_names is UNRESTRICTED else get_namespace(scope_names)
 
 
 def restrict_images(
     env: ImagesEnv, rights: Rights, verb: Action, kind: Resource = "image"
 ) -> ImagesEnv:
-    """Return an environment limited to the scopes that allow the user `verb` on `kind`."""
+    """Return an environment limited to the scopes in which the user may `verb` a `kind`."""
     return restrict_to_scopes(
         env, rights, list_scopes(rights, verb, kind), include_shared=verb != "delete"
     )
@@ -47,7 +47,8 @@ def restrict_to_scopes(
     include_shared: bool = True,
 ) -> ImagesEnv:
     """Return an environment that limits a user's operation to the given scopes."""
-    # The default namespace must not depend on the verb, or users could not list images they pulled.
+    # The default namespace must be the same for every verb. Otherwise, users could not list the
+    # images that they have pulled.
     create_scopes = list_scopes(rights, "create", "image")
     covers_create_scopes = scope_names is UNRESTRICTED or (
         create_scopes is not UNRESTRICTED and create_scopes <= scope_names
@@ -78,7 +79,10 @@ def restrict_to_container(env: ImagesEnv, rights: Rights, stack: str) -> ImagesE
 
 
 def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEnv:
-    """Return the environment for a stack's tasks. Unscoped stacks use the cluster namespace."""
+    """Return the environment for a stack's tasks.
+
+    A stack that belongs to no scope uses the cluster-wide namespace.
+    """
     scope = scopes.by_stack.get(stack)
     scope_names = frozenset([scope.Name] if scope else [])
     default_namespace = get_default_namespace(scope_names or UNRESTRICTED)
