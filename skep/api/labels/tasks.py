@@ -1,7 +1,8 @@
 """Task labels: the service labels that count as part of the task template.
 
 Changing such a label replaces the tasks, creates a revision, and is subject to any canary
-rollout. A task is not scheduled on a node that would ignore the label.
+rollout. A task is not scheduled on a node that would ignore the label because its wire version
+(the version of the protocol between nodes and managers) is too old.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ TASK_LABELS: Final[Mapping[str, int]] = {
 _PREFIXES: Final = tuple(TASK_LABELS)
 
 WIRE_VERSION_LABEL: Final = "internal.skep.wire-version"
-"""A task's minimum wire version, if something outside its service, such as a secret, raises it."""
+"""Records a task's minimum wire version when a dependency, such as a secret, needs a newer one."""
 
 
 def select_task_labels(labels: Mapping[str, str]) -> dict[str, str]:
@@ -58,7 +59,7 @@ def has_same_tasks(first: ServiceSpec, second: ServiceSpec) -> bool:
 
 
 def get_min_wire_version(spec: TaskSpec, labels: Mapping[str, str]) -> int:
-    """Return the oldest wire version whose nodes can run a task with these service labels."""
+    """Return the wire version that a node needs to run a task with these service labels."""
     version = required_version(spec)
     for key, value in labels.items():
         if key.startswith(_PREFIXES):

@@ -25,11 +25,13 @@ from skep.api.labels.value_types import (
 ROLLOUTS: Final = Topic("rollouts", "rollouts.md", "skep.rollout.")
 
 FULL_SHARE: Final = 100
-# Sentinel canary counts: `match` is proportional to the canary weight; `full` is all replicas.
+# Sentinel values for the number of canary tasks. The label value `match` keeps that number
+# proportional to the canary weight, and `full` starts a full set of replicas.
 MATCH_SHARE, FULL_SET = 0, -1
 
 IGNORED_SEPARATORS: Final = "-_/ "
-STORED_OFF_WORDS: Final = "off false no none"  # stored as written; see `or_off`
+# The spellings of "off" that are stored without being normalized; see `or_off`.
+STORED_OFF_WORDS: Final = "off false no none"
 
 
 class Strategy(StrEnum):

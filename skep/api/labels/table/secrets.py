@@ -1,4 +1,4 @@
-"""The labels of secrets and configs, and the labels by which a service consumes them."""
+"""The labels of secrets and configs, and the service labels that control how tasks use them."""
 
 from __future__ import annotations
 
@@ -37,10 +37,10 @@ VARIABLES: Final = Topic("secret variables", "secrets.md#environment-variables",
 KEEP_ALL: Final = sys.maxsize
 MIN_RENEWAL_NS: Final = 5 * SECOND_NS
 
-_YEARS: Final = range(1971, 9999)
-_MAX_LENGTH: Final = 64
-_KEPT_COUNT: Final = integer(1, 1000)
-_LENGTH: Final = integer(16, 4096)
+_VALID_YEARS: Final = range(1971, 9999)
+_MAX_VALUE_LENGTH: Final = 64
+_VERSION_COUNT: Final = integer(1, 1000)
+_GENERATED_LENGTH: Final = integer(16, 4096)
 
 
 class ChangeMode(StrEnum):
@@ -69,13 +69,13 @@ class Expiry(Struct, frozen=True, kw_only=True):
     duration_ns: int = 0
 
     def compute_end_ns(self, created_ns: int) -> int:
-        """Return when a version expires; 0 for never."""
+        """Return the expiry time of a version created at `created_ns`; 0 if it never expires."""
         return created_ns + self.duration_ns if self.duration_ns else self.date_ns
 
 
 def _parse_expiry(value: str) -> Expiry:
     """Parse a duration, or an ISO 8601 time, which is in UTC unless it has an offset."""
-    if len(value) > _MAX_LENGTH:
+    if len(value) > _MAX_VALUE_LENGTH:
         raise ValueError
     if duration_ns := parse_duration(value):
         return Expiry(duration_ns=duration_ns)
@@ -83,14 +83,14 @@ def _parse_expiry(value: str) -> Expiry:
         date = datetime.fromisoformat(value.upper())
     except ValueError:
         raise ValueError from None
-    if date.year not in _YEARS:
+    if date.year not in _VALID_YEARS:
         raise ValueError
     return Expiry(date_ns=int(date.replace(tzinfo=date.tzinfo or UTC).timestamp()) * 10**9)
 
 
 def _parse_renewal(value: str) -> int | str:
     """Return an interval in nanoseconds, or the value itself if it looks like a cron expression."""
-    interval_ns = parse_duration(value) if len(value) <= _MAX_LENGTH else None
+    interval_ns = parse_duration(value) if len(value) <= _MAX_VALUE_LENGTH else None
     if interval_ns is None and (value.startswith("@") or "*" in value or len(value.split()) >= 5):
         return value
     if interval_ns is None or interval_ns < MIN_RENEWAL_NS:
@@ -99,8 +99,8 @@ def _parse_renewal(value: str) -> int | str:
 
 
 def _parse_length(value: str) -> int:
-    is_number = value.isdecimal() and len(value) < _MAX_LENGTH
-    return _LENGTH.parse(str(int(value)) if is_number else "")
+    is_number = value.isdecimal() and len(value) < _MAX_VALUE_LENGTH
+    return _GENERATED_LENGTH.parse(str(int(value)) if is_number else "")
 
 
 def _parse_catchable_signal(value: str) -> str:
@@ -131,9 +131,9 @@ ROTATE: Final = Label(
 KEEP_VERSIONS: Final = Label(
     name="skep.keep-versions",
     type=replace(
-        _KEPT_COUNT,
-        hint=f"{_KEPT_COUNT.hint}, which includes the current version, or all",
-        parse=lambda value: KEEP_ALL if value.lower() == "all" else _KEPT_COUNT.parse(value),
+        _VERSION_COUNT,
+        hint=f"{_VERSION_COUNT.hint}, which includes the current version, or all",
+        parse=lambda value: KEEP_ALL if value.lower() == "all" else _VERSION_COUNT.parse(value),
         words=("all",),
     ),
     topic=VERSIONS,
@@ -188,7 +188,7 @@ GENERATE_FORMAT: Final = Label(
 )
 GENERATE_LENGTH: Final = Label(
     name="skep.generate.length",
-    type=replace(_LENGTH, parse=_parse_length),
+    type=replace(_GENERATED_LENGTH, parse=_parse_length),
     topic=GENERATED,
     since="0.3.0",
     scopes=(LabelScope.SECRET,),
