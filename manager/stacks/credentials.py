@@ -60,13 +60,13 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     is_stack_file_value = (
         spec.Driver is None and bool(spec.Data) and changeset.owns(current.spec.Labels)
     )
-    old_number = (
+    stale_version = (
         find_superseded_version(tx.secrets, current, spec.Data) if is_stack_file_value else 0
     )
-    if is_stack_file_value and not old_number and changeset.restores_secrets is not True:
+    if is_stack_file_value and not stale_version and changeset.restores_secrets is not True:
         _reject_stale_variables(changeset, current, spec.Data)
     if (
-        not old_number
+        not stale_version
         or not _should_keep_secrets(changeset)
         or _has_rotation_failed(changeset, current, spec.Data)
     ):
@@ -78,7 +78,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
     _add_hazard(
         changeset,
         f"secret {name}",
-        f"the file's value is outdated and is not deployed: it is that of version {old_number}. "
+        f"the file's value is outdated and is not deployed: it is that of version {stale_version}. "
         f"The services keep the present value, version {get_number(tx.secrets, current)}",
         "put the present value into the file, or declare the secret `external`. To return to the "
         "outdated value, add --restore-secrets",
@@ -90,7 +90,10 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
 
 
 def keep_credentials(changeset: Changeset, snapshot: StackSnapshot) -> StackSnapshot:
-    """Return a rollback target with the current secrets and registry auth, unless restoring."""
+    """Return a rollback target, updated to use the current secrets and registry credentials.
+
+    If the rollback is meant to restore earlier secrets, return the target unchanged.
+    """
     if not _should_keep_secrets(changeset):
         return snapshot
     return replace(
@@ -109,7 +112,7 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
 
 
 def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return the revision, with its secret changes so far excluded from any rollback."""
+    """Return the revision, updated so that a rollback keeps the secrets it has already changed."""
     current_by_old_id: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
@@ -278,7 +281,8 @@ def _keep_secret(changeset: Changeset, saved: SavedSecretOrConfig) -> SavedSecre
         versions = list_older_versions(tx.secrets, name)
         last = max(versions, key=lambda other: get_number(tx.secrets, other))
         return SavedSecretOrConfig(last.id, saved.labels) if last.spec.Driver is None else saved
-    # A path in an external store is configuration: it is rolled back, and determines the value.
+    # For a secret in an external store, the path is configuration and is therefore rolled back.
+    # The value then comes from the restored path.
     source = find_source(version.spec)
     if (
         (source is not None and source.is_external)
@@ -328,7 +332,7 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
 
 
 def _list_consumers(tx: Transaction, current: Secret) -> list[Service]:
-    """Return the services whose spec has any version of a secret, sorted by name."""
+    """Return the services that reference any version of a secret, sorted by name."""
     older = list_older_versions(tx.secrets, current.spec.Name)
     ids = {current.id, *(version.id for version in older)}
     consumers = [

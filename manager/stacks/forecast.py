@@ -52,8 +52,8 @@ def forecast_changes(changeset: Changeset) -> list[StackChange]:
     if changeset.defaults is not StackDefaults.V0_3:
         changeset.hazards += list_outage_hazards(changeset)
     for service in filter(None, map(tx.services.get, changeset.pruned_ids)):
-        live = sum(map(is_active, tx.tasks.by(service=service.id)))
-        forecasts[service.spec.Name] = TaskForecast(Stopped=live)
+        active_count = sum(map(is_active, tx.tasks.by(service=service.id)))
+        forecasts[service.spec.Name] = TaskForecast(Stopped=active_count)
     return [
         replace(change, Tasks=forecasts.get(change.Name)) if change.Kind == "service" else change
         for change in changeset.changes
@@ -106,7 +106,7 @@ def list_downtime_hazards(
 
 
 def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
-    """Yield a hazard for each service that is down, and that the deploy does not change."""
+    """Yield a hazard for each service that is already down and is not changed by the deploy."""
     tx = changeset.tx
     changed_ids = {*changeset.pruned_ids, *(watched.id for watched in changeset.watched)}
     for service in list_services(tx, changeset.stack):
@@ -128,12 +128,14 @@ def list_outage_hazards(changeset: Changeset) -> Iterator[Hazard]:
 def _explain_downtime(
     changeset: Changeset, service: Service, forecast: TaskForecast
 ) -> tuple[str, str] | None:
-    """Return why a service will have no running task for a while, and the remedy."""
+    """Return the cause of a service's downtime and its remedy, or None if there is no downtime."""
     tx, status = changeset.tx, service.update_status
     service = with_safe_order(tx, service)
     is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
-    overlaps = starts_first_by_default(tx, service)
-    policy = get_service_policy(service, is_rollback=is_rollback, overlaps_by_default=overlaps)
+    is_start_first_default = starts_first_by_default(tx, service)
+    policy = get_service_policy(
+        service, is_rollback=is_rollback, overlaps_by_default=is_start_first_default
+    )
     if not _replaces_all_at_once(tx, service, forecast, policy):
         return None
     if policy.is_start_first:

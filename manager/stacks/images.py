@@ -1,4 +1,4 @@
-"""Verify and pin the images of a stack's services, before its transaction."""
+"""Verify a stack's images and pin them to digests before the deploy's transaction starts."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ class StackImages(Struct, frozen=True):
             admission.check_image_unchanged(tx.services.find(name=name))
 
     def pin_request(self, request: StackDeployRequest) -> StackDeployRequest:
-        """Return a request with the verified digests."""
+        """Return the request with its images pinned to the verified digests."""
         services = [self._pin(spec) for spec in request.Spec.Services]
         return replace(request, Spec=replace(request.Spec, Services=services))
 
     def pin_snapshot(self, snapshot: StackSnapshot) -> StackSnapshot:
-        """Return a snapshot with the verified digests."""
+        """Return the snapshot with its images pinned to the verified digests."""
         services = {n: replace(s, spec=self._pin(s.spec)) for n, s in snapshot.services.items()}
         return replace(snapshot, services=services)
 
@@ -77,7 +77,8 @@ async def check_snapshot_images(env: TrustEnv, snapshot: StackSnapshot) -> Stack
 
 def _to_change(env: TrustEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
-    # Authorize here: an invalid service skips admission, but its image is still verified.
+    # Check permissions before using the stored service. An invalid spec never reaches the usual
+    # admission check, but its image is still verified.
     if service is None or (
         env.rights is not UNRESTRICTED
         and not env.rights.allows("update", "service", get_owner(service))

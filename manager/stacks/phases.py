@@ -2,7 +2,7 @@
 
 The whole stack is first written tentatively, to validate it and to find the changes. If the
 deploy has several steps, these writes are undone, and the revision stores each step's part of the
-request. That part holds the data of a changed secret until the step stores it as a version.
+request. The new value of a secret is kept there until the step creates a secret version from it.
 """
 
 from __future__ import annotations
@@ -137,9 +137,10 @@ def _plan_image_step(
 def _list_early_services(
     graph: DependencyGraph, changed: dict[str, Service], baseline: StackSnapshot
 ) -> set[str]:
-    """Return the new services that a gate (see core/phases.py) may need without declaring it.
+    """Return the new services that may be undeclared dependencies of a gate.
 
-    They start ahead of their step if the gate retries, or on the stack's first deploy.
+    A gate is a job that other services wait for (see core/phases.py). These services start ahead
+    of their step if the gate is retried on failure, or on the stack's first deploy.
     """
     gates = graph.gates.intersection(changed)
     policies = (restart_policy(changed[name].spec.TaskTemplate) for name in gates)
@@ -154,7 +155,7 @@ def _list_early_services(
 
 
 def _move_to_first_step(steps: Sequence[DeployStep], early: set[str]) -> list[DeployStep]:
-    """Return the steps as a plan shows them: with each service in the step that writes it."""
+    """Move the `early` services to the first step, so that the plan shows when they are written."""
     first, *later = steps
     return [
         replace(first, services=sorted(early.union(first.services))),
@@ -190,7 +191,7 @@ def _add_writes(
 
 
 def _collect_object_keys(tx: Transaction, services: Iterable[Service]) -> set[_ObjectKey]:
-    """Return these services, with their networks, secrets and configs."""
+    """Return the keys of the given services and of their networks, secrets and configs."""
     keys = set()
     for spec in (service.spec for service in services):
         keys.add(("service", spec.Name))
@@ -205,7 +206,7 @@ def _collect_object_keys(tx: Transaction, services: Iterable[Service]) -> set[_O
 def _filter_request(
     request: StackDeployRequest, keys: Collection[_ObjectKey]
 ) -> StackDeployRequest:
-    """Return a request with only these objects."""
+    """Return a copy of the request that contains only the objects in `keys`."""
     spec = request.Spec
     part = StackSpec(
         Name=spec.Name,
@@ -263,7 +264,7 @@ def _to_planned_phases(
 def _without_rotated(
     changeset: Changeset, request: StackDeployRequest, since_ns: int
 ) -> StackDeployRequest:
-    """Leave out the secrets and configs that were rotated after the deploy's request."""
+    """Return the request without the secrets and configs rotated since the deploy started."""
 
     def is_rotated(rows: Rows[T], name: str) -> bool:
         current = rows.find(name=name)
