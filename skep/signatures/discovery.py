@@ -4,8 +4,8 @@
     referrers/DIGEST, manifests/sha256-HEX --> manifests --> blobs   (bundles, Notation)
 
 Both the referrers API and its fallback tag are read: a registry that added the API later has older
-signatures only in the tag. The listings are fetched concurrently, because a listing that a mirror
-lacks is requested from Docker Hub, which may never respond.
+signatures only in the tag. The listings are fetched concurrently, because a request that a mirror
+cannot answer falls back to Docker Hub, which may never respond.
 
 Referrers with a non-signature artifact type are read only if no signature was accepted, since
 Docker Hub counts each manifest as a pull.
@@ -45,9 +45,9 @@ _ACCEPT_MANIFEST = ", ".join(ACCEPTED_MANIFESTS)
 
 
 class SignatureSearch:
-    """One search for the signatures of an image. A failure in one part does not stop the rest.
+    """A search for the signatures of an image. A failed request does not stop the other requests.
 
-    `reasons` describes the artifacts rejected or skipped. `failure` is the registry's first
+    `reasons` explains each rejected or skipped artifact. `failure` is the first registry
     error; if there is one, a valid signature may have been missed.
     """
 
@@ -57,7 +57,7 @@ class SignatureSearch:
         self._repository = repository
         self._digest = digest
         self._tag = artifacts.format_referrers_tag(digest)
-        self._slots = asyncio.Semaphore(_MAX_PARALLEL_REQUESTS)
+        self._request_semaphore = asyncio.Semaphore(_MAX_PARALLEL_REQUESTS)
         self._seen_referrers: set[str] = set()
         self._signatures: list[RawSignature] = []
         self._has_update = asyncio.Event()
@@ -91,7 +91,8 @@ class SignatureSearch:
     async def take_signatures(self) -> list[RawSignature]:
         """Wait for new signatures and return them; return [] once `run` has ended."""
         while not self._signatures and not self._is_done:
-            self._needs_more_signatures.set()  # the caller asks for more only after rejecting all
+            # The caller asks for more signatures only after it has rejected all the earlier ones.
+            self._needs_more_signatures.set()
             self._has_update.clear()
             await self._has_update.wait()
         signatures, self._signatures = self._signatures, []
@@ -152,7 +153,7 @@ class SignatureSearch:
         with self._record_problems(describe_layer("referrer", referrer.digest)):
             content = await self._read_content("manifests", referrer, _ACCEPT_MANIFEST)
             manifest = artifacts.parse_document(content, Manifest)
-            if manifest.layers:  # by specification, a signature has only one layer
+            if manifest.layers:  # the specifications allow only one layer per signature
                 await self._fetch_signature(manifest, manifest.layers[0])
 
     async def _fetch_signature(self, manifest: Manifest, layer: Descriptor) -> bool:
@@ -181,7 +182,7 @@ class SignatureSearch:
     async def _read(
         self, path: str, accept: str, max_bytes: int = MAX_LIST_BYTES
     ) -> FetchedPage | None:
-        async with self._slots:
+        async with self._request_semaphore:
             document = await self._repository.read(path, accept=accept, max_bytes=max_bytes)
         if document is not None:
             artifacts.check_size(len(document.body), max_bytes)

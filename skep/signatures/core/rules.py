@@ -35,7 +35,10 @@ class RuleMatch(Struct, frozen=True):
     signers: tuple[Signer, ...] = ()
 
     def accepts(self, fingerprint: str, expires_ns: int | None, now_ns: int) -> bool:
-        """Return whether an earlier verification for a signer's fingerprint still holds."""
+        """Return whether the result of an earlier verification is still valid under this rule.
+
+        `fingerprint` identifies the signer that was accepted; see `compute_fingerprint`.
+        """
         return (expires_ns is None or now_ns < expires_ns) and self.has_signer(fingerprint)
 
     def has_signer(self, fingerprint: str) -> bool:
@@ -43,7 +46,7 @@ class RuleMatch(Struct, frozen=True):
         return fingerprint in map(compute_fingerprint, self.signers)
 
     def get_fingerprint(self, name: str) -> str:
-        """Return the fingerprint of one of the rule's signers."""
+        """Return the fingerprint of the rule's signer with the given name."""
         return next(compute_fingerprint(signer) for signer in self.signers if signer.Name == name)
 
     def describe_violation(self, image: str, problem: str) -> str:
@@ -57,7 +60,7 @@ class RuleMatch(Struct, frozen=True):
 
 
 def compute_fingerprint(signer: Signer) -> str:
-    """Return a digest that changes with any of a signer's settings."""
+    """Return a digest of a signer's settings, which changes whenever any of them changes."""
     return hashlib.sha256(msgspec.json.encode(signer, order="deterministic")).hexdigest()
 
 
@@ -91,7 +94,7 @@ def normalize_repository(image: Reference) -> str:
 
 
 def normalize_host(domain: str) -> str:
-    """Return a registry's `host[:port]` in lower case, without a default port or an alias."""
+    """Lowercase a registry's `host[:port]`, drop a default port, and resolve Docker Hub aliases."""
     host, port = _split_port(domain.lower())
     if host.startswith("["):
         with suppress(ValueError):
@@ -107,7 +110,7 @@ def _split_port(domain: str) -> tuple[str, str]:
 
 
 def _find_pattern(policy: TrustPolicy, repository: str) -> str:
-    """Return the most specific pattern that matches, other than the catch-all; "" if none does."""
+    """Return the most specific pattern that matches, ignoring the catch-all, or "" if none does."""
     patterns = (pattern for rule in policy.Rules for pattern in rule.Repositories)
     matching = (pattern for pattern in patterns if _matches(pattern, repository))
     return max(matching, key=_get_specificity, default="")
