@@ -52,7 +52,11 @@ def find_dependencies(
 def resolve_from_flag(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage, name: str
 ) -> FromTarget:
-    """Resolve `COPY --from` or a mount's `from` in a stage. Errors: InvalidArgument."""
+    """Resolve the value of `COPY --from` or `--mount=from=` to a stage, image or named context.
+
+    `resolved` is the stage that contains the instruction.
+    Errors:  InvalidArgument.
+    """
     scope.budget.charge(len(stages))  # the search is linear
     number = find_stage(stages[: resolved.number], name)
     if number is not None:
@@ -91,7 +95,7 @@ def parse_triggers(
             triggers = scope.images[request].config.config.OnBuild or ()
         case _:
             return ()
-    # Each stage parses the triggers again.
+    # Charge the budget on every call, because the triggers are parsed again for each stage.
     scope.budget.charge(sum(map(len, triggers)) * ITEM_OVERHEAD_BYTES)
     return tuple(parse_trigger(text, resolved.stage.lines) for text in triggers)
 
@@ -99,7 +103,7 @@ def parse_triggers(
 def _find_from_targets(
     scope: PlatformScope, stages: Sequence[ResolvedStage], resolved: ResolvedStage
 ) -> Iterator[tuple[FromTarget, LineRange]]:
-    """Yield each stage, image or context that a stage's instructions read, with its lines."""
+    """Yield each stage, image or context that a stage reads from, and the instruction's lines."""
     for instruction in (*parse_triggers(scope, stages, resolved), *resolved.instructions):
         try:
             for name in _find_referenced_names(instruction):

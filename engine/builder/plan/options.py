@@ -23,10 +23,10 @@ class ContextKind(Enum):
     GIT = auto()
     """A git repository: `.dockerignore` does not apply."""
     ARCHIVE = auto()
-    """A tar for BuildKit: `.dockerignore` does not apply, and files keep their owners."""
+    """A tarball sent to BuildKit: `.dockerignore` does not apply, and files keep their owners."""
     CLASSIC = auto()
-    """A tar for the classic builder: root owns all files, and `.dockerignore` applies only to
-    itself and the Dockerfile, because the client has already removed the other ignored files."""
+    """A tarball sent to the classic builder: root owns all files. The client has already removed
+    the ignored files, so only `.dockerignore` itself and the Dockerfile remain to be excluded."""
 
 
 def detect_context_kind(url: str) -> ContextKind:
@@ -40,7 +40,7 @@ def detect_context_kind(url: str) -> ContextKind:
 class StepLimits:
     """Resource limits for each build step; 0 and "" select the defaults.
 
-    `ulimits` are (name, soft, hard).
+    Each entry of `ulimits` is a (name, soft, hard) tuple.
     """
 
     shm_bytes: int = 0
@@ -55,7 +55,10 @@ class StepLimits:
     ulimits: tuple[tuple[str, int, int], ...] = ()
 
     def capped_at(self, memory_bytes: int, cpus: float) -> StepLimits:
-        """Return these limits capped at the daemon's. 0 is unlimited; memory includes swap."""
+        """Return a copy of these limits that does not exceed the daemon's memory and CPU limits.
+
+        An argument of 0 means unlimited. `memory_bytes` includes swap.
+        """
         limits = self
         if memory_bytes:
             capped_bytes = min(self.memory_bytes or memory_bytes, memory_bytes)

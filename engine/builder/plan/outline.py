@@ -122,7 +122,7 @@ def _collect_build_args(
 
 
 def _find_variables(word: str) -> list[str]:
-    """Return the variables that a word uses."""
+    """Return the names of the variables that are referenced in `word`."""
     names: set[str] = set()
     with suppress(InvalidArgument):
         expand(word, {}, undefined=names)
@@ -141,7 +141,7 @@ def _collect_mounts(planned: PlannedStages, kind: str) -> list[Row]:
 
 
 def _index_comments(dockerfile: Dockerfile) -> dict[int, list[str]]:
-    """Return the comments above the instructions, by first line."""
+    """Map the first line number of each instruction to the comments above it."""
     statements = read_statements(decode_source(dockerfile.source))
     return {statement.lines.first: list(statement.comments) for statement in statements}
 
@@ -160,7 +160,7 @@ def _build_row(lines: LineRange, **fields: str | bool) -> Row:
 
 
 def _format_section(heading: tuple[str, ...], rows: Sequence[Row], *columns: str) -> str:
-    """Return an empty line and a table, or "" if there are no rows."""
+    """Format rows as a table preceded by a blank line; return "" if there are no rows."""
     cells = [tuple(_format_cell(row.get(name, "")) for name in ("name", *columns)) for row in rows]
     return f"\n{_format_table([heading, *cells], gap=3)}" if cells else ""
 
@@ -170,7 +170,7 @@ def _format_cell(value: str | bool) -> str:
 
 
 def _format_table(rows: Sequence[tuple[str, ...]], gap: int) -> str:
-    """Return lines with aligned columns."""
+    """Format rows as aligned columns that are at least `gap` spaces apart."""
     widths = [max(map(len, column)) + gap for column in zip(*rows, strict=True)]
     widths[-1] = 0
     return "".join("".join(map(str.ljust, row, widths)) + "\n" for row in rows)

@@ -40,9 +40,10 @@ def plan_build(
 ) -> BuildPlan | MissingImages:
     """Return the steps of a build, or the images that must be resolved first.
 
-    A second call may request more images, because ONBUILD triggers can refer to them. `linter`
-    collects warnings. `ignored` holds the paths that `.dockerignore` excludes from the context.
-    Errors:  DockerfileError with the lines.
+    The caller resolves the missing images and calls this function again. That call may report more
+    missing images, because ONBUILD triggers can refer to other images. `linter` collects warnings.
+    `ignored` holds the paths that `.dockerignore` excludes from the context.
+    Errors:  DockerfileError, which includes the offending lines.
     """
     steps: list[BuildStep] = []
     targets: list[BuildTarget] = []
@@ -112,7 +113,7 @@ def _build_target(scope: PlatformScope, state: StageState) -> BuildTarget:
 
 
 def _with_platform(image: ImageConfigFile, platform: OciPlatform) -> ImageConfigFile:
-    """Return the config with its platform set to the requested one."""
+    """Return a copy of the image config with its platform fields set from `platform`."""
     return structs.replace(
         image,
         os=platform.os,

@@ -39,7 +39,7 @@ def apply_run(state: StageState, instruction: Run) -> StageState:
     for flag in parse_mounts(instruction.mounts, state.directory, state.expand_word):
         state, mount = _resolve_mount(state, flag)
         mounts.append(mount)
-    # Charge in advance for three copies of the arguments: in the step, its ID and the history.
+    # Charge for the arguments three times: the step, the step ID and the history each copy them.
     state.scope.budget.charge_strings(chain(args * 3, state.variables, state.variables.values()))
     action = RunCommand(
         arguments=tuple(args),
@@ -68,7 +68,7 @@ def _format_history_args(state: StageState) -> list[str]:
 
 
 def _resolve_mount(state: StageState, flag: MountFlag) -> tuple[StageState, Mount]:
-    """Resolve a mount's source: by default the context for a bind mount, none for a cache."""
+    """Resolve a mount's source. Bind mounts default to the context; others have no default."""
     namespace = state.scope.options.build_args.get(CACHE_MOUNT_NS)
     if namespace and flag.mount.kind == "cache":
         flag = replace(flag, mount=replace(flag.mount, id=f"{namespace}/{flag.mount.id}"))
@@ -86,7 +86,7 @@ def _create_script_mount(name: str, content: str) -> Mount:
 
 
 def _get_proxy_variables(state: StageState) -> tuple[str, ...]:
-    """Return the proxy build arguments in upper and lower case; they need no ARG."""
+    """Return the proxy build arguments in upper and lower case, even if no ARG declares them."""
     proxies = {
         name.lower(): value
         for name, value in state.scope.options.build_args.items()
