@@ -1,4 +1,7 @@
-"""Mount and release the cluster volumes that are published to this node (its publications)."""
+"""Mount and release the cluster volumes that are published to this node.
+
+A publication is a CSI volume that the managers have published (attached) to this node.
+"""
 
 from __future__ import annotations
 
@@ -67,8 +70,8 @@ class NodeVolumes:
     """A node's cluster volumes.
 
     list_consumers:  returns the running tasks that use a publication.
-    is_needed:       whether the node has a plugin or a record of a mount. Until then, or until a
-                     task needs a volume, `run` and `use_session` do no work.
+    is_needed:       returns whether the node has a CSI plugin or a recorded mount. `run` and
+                     `use_session` stay idle until it returns True or a task needs a volume.
     """
 
     def __init__(
@@ -99,7 +102,7 @@ class NodeVolumes:
         return await self.plugins.describe() if self._is_active.is_set() else []
 
     async def run(self) -> None:
-        """Mount and unmount until cancelled. Plugin calls continue if the session ends."""
+        """Reconcile the mounts until cancelled. Plugin calls continue if the session ends."""
         if not self._is_needed():
             await self._is_active.wait()
         mounted = VolumeMountState(may_be_mounted=True)
@@ -115,7 +118,10 @@ class NodeVolumes:
                 await self._changed.wait()
 
     async def use_session(self, dispatcher: DispatcherClient) -> None:
-        """Receive publications and send reports until cancelled; older managers lack these RPCs."""
+        """Receive publications and send reports until cancelled.
+
+        Errors are not fatal, because older managers do not implement these RPCs.
+        """
         await self._is_restored.wait()
         failures = 0
         while True:
@@ -127,7 +133,7 @@ class NodeVolumes:
             await self._clock.sleep(_BACKOFF.delay_s(failures, 0))
 
     async def acquire(self, task: AssignedTask, container: TaskContainer) -> TaskContainer:
-        """Wait for a task's volumes, keep them until `release`, and add them to its container.
+        """Wait for a task's volumes, hold them until `release`, and add them to its container.
 
         Errors:  Unavailable.
         """
@@ -148,12 +154,12 @@ class NodeVolumes:
             for id_ in self._states
         }
 
-    async def _wait_for_mount(self, task_id: str, wanted: VolumeAttachment) -> PublishedPath:
+    async def _wait_for_mount(self, task_id: str, attachment: VolumeAttachment) -> PublishedPath:
         started_s = self._clock.now_s()
         while True:
             error = ""
             if volume := next(
-                (v for v in self._assigned.values() if v.VolumeID == wanted.ID), None
+                (v for v in self._assigned.values() if v.VolumeID == attachment.ID), None
             ):
                 state = self._states.get(volume.ID, _ABSENT)
                 if may_start(volume, state, task_id):
@@ -161,7 +167,7 @@ class NodeVolumes:
                 error = state.error or volume.ControllerErr
             if self._clock.now_s() - started_s >= (_ERROR_TIMEOUT_S if error else _MOUNT_TIMEOUT_S):
                 reason = error or f"it was not attached within {_MOUNT_TIMEOUT_S:.0f} s"
-                raise Unavailable(f"cannot mount the cluster volume {wanted.Source}: {reason}")
+                raise Unavailable(f"cannot mount the cluster volume {attachment.Source}: {reason}")
             await wait_first(self._changed.subscribe(), self._clock.sleep(_POLL_S))
 
     async def _receive(self, dispatcher: DispatcherClient) -> None:
@@ -234,7 +240,7 @@ def list_volume_consumers(store: ContainerStore, publication_id: str) -> set[str
 def check_start(
     store: ContainerStore, authorized_tasks: Mapping[str, Collection[str]], record: ContainerRecord
 ) -> None:
-    """Reject a writer that the managers are unaware of.
+    """Refuse to start a container that would write to a cluster volume without authorization.
 
     `authorized_tasks` maps each publication id to the tasks that may use it. A volume stays mounted
     for a node's readers after its writer has moved to another node. A standalone container may

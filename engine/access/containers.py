@@ -1,7 +1,8 @@
 """Authorize a restricted user's container and exec requests.
 
 The access check has already verified the user's permission for the operation on the container in
-the URL path, and has replaced the container's name with its id.
+the URL path, and has replaced the container's name with its id. A scope is a set of stacks that
+the access policy isolates.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class ContainerGuard:
         return UserAdmission(self.env, self.rights)
 
     def choose_owner(self, request: ContainerCreateRequest, name: str) -> str:
-        """Return the stack that owns a new container; check that it may run containers here."""
+        """Return a new container's stack, after checking that the stack may use this node."""
         name = name.removeprefix("/")
         stack = choose_new_owner(self.rights, "container", name, request.Labels or {})
         check_not_an_id("container", name)
@@ -75,7 +76,7 @@ class ContainerGuard:
         self.rights.require_entitlements(record.stack, requirements)
 
     def check_start(self, container_id: str) -> None:
-        """Check a start or a restart."""
+        """Authorize starting or restarting a container."""
         self.check_entitlements(container_id)
         record = self.env.store.get(container_id)
         if not record.state.is_running:
@@ -100,13 +101,13 @@ class ContainerGuard:
                 check_endpoint(self.rights.scopes, record, network, settings)
 
     def check_exec(self, container_id: str, request: ExecCreateRequest) -> None:
-        """Check a new exec."""
+        """Authorize the creation of an exec instance."""
         self.check_entitlements(container_id)
         stack = self.env.store.get(container_id).stack
         self.rights.require_entitlements(stack, apply_rules(request, EXEC_RULES))
 
     def check_exec_start(self, exec_id: str) -> None:
-        """Check an exec again, since another user may have created it."""
+        """Authorize an exec instance again on start, since another user may have created it."""
         instance = get_instance(self.env, exec_id)
         self.check_exec(instance.container_id, instance.request)
 
@@ -119,14 +120,14 @@ class ContainerGuard:
         return record.id
 
     def check_ps_arguments(self, arguments: str) -> None:
-        """Check the arguments of `docker top`, which `ps` receives on the host."""
+        """Check the arguments of `docker top`, which are passed to `ps` on the host."""
         if arguments not in _PLAIN_PS_ARGUMENTS:
             raise AdminRequired(self.rights.user, f"the ps arguments {arguments!r}")
 
     async def resolve_connect(
         self, ref: str, request: NetworkConnectRequest
     ) -> tuple[str, NetworkConnectRequest]:
-        """Check a new endpoint; return the network id, and the request with the container id."""
+        """Authorize a connect; return the network id and the request with the container id."""
         container = self._resolve_for_update(request.Container)
         self.check_entitlements(container.id)
         network = await fetch_network(self.env, container, ref)
@@ -137,7 +138,7 @@ class ContainerGuard:
         return network.id, replace(request, Container=container.id, EndpointConfig=settings)
 
     def resolve_disconnect(self, request: NetworkDisconnectRequest) -> NetworkDisconnectRequest:
-        """Check the container that leaves a network, and return the request with its id."""
+        """Authorize a disconnect; return the request with the container resolved to its id."""
         return replace(request, Container=self._resolve_for_update(request.Container).id)
 
     def _resolve_for_update(self, ref: str) -> ContainerRecord:
@@ -150,7 +151,7 @@ class ContainerGuard:
         self._check_quota(stack, purpose)
 
     def _check_quota(self, stack: str, purpose: str) -> None:
-        """Require `no-limits` in a scope with a quota, since managers count only its tasks."""
+        """Require `no-limits` in a scope with a quota, since quotas count only service tasks."""
         scope = self.rights.get_scope(stack)
         if scope is None or scope.Quota in (None, Quota()):
             return

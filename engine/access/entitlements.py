@@ -1,6 +1,7 @@
 """List the entitlements that a container uses; a user needs them all to create or exec into it.
 
-An entitlement is the permission to use a privileged feature, such as host paths or devices.
+An entitlement is the permission to use a privileged feature, such as host paths or devices. A
+`Requirement` pairs an entitlement with the field that needs it.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ def list_joined_ids(record: ContainerRecord) -> set[str]:
 def list_anonymous_volume_consumers(
     env: ContainersEnv, volume: VolumeRecord, record: ContainerRecord
 ) -> list[ContainerRecord]:
-    """Return the other containers that use an anonymous volume, and so keep private data in it."""
+    """Return the other containers that use an anonymous volume, which holds their private data."""
     if ANONYMOUS_LABEL not in (volume.labels or {}):
         return []
     other_ids = set(env.volumes.store.references(volume.name)) - {record.id}
@@ -68,7 +69,10 @@ def list_anonymous_volume_consumers(
 def list_stored_volume_requirements(
     volume: VolumeRecord, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return a volume's requirements; none if the scope lists it, unless it is a bind mount."""
+    """Return the requirements of an existing volume.
+
+    A volume that the access scope lists by name is exempt, unless it is backed by a bind mount.
+    """
     is_bind = volume.is_local and is_bind_volume(volume.options)
     if scope and volume.name in scope.Volumes and not is_bind:
         return []

@@ -1,8 +1,8 @@
 """Per-request views of the container, volume and network stores for a restricted user.
 
 Each view shares all state with the node's store. It lists only the objects on which the user may
-perform the request's verb, refuses references to other objects, and rejects new objects that have
-another owner. A route or an operation that omits a check therefore fails closed.
+perform the request's verb, refuses references to other objects, and rejects new objects in stacks
+that are not the user's. A route or an operation that omits a check therefore fails closed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from skep.api.access.rights import MissingRight, Rights
 from skep.api.errors import NoSuchContainer, PermissionDenied
 
 _LISTED_OBJECT_VERBS: Final = frozenset({"list", "inspect", "create"})
-"""Verbs that are also allowed on objects that a scope lists but does not own.
+"""Verbs that are also allowed on shared objects, which an access scope lists but does not own.
 
 `create` is included because it returns the existing object.
 """
@@ -106,14 +106,14 @@ class ScopedVolumeStore(VolumeStore):
         return [*filter(self._allows, self._store.all())]
 
     def find(self, name: str) -> VolumeRecord | None:
-        """Return a volume, None if there is none. Errors: MissingRight."""
+        """Return the named volume, or None if it does not exist. Errors: MissingRight."""
         record = self._store.find(name)
         if record is not None and not self._allows(record):
             raise MissingRight(self._rights.user, self._verb, "volume", f"on {name}")
         return record
 
     async def put(self, record: VolumeRecord) -> None:
-        """Store a record. Any request may record a plugin's volume. Errors: MissingRight."""
+        """Store a record. Only local volumes require a permission. Errors: MissingRight."""
         if record.is_local:
             self._rights.require(self._verb, "volume", record.stack, record.name)
         await self._store.put(record)
