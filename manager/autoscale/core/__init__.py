@@ -1,10 +1,10 @@
 """Autoscaling logic, without I/O.
 
-    the labels' policy ───┐
+    policy from labels ───┐
     resources.py ─────────┤ one Reading        autoscaler.py              count.py
     request_rates.py ─────┼ for each metric ─► tolerance, windows, ─────► stores the count,
-    a Prometheus query ───┘                    limits and fallback        and keeps it in updates
+    a Prometheus query ───┘                    limits and fallback        keeps it across updates
 
-Every metric has a total load and a per-task target, so the extra tasks of an update do not
-change the result.
+Every metric has a total load and a per-task target, so the extra tasks that run during a rolling
+update do not change the result.
 """

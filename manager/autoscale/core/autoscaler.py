@@ -1,4 +1,4 @@
-"""Choose a service's replica count from its readings, and report the decision as an event.
+"""Choose a service's replica count from its metric readings, and report the decision as an event.
 
     readings ─► the largest ─► fallback ─► bounds ─► stabilisation ─► limit ─► count
                 recommendation                       windows          on growth
@@ -31,7 +31,7 @@ GROWTH_PERIOD_S: Final = 15.0
 class Evaluation(Struct, frozen=True, kw_only=True):
     """The result of one evaluation: a service's desired replica count.
 
-    reason:   the cause of a change.
+    reason:   why the count changes, if it does.
     message, problem:  as in `AutoscalerStatus`.
     """
 
@@ -48,15 +48,15 @@ class _RecentCounts:
     def __init__(self) -> None:
         self._seen_s: dict[int, float] = {}
 
-    def add(self, count: int, now_s: float, keep_s: float) -> None:
-        self._seen_s = {**self.since(now_s - keep_s), count: now_s}
+    def add(self, count: int, now_s: float, retention_s: float) -> None:
+        self._seen_s = {**self.since(now_s - retention_s), count: now_s}
 
     def since(self, start_s: float) -> dict[int, float]:
         return {count: seen_s for count, seen_s in self._seen_s.items() if seen_s >= start_s}
 
 
 class Autoscaler:
-    """Chooses one service's replica count. Its history is in memory, and lost on leader change."""
+    """Chooses one service's replica count. Its in-memory history is lost on a leader change."""
 
     def __init__(self) -> None:
         self._last_desired: int | None = None
@@ -73,11 +73,15 @@ class Autoscaler:
         *,
         is_in_rollout: bool = False,
     ) -> Evaluation:
-        """Compute the desired replica count from the current one. Call it every few seconds."""
-        keep_s = max(policy.up_window_s, policy.down_window_s)
+        """Compute the desired replica count from the current one. Call it every few seconds.
+
+        The count that the load requires (`needed`) is first clamped to the policy's bounds
+        (`wanted`), and then limited by the stabilization windows and the growth limit (`allowed`).
+        """
+        retention_s = max(policy.up_window_s, policy.down_window_s)
         if replicas != self._last_desired or policy.is_paused:
             # Hold a count set by a user or a previous leader for one stabilization window.
-            self._recommendations.add(replicas, now_s, keep_s)
+            self._recommendations.add(replicas, now_s, retention_s)
         self._counts.add(replicas, now_s, GROWTH_PERIOD_S)
         self._last_desired = replicas
         metrics = [_to_status(reading, replicas, policy) for reading in readings]
@@ -93,7 +97,7 @@ class Autoscaler:
         wanted = policy.clamp(needed)
         # One failed query must not restart the window, or a flaky server would block scaling down.
         if errors or wanted > replicas or not self._failing_since_s:
-            self._recommendations.add(wanted, now_s, keep_s)
+            self._recommendations.add(wanted, now_s, retention_s)
         allowed, message = self._stabilize(policy, replicas, wanted, now_s)
         self._last_desired = policy.clamp(allowed)
         problems = [errors and f"cannot scale down, because {errors}"]
@@ -143,12 +147,12 @@ class Autoscaler:
             allowed = min(max(recent, default=replicas), replicas)
         if allowed == wanted:
             return allowed, ""
-        blocking = [
+        blocking_times_s = [
             seen_s
             for count, seen_s in recent.items()
             if (count <= allowed if is_up else count >= allowed)
         ]
-        remaining_s = ceil(max(blocking, default=now_s) + window_s - now_s)
+        remaining_s = ceil(max(blocking_times_s, default=now_s) + window_s - now_s)
         window = "up-window" if is_up else "down-window"
         return allowed, f"the load needs {wanted} replicas; the {window} ends in {remaining_s} s"
 

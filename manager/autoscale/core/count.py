@@ -1,6 +1,6 @@
 """The replica count of an autoscaled service, which is preserved across updates and rollbacks.
 
-The count is in the spec, where Docker's clients read it. Only the autoscaler and an explicit
+The count is stored in the spec, where Docker's clients read it. Only the autoscaler and an explicit
 request such as `docker service scale` change it.
 """
 
@@ -37,7 +37,7 @@ def is_replicas_only_change(old: ServiceSpec, new: ServiceSpec) -> bool:
 def can_store_decisions(view: View) -> bool:
     """Return whether the cluster's schema supports storing scaling decisions.
 
-    A service can have autoscaling labels before then, if an older manager accepted them.
+    A service may have autoscaling labels under an older schema, if an older manager accepted them.
     """
     return view.schema >= FIELDS[Service]["scaling_decisions"]
 
@@ -94,9 +94,9 @@ def _get_requested_replicas(sent: ServiceSpec) -> int | None:
 
 
 def _is_edited_copy(sent: ServiceSpec) -> bool:
-    """Return whether a client has edited the stored spec, rather than built a spec from a file.
+    """Return whether a client's spec is an edited copy of the stored spec, not built from a file.
 
-    `docker service scale` and `docker stack deploy` make the same request. But every stored spec
-    has a runtime, which a stack file cannot set.
+    `docker service scale` and `docker stack deploy` call the same API endpoint. The `Runtime` field
+    tells them apart: every stored spec has it, and a stack file cannot set it.
     """
     return bool(sent.TaskTemplate.Runtime)
