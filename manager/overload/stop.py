@@ -1,4 +1,4 @@
-"""Stop on a signal within a fixed time, however busy the event loop is."""
+"""Shut down within a fixed time after a signal, even if the event loop is busy."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ _LOG_TIMEOUT_S: Final = 1.0
 
 
 def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
-    """Return an event that is set on SIGTERM or SIGINT; exit `timeout_s` later at the latest.
+    """Return an event that is set on SIGTERM or SIGINT.
 
+    If the process is still running `timeout_s` seconds after the signal, it is forced to exit.
     The handlers use `signal.signal`, not the event loop, so they run even during a long callback.
     """
     stop = asyncio.Event()
@@ -41,8 +42,8 @@ def stop_on_signal(timeout_s: float = STOP_TIMEOUT_S) -> asyncio.Event:
 def exit_without_finalization(exit_code: int) -> NoReturn:
     """Exit after the event loop has ended.
 
-    Python's finalization is slow with a large state. It also removes the SIGALRM handler, so the
-    shutdown timer would kill the process.
+    Interpreter finalization is skipped, because it is slow when the cluster state is large. It also
+    removes the SIGALRM handler, so the shutdown timer would kill the process.
     """
     with suppress(OSError):
         sys.stdout.flush()
