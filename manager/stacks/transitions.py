@@ -1,4 +1,4 @@
-"""Start a deploy's revision, and carry out the effects of each state that it enters."""
+"""Create the revision for a deploy, and apply the side effects of its state transitions."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _ROLLBACK_AUTHOR = "failed deploy"
 def start_revision(
     changeset: Changeset, baseline: StackSnapshot, summary: str, deadline_ns: int
 ) -> StackRevision:
-    """Store the revision for a changeset. `baseline` is the stack before these changes.
+    """Store the revision for a changeset. `baseline` is the stack's state before the changes.
 
     If other commands changed the stack, that state is recorded first, as a rollback target.
     """
@@ -86,7 +86,7 @@ def start_revision(
 
 
 def advance_deploy(tx: Transaction, stack: str, failed_tasks: list[FailedTask] | None) -> None:
-    """Advance a stack's deploy to its next state or step, if it is ready to.
+    """Advance a stack's deploy to its next state or step, if possible.
 
     failed_tasks: the failed tasks with their output, if the caller expects a failure; else None.
     """
@@ -169,7 +169,7 @@ def _without_deploy_state(revision: StackRevision) -> StackRevision:
 
 
 def _authorize_writes(tx: Transaction, revision: StackRevision, *, is_undo: bool = True) -> None:
-    """Authorize the writes of a savepoint: ownership may have changed since the request."""
+    """Authorize the current savepoint's writes, as ownership may have changed since the request."""
     if revision.entitlements is not None:
         changes.admit_deploy_step(tx, revision, is_undo=is_undo)
 
@@ -183,9 +183,10 @@ def _remove_services(tx: Transaction, revision: StackRevision, object_ids: Colle
 def _remove_objects(
     tx: Transaction, revision: StackRevision, object_ids: Collection[str]
 ) -> list[str]:
-    """Remove these objects and old versions of pruned secrets; return the names still in use.
+    """Remove the given objects and the old versions of pruned secrets and configs.
 
-    A removed secret that a revision still references is retained as an older version.
+    Returns the names of the objects that could not be removed because they are in use. A removed
+    secret that a revision still references is retained as an older version.
     """
     _remove_services(tx, revision, object_ids)
     in_use = [

@@ -39,7 +39,7 @@ _KEY_FILE_POLL_INTERVAL_S = 1.0
 
 
 class Unlocker:
-    """Unlocks a manager's keys. `app` serves the request; `unlocked` is set afterwards.
+    """Unlocks a manager's keys. `app` serves the unlock API, and `unlocked` is set on success.
 
     The caller sets `serving` once another application has replaced `app`.
     """
@@ -102,12 +102,15 @@ class AutolockWatcher:
         return _digest(unlock_key) == _digest(self._keys.unlock_key)
 
     async def adopt(self, unlock_key: bytes) -> None:
-        """Lock all reachable managers with a key that a client has fetched, with a timeout."""
+        """Make all reachable managers adopt an unlock key that a client has fetched.
+
+        Returns when they have adopted it, or after a timeout.
+        """
         digest = _digest(unlock_key)
         await asyncio.gather(self.adopt_locally(digest), self._announce(digest))
 
     async def adopt_locally(self, digest: str) -> None:
-        """Lock this manager with the key that has this digest, with a timeout."""
+        """Let this manager adopt the key with the given digest; wait until it does or times out."""
         self._fetched_digest = digest
         self._changed.notify()
         await wait_first(
@@ -144,17 +147,17 @@ class AutolockWatcher:
         while True:
             try:
                 await self._consensus.read_barrier()
-            except (NoLeader, Overloaded):  # a manager that loads a large snapshot is slow
+            except (NoLeader, Overloaded):  # loading a large snapshot can take a while
                 await self._clock.sleep(_RETRY_INTERVAL_S)
             else:
                 return
 
     def _get_cluster_key(self) -> bytes | None:
-        """Return the cluster's key, b"" if it has none; None before it is known."""
+        """Return the cluster's unlock key, b"" if autolock is off, or None if not yet known."""
         return next((cluster.unlock_key for cluster in self._store.view().clusters), None)
 
     async def _apply_key(self, key: bytes) -> None:
-        """Lock with this key; b"" disables autolock."""
+        """Encrypt this manager's keys with the given unlock key. An empty key disables autolock."""
         if key == self._keys.unlock_key:
             return
         async with self._auto_unlock.change_key(key) if self._auto_unlock else nullcontext():
