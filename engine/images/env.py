@@ -34,9 +34,10 @@ class ImagesEnv:
     """The dependencies of image operations.
 
     `container_image_refs` returns the image of each container. It returns the same object until
-    a container changes, so callers can cache by identity. `transfers` runs downloads, `uploads`
-    runs pushes. `platform` is the host's platform, in OCI spelling (amd64). `access` holds the
-    restrictions of a user or task; if there are any, `store` is a filtered view (access/views.py).
+    a container changes, so callers can cache by identity. `transfers` schedules layer downloads,
+    and `uploads` schedules layer uploads. `platform` is the host's OCI platform, such as
+    linux/amd64. `access` holds the restrictions of a user or task; if there are any, `store` is a
+    filtered view (see access/views.py).
     """
 
     settings: LiveSettings
@@ -54,23 +55,23 @@ class ImagesEnv:
 
     @property
     def event_owner(self) -> str:
-        """The stack that owns the events of operations, or ""."""
+        """The stack to which image events are attributed, or "" if there is none."""
         return "" if self.access is UNRESTRICTED else self.access.stack
 
     @property
     def namespace(self) -> str:
-        """The namespace in which operations store images; "" for the shared namespace."""
+        """The access control namespace in which new images are stored; "" for the shared one."""
         if self.access is UNRESTRICTED or self.store is self.store.unfiltered:
             return ""
         return self.access.default_namespace
 
     def check_names(self, references: Iterable[Reference]) -> None:
-        """Refuse names that the user may not give to an image. Errors: PermissionDenied."""
+        """Check that the user may tag an image with these names. Errors: PermissionDenied."""
         if self.access is not UNRESTRICTED:
             for reference in references:
                 self.access.check_name(reference)
 
     async def check_registry(self, domain: str) -> None:
-        """Refuse a registry that the user may not send requests to. Errors: PermissionDenied."""
+        """Check that the user may send requests to a registry. Errors: PermissionDenied."""
         if self.access is not UNRESTRICTED:
             await self.access.check_registry(domain, self.settings.current.insecure_registries)

@@ -1,4 +1,4 @@
-"""Import an image from a tar of a root file system, uploaded or at a URL (`docker import`)."""
+"""Create an image from an uploaded or remote root filesystem tarball (`docker import`)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _QUERY = re.compile(r"[?#]\S*")  # the query of a signed URL contains its token
 class ImportSpec:
     """Properties of the new image: its name (or ""), comment and configuration.
 
-    `apply_changes` applies the Dockerfile instructions of `--change` to the config. The route
+    `apply_changes` applies the Dockerfile instructions of `--change` to the config. The API route
     supplies it, because the Dockerfile parser belongs to a higher layer.
     """
 
@@ -97,9 +97,11 @@ async def import_url(
     progress: ProgressOutput = NO_PROGRESS,
     max_bytes: int = _MAX_BYTES,
 ) -> ImageRecord:
-    """Import a tar from a URL. Messages and the history omit its user, password and query.
+    """Import a tarball from a URL.
 
-    Errors:  as `import_image`; PermissionDenied, NotFound, Internal (the server fails).
+    The URL's credentials and query string are redacted from messages and the image history.
+
+    Errors:  as `import_image`; PermissionDenied, NotFound, Internal (download failed).
     """
     url = _parse_source(source)
     if env.access is not UNRESTRICTED:
@@ -111,7 +113,7 @@ async def import_url(
 
 
 def _parse_source(source: str) -> str:
-    """Return the URL of `fromSrc`, whose scheme defaults to http. Errors: InvalidArgument."""
+    """Parse the `fromSrc` parameter as a URL, defaulting to http. Errors: InvalidArgument."""
     url = source if "://" in source else f"http://{source}"
     try:
         parts = urlsplit(url)

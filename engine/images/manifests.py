@@ -86,7 +86,7 @@ def with_descriptor(env: ImagesEnv, image: ImageRecord) -> ImageRecord:
 
 
 def has_only_gzip_layers(env: ImagesEnv, image: ImageRecord) -> bool:
-    """Return whether a push and a save can both use an image's blobs unchanged."""
+    """Return whether all layers are gzip, so that push and save can both use them unchanged."""
     return all(_is_gzip(env, digest) for digest in reversed(image.layer_digests))
 
 
@@ -95,10 +95,11 @@ def _is_gzip(env: ImagesEnv, digest: str) -> bool:
 
 
 def _describe_decompressed_layers(env: ImagesEnv, image: ImageRecord) -> dict[str, Descriptor]:
-    """Describe the gzip layers that `save` decompresses, keyed by blob digest.
+    """Return uncompressed descriptors for the gzip layers that `save` decompresses, by blob digest.
 
-    The sizes come from the gzip trailer, so that a build need not read its base image. The trailer
-    understates the size of multi-member layers and layers of 4 GiB or more, so those are omitted.
+    The sizes are read from the gzip trailer, so that a build does not have to decompress its base
+    image. The trailer understates the size of multi-member gzip files and of layers of 4 GiB or
+    more, so those layers are omitted.
     """
     if has_only_gzip_layers(env, image):
         return {}
