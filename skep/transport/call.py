@@ -11,12 +11,12 @@ from skep.transport.connection import Connection
 from skep.transport.core.http2 import Http2Stream
 from skep.transport.core.messages import PREFIX_BYTES, peek_message
 
-# A large message is written in chunks, each after the previous chunk was sent. Small messages
+# A large message is written one chunk at a time, as the output buffer drains. Small messages can
 # overtake these chunks, and block only if the peer is far behind.
 _CHUNK_BYTES: Final = 256 << 10
 _SMALL_MESSAGE_BYTES: Final = 16 << 10
 _BACKLOG_BYTES: Final = 1 << 20
-_MESSAGES_PER_TURN: Final = 128
+_MESSAGES_PER_TURN: Final = 128  # a reader yields to the event loop after this many messages
 
 
 class Call(Http2Stream, ABC):
@@ -51,7 +51,7 @@ class Call(Http2Stream, ABC):
         return message
 
     async def _read_message(self) -> bytes | None:
-        """Return the next message, or None at EOF. Buffered messages precede any error."""
+        """Return the next message, or None at EOF. Errors are raised after buffered messages."""
         self._messages_in_turn += 1
         if self._messages_in_turn > _MESSAGES_PER_TURN:
             self._messages_in_turn = 0
@@ -69,7 +69,7 @@ class Call(Http2Stream, ABC):
         return message
 
     def _try_write(self, data: bytes) -> bool:
-        """Try to send a small packed message without blocking; return whether it was sent."""
+        """Try to send a small encoded message without blocking; return whether it was sent."""
         http2 = self.connection.http2
         limit_bytes = min(http2.get_send_window(self), _SMALL_MESSAGE_BYTES)
         if len(data) > limit_bytes or self.connection.unsent_bytes >= _BACKLOG_BYTES:
@@ -79,7 +79,7 @@ class Call(Http2Stream, ABC):
         return True
 
     async def _write_data(self, data: bytes, *, is_last: bool = False) -> None:
-        """Send a packed message, waiting while the peer is slow. Drop it if the call has ended."""
+        """Send an encoded message, subject to flow control. Drop it if the call has ended."""
         connection, http2 = self.connection, self.connection.http2
         backlog_bytes = _BACKLOG_BYTES if len(data) <= _SMALL_MESSAGE_BYTES else _CHUNK_BYTES
         start = 0
@@ -98,7 +98,7 @@ class Call(Http2Stream, ABC):
             reader.set_result(None)
 
     def _end(self, failure: BaseException | None) -> None:
-        """Stop the deadline's timer, and wake the tasks that wait for the call."""
+        """Cancel the deadline timer, and wake the tasks that are waiting on the call."""
         self._failure = failure
         if self._timer is not None:
             self._timer.cancel()

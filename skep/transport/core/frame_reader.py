@@ -27,7 +27,11 @@ Frame = tuple[int, int, int, bytes]
 
 
 class FrameReader:
-    """Reads one connection. A header block becomes one frame, without padding and priority."""
+    """Parses the incoming frames of one connection.
+
+    The fragments of a header block are joined into a single HEADERS frame, with its padding and
+    priority fields removed.
+    """
 
     __slots__ = (
         "_missing_preface",
@@ -44,7 +48,7 @@ class FrameReader:
         self._overhead_frames, self._overhead_since_s = 0, 0.0
 
     def read(self, data: bytes, now_s: float) -> Iterator[Frame]:
-        """Yield the frames that these bytes complete. Errors: Http2Error."""
+        """Add `data` to the buffered input, and yield each complete frame. Errors: Http2Error."""
         if self._missing_preface:
             data = self._strip_preface(data)
         if now_s - self._overhead_since_s > 1:
@@ -67,7 +71,7 @@ class FrameReader:
         self._partial_frame = data[offset:]
 
     def count_overhead(self) -> None:
-        """Count an overhead frame. Errors: Http2Error beyond the limit."""
+        """Count an overhead frame. Errors: Http2Error if the rate limit is exceeded."""
         self._overhead_frames += 1
         if self._overhead_frames > OVERHEAD_FRAME_LIMIT:
             raise Http2Error("too many frames without content", ErrorCode.ENHANCE_YOUR_CALM)

@@ -48,13 +48,13 @@ def encode_request_headers(authority: str, path: str, timeout_s: float | None) -
 
 
 def format_timeout(timeout_s: float) -> str:
-    """Return the value of the header `grpc-timeout`."""
+    """Format a timeout as the value of a `grpc-timeout` header."""
     return f"{min(max(math.ceil(timeout_s * 1000), 1), _MAX_TIMEOUT_MS)}m"
 
 
 @lru_cache(256)
 def parse_timeout(text: str) -> float:
-    """Return the seconds in the header `grpc-timeout`. Errors: InvalidArgument."""
+    """Parse a `grpc-timeout` header value into seconds. Errors: InvalidArgument."""
     if (match := _TIMEOUT.fullmatch(text)) is None:
         raise InvalidArgument("the header grpc-timeout must be at most eight digits and a unit")
     return int(match[1]) * _SECONDS_BY_UNIT[match[2]]
@@ -72,7 +72,7 @@ def encode_error_trailers(error: SkepError) -> bytes:
 
 
 def parse_error(trailers: Headers) -> SkepError | None:
-    """Return the error with which a call ended; None if it succeeded."""
+    """Return the error in a call's trailers, or None if the call succeeded."""
     code, message = parse_status(trailers)
     return None if code == "OK" else from_status(code, message, trailers)
 
@@ -84,5 +84,5 @@ def parse_status(trailers: Mapping[str, str]) -> tuple[str, str]:
 
 
 def escape_message(details: str) -> str:
-    """Return the value of the trailer `grpc-message`."""
+    """Percent-encode a status message for the `grpc-message` trailer."""
     return quote_from_bytes(details.encode(errors="replace"), _UNESCAPED_CHARACTERS)
