@@ -1,7 +1,7 @@
 """Node-local networks, such as the predefined bridge, host and none.
 
-The Docker CLI replaces a network's name with its id on the node that it is connected to. Fixed ids
-let managers recognize a predefined network, whichever node runs the tasks.
+The Docker CLI resolves a network's name to its id on the node that it is connected to. A predefined
+network has the same id on every node, so managers recognize it whichever node runs the tasks.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ PREDEFINED_NETWORK_IDS: Mapping[str, str] = {
 """Maps each network's name to its id."""
 
 NETWORK_DRIVERS_LABEL = "internal.skep.network-drivers"
-"""Set on a task: the drivers that its node needs, other than overlay, separated by spaces."""
+"""A task label with a space-separated list of the non-overlay network drivers that it needs."""
 
 _NAMES_BY_ID = {network_id: name for name, network_id in PREDEFINED_NETWORK_IDS.items()}
 
@@ -29,7 +29,7 @@ def find_predefined_network(ref: str) -> str | None:
 
 
 def is_node_local(spec: NetworkSpec) -> bool:
-    """Return whether each node creates its own instance of a swarm network: all but overlays."""
+    """Return whether a swarm network is node-local, which is the case unless it is an overlay."""
     driver = spec.DriverConfiguration
     return (
         driver is not None and driver.Name.lower() not in {"", "overlay"} and spec.Scope != "local"

@@ -1,7 +1,8 @@
 """Pagination of lists: parse a request's limit and cursor, and select the items of a page.
 
-A list is sorted by id, and a cursor names the last id of a page. So a cursor needs no state on a
-server and never expires, and each object that outlives the listing is on exactly one page.
+A list is sorted by id, and a cursor encodes the last id of a page. A cursor therefore needs no
+server-side state and never expires, and each object that exists throughout the listing appears on
+exactly one page.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _MAX_CURSOR_LENGTH: Final = 256
 
 
 class InvalidCursor(InvalidArgument):
-    """The cursor is damaged, or belongs to another list."""
+    """The cursor is malformed, or belongs to another list."""
 
     def __init__(self, kind: str) -> None:
         super().__init__(
@@ -32,7 +33,7 @@ class InvalidCursor(InvalidArgument):
 
 @dataclass(frozen=True, slots=True)
 class PageRequest:
-    """At most `limit` objects of a kind (0 for all) whose ids follow `after`."""
+    """A request for up to `limit` objects (0 for no limit) whose ids sort after `after`."""
 
     kind: str = ""
     limit: int = 0
@@ -81,7 +82,7 @@ async def select_page(
     request: PageRequest,
     get_id: Callable[[T], str],
 ) -> Page[T]:
-    """Return one page of matches. `candidates` must be sorted by id and follow `request.after`."""
+    """Return a page of matches. `candidates` must be in id order, starting past `request.after`."""
     time_slice = TimeSlice()
     items: list[T] = []
     for candidate in candidates:

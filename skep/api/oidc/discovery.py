@@ -70,10 +70,13 @@ def decode_metadata(provider: str, issuer: str, content: bytes) -> ProviderMetad
 
 
 def derive_nonce(signing_request: str) -> str:
-    """Return a login's nonce. It ties the ID token to the client's new key."""
+    """Derive a login's nonce from the client's CSR, which binds the ID token to the CSR's key."""
     return hashlib.sha256(signing_request.encode()).hexdigest()
 
 
 def derive_session_nonce(secret: str) -> str:
-    """Return a session's nonce. The prefix stops a signing request from passing as the secret."""
+    """Derive a session's nonce from its secret.
+
+    The prefix separates session nonces from login nonces, so a CSR cannot be used as the secret.
+    """
     return derive_nonce(f"session:{secret}")

@@ -64,10 +64,11 @@ def build_curl_environment(url: str) -> dict[str, str]:
     return {name: value for name, value in variables.items() if value}
 
 
-class DirectServers:
+class ReachabilityCache:
     """Probes and caches which servers are reachable without a proxy.
 
-    A server that was reachable once stays direct, so no token reaches the proxy during an outage.
+    Once a server has been found reachable, requests to it keep bypassing the proxy, so that no
+    token is sent to the proxy while the server is down.
     """
 
     def __init__(self) -> None:
@@ -75,7 +76,7 @@ class DirectServers:
         self._next_probe_s: dict[_Server, float] = {}
 
     def includes(self, server: _Server) -> bool:
-        """Return whether to connect directly. May block for `PROBE_TIMEOUT_S`."""
+        """Return whether a server is reachable without a proxy. May block for `PROBE_TIMEOUT_S`."""
         if server not in self._reachable and self._next_probe_s.get(server, 0) <= time.monotonic():
             # Probe in a thread, since DNS lookups have no timeout. If the probe outlasts the
             # wait, later calls still use its result.
@@ -110,4 +111,4 @@ def _is_on_link(server: _Server) -> bool:
     return False
 
 
-direct_servers = DirectServers()
+direct_servers = ReachabilityCache()

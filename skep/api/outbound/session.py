@@ -28,11 +28,11 @@ RequestBody = bytes | AsyncIterator[bytes] | Mapping[str, str] | None
 
 
 class ProxyUse(Enum):
-    """When a client uses the configured proxy. Loopback and `no-proxy` are always direct."""
+    """A client's proxy policy. Loopback addresses and `no-proxy` hosts always bypass the proxy."""
 
     ALWAYS = auto()
     IF_NEEDED = auto()
-    """Use the proxy only if the server is not directly reachable; for servers in the cluster."""
+    """Use the proxy only if the server is not directly reachable. Meant for in-cluster servers."""
     NEVER = auto()
 
 
@@ -45,7 +45,7 @@ class _NoRetryError(Exception):
 
 
 class OutboundSession:
-    """A pool of connections.
+    """An HTTP client with a connection pool.
 
     It does not follow redirects, store cookies or read `.netrc`.
     is_transfer:     the session transfers large bodies, which are not decompressed.
@@ -176,7 +176,7 @@ def exact_url(text: str) -> URL:
 
 
 def list_network_errors() -> tuple[type[Exception], ...]:
-    """Return the exception types of a failed request or read. Messages may contain credentials."""
+    """Return the exception types for network failures. Their messages may contain credentials."""
     if not is_imported("aiohttp"):
         return OSError, ValueError
     import aiohttp  # noqa: PLC0415 - a large library
