@@ -1,4 +1,4 @@
-"""The planner's inputs for one target platform, which all stages share, such as the global ARGs."""
+"""The planner inputs that all stages share for one target platform, such as the global ARGs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _EPOCH_ARG = "SOURCE_DATE_EPOCH"
 class PlatformScope:
     """The inputs for planning one target platform.
 
-    A stage must redeclare one of the `global_args` to use it. `linter` collects
+    A stage can use an entry of `global_args` only after redeclaring it with ARG. `linter` collects
     warnings. `ignored` holds the paths that `.dockerignore` excludes. `budget` limits the memory
     that planning may use, and is shared by all platforms of a build.
     """
@@ -73,7 +73,7 @@ def _compute_global_args(
     build_platform: OciPlatform,
     budget: ExpansionBudget,
 ) -> dict[str, str]:
-    """Return the ARGs visible to FROM: the platform ARGs, and those before the first FROM.
+    """Return the ARGs visible to FROM: the platform ARGs and any declared before the first FROM.
 
     Errors:  DockerfileError.
     """

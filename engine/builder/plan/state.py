@@ -50,7 +50,7 @@ class StageState:
     environment: the ENV values only.
     rootfs_step: the step that produces the current root file system.
     layers: the steps that add a layer to the base image.
-    steps: all steps, including images that are only read by `COPY --from` or a mount.
+    steps: all steps, including the steps that load images for `COPY --from` or a mount.
     step_count: the number of steps that are numbered in progress output.
     lines: the location of the current instruction.
     is_trigger: whether the current instruction is an ONBUILD trigger of the base image.
@@ -142,7 +142,7 @@ class StageState:
     ) -> StageState:
         """Return the state with a new step that creates a layer.
 
-        `redacted` overrides the values of variables in the step's name.
+        `redacted` maps secret variables to the placeholders that are shown in the step's name.
         """
         variables = ChainMap(dict(redacted or {}), self.variables)
         text = format_instruction(
@@ -193,7 +193,7 @@ class StageState:
 def compute_step_id(action: Action, base: str | None) -> str:
     """Return a step's vertex digest, computed from its action and its base step.
 
-    The digest covers the `repr` of the action, and so its class names and field names.
+    The action's `repr` is hashed, so the digest also depends on class names and field names.
     """
     match action:
         case UseImage():
@@ -265,7 +265,7 @@ def format_instruction(
 def _format_run_command(
     run: Run, text: str, variables: Mapping[str, str], budget: ExpansionBudget
 ) -> str:
-    """Expand the build's variables in a command, and leave the others to the shell."""
+    """Format a RUN command for display, expanding only the variables that the build defines."""
 
     def substitute(match: re.Match[str]) -> str:
         value = variables.get(match[1] or match[2] or "", match[0])

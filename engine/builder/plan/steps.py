@@ -35,7 +35,7 @@ class ImageRequest:
     """An image to resolve: a fully qualified reference, and a platform such as `linux/arm/v7`.
 
     A named context that is not a registry image uses its URL as the reference: `input:KEY`,
-    `oci-layout://…`. `lines` locate the first instruction that names the image.
+    `oci-layout://…`. `lines` is the location of the first instruction that refers to the image.
     """
 
     reference: str
@@ -100,7 +100,7 @@ Source = StepFiles | LocalFiles | InlineFiles | RemoteFile | GitFiles
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UseImage:
-    """Start from the layers of an image, lowest first; () is `scratch`."""
+    """Start from an image's layers. `chain_ids` lists them lowest first; `scratch` has none."""
 
     reference: str
     chain_ids: tuple[str, ...]
@@ -110,8 +110,8 @@ class UseImage:
 class Mount:
     """A `--mount` of a RUN, with defaults applied.
 
-    `kind` is bind, cache, tmpfs, secret or ssh. `source` and `source_path` are the content of a
-    bind mount, or the initial content of a cache. `id` names a cache, secret or SSH agent.
+    `kind` is bind, cache, tmpfs, secret or ssh. `source` and `source_path` select the files to
+    bind-mount, or the initial contents of a cache. `id` names a cache, secret or SSH agent.
     `variable` is the environment variable that receives a secret; `target` may then be "".
     """
 
@@ -167,7 +167,7 @@ class CopyFiles:
     entries and new directories. If it is "", copied entries keep their owners (0:0 in a local
     context) and new directories get 0:0.
 
-    `unpack` is True to unpack all archives, None to unpack only local ones. With `is_link`
+    `unpack` is True to unpack all archives, or None to unpack only local archives. With `is_link`
     (`COPY --link`), the layer is independent of the lower layers, and symlinks in the destination
     are not followed. `keeps_parents` is `COPY --parents`; `is_add` marks an ADD instruction.
     """
@@ -216,8 +216,9 @@ class BuildStep:
 class BuildTarget:
     """One image to build: the step that produces its rootfs (None if empty), and its config.
 
-    `config` lacks only the creation time, the layers and the history timestamps. After the base
-    image's history, each entry without `empty_layer` corresponds to a step in `layers`, in order.
+    `config` is complete except for the creation time, the layers and the history timestamps. Its
+    history starts with the base image's entries. Each later entry without `empty_layer`
+    corresponds to a step in `layers`, in order.
     `epoch_s` is SOURCE_DATE_EPOCH, if set: no timestamp in the image is later. `sbom_step` is the
     step that generates the SBOM, if one was requested.
     """

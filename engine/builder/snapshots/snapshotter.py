@@ -50,9 +50,9 @@ class StepSnapshotter(OverlaySnapshotter):
     async def create_snapshot(
         self, snapshot_id: str, layers: Sequence[str], mount_points: Sequence[MountStub] = ()
     ) -> Path:
-        """Create and mount an empty snapshot over the layers, base first; return its root.
+        """Create and mount an empty snapshot on top of `layers` (base first); return its root.
 
-        All `mount_points` exist in it, but do not become part of the layer.
+        Missing `mount_points` are created, but do not become part of the committed layer.
 
         Errors:  NotFound (a layer), InvalidArgument (too many layers), Internal, NoSpaceLeft.
         """
@@ -67,9 +67,9 @@ class StepSnapshotter(OverlaySnapshotter):
     async def create_unmounted(self, snapshot_id: str, layers: Sequence[str]) -> NewLayer:
         """Create a snapshot whose upper directory is written directly, without a mount.
 
-        The layers are mounted read-only. The caller must `commit` or `discard` the snapshot.
-
-        Errors:  as `create_snapshot`.
+        Only the lower layers are mounted, as a read-only view. The caller must `commit` or
+        `discard` the snapshot.
+        Errors:  see `create_snapshot`.
         """
         links = await self._prepare_step(snapshot_id, layers)
         lower = self.root(snapshot_id)
@@ -126,8 +126,8 @@ class StepSnapshotter(OverlaySnapshotter):
     ) -> AsyncIterator[list[Path]]:
         """Yield the layer directories in order. The paths survive layer renames and removals.
 
-        The paths refer to open file descriptors. With `view`, the layers, base first, are also
-        mounted there; the caller unmounts it.
+        The paths refer to open file descriptors. If `view` is given, `layers` (base first) are also
+        mounted at that path, and the caller must unmount it.
 
         Errors:  NotFound, Internal.
         """
