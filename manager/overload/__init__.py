@@ -5,7 +5,7 @@ problem, the module and its remedy:
 
     a late heartbeat marks a node down      core/lag.py            deadlines pause during leader lag
     a busy leader is deposed                heartbeat_repeater.py  a thread repeats its heartbeats
-    a burst of requests stalls the loop     admission.py           bounded queues, served in slices
+    a burst of requests stalls the loop     admission.py           bounded, time-sliced queues
     all agents register at once             core/cluster_size.py   reconnects are jittered
     many lost nodes restart many tasks      core/evictions.py      evictions are rate-limited
 

@@ -14,8 +14,8 @@ Invariants:
 - Nothing is acknowledged before its fsync.
 - A new commit index alone causes no write, but is stored with the next write (docs/decisions/0011).
 - A read joins the next ReadIndex round, never a round that is already in flight.
-- During a burst of writes, followers learn of a commit up to 20 ms later, and followers that the
-  quorum does not need also receive the entries that much later (append_batcher.py).
+- During a burst of writes, commit notifications are delayed by up to 20 ms, and so are appends to
+  followers that are not needed for the quorum (append_batcher.py).
 - A new leader accepts no proposals before it has applied an entry of its own term.
 - A snapshot is on disk before the log is compacted. While it is being sent to a slow follower, it
   is retained together with the entries that follow it.
@@ -24,8 +24,9 @@ Invariants:
 - Proposals, reads, received messages and finished writes are processed immediately
   (`RaftDriver.process_now`); everything else waits for the next iteration of the event loop.
 - Timers decide only when an election begins (settings.py). Reads use no lease and no clock.
-- A follower that keeps up acknowledges an append before it applies the entries committed by it.
+- An up-to-date follower acknowledges an append before applying the entries that the append commits.
 
-Limits: 1.5 MiB per command; 64 MiB of uncommitted proposals; a snapshot every 10,000 entries or
-32 MiB, but above 4 MiB only when the log has grown by the size of the last snapshot.
+Limits: a command may be up to 1.5 MiB, and uncommitted proposals may total 64 MiB. A snapshot is
+taken every 10,000 entries or 32 MiB. If the last snapshot was larger than 4 MiB, the next is
+deferred until the log has grown by at least that snapshot's size.
 """

@@ -31,13 +31,14 @@ class MemberConfig:
     random_below:  returns a number in [0, n). It is the only source of randomness, so a seeded
                    generator makes a run repeatable.
     applied:       the last applied index at startup; later committed entries are applied again.
-    max_message_bytes:   size of one append message; at least one entry is always sent.
-    max_probe_bytes:     size of a probe, which is resent with each heartbeat; 0 for no limit.
-    max_inflight_bytes:  unacknowledged appends to one follower, 0 for no limit.
-    max_uncommitted_bytes:  size of uncommitted proposals; further proposals are dropped.
-    max_apply_bytes:     committed entries returned in a `Ready` and not applied yet.
-    max_entry_bytes:     size of one proposal's data.
-    thrifty_reads:       confirm a read with a quorum only, not with all followers (reads.py).
+    max_message_bytes:   maximum size of an append message; at least one entry is always sent.
+    max_probe_bytes:     maximum size of a probe, which is resent with each heartbeat;
+                         0 for no limit.
+    max_inflight_bytes:  maximum size of unacknowledged appends per follower; 0 for no limit.
+    max_uncommitted_bytes:  maximum size of uncommitted proposals; further proposals are dropped.
+    max_apply_bytes:     maximum size of committed entries returned in a `Ready` but not applied.
+    max_entry_bytes:     maximum size of one proposal's data.
+    thrifty_reads:       contact only a quorum to confirm a read, instead of all peers (reads.py).
     async_storage_writes:  etcd's AsyncStorageWrites: send storage work to workers as messages, so
                            that a leader writes to disk and replicates in parallel.
     """

@@ -36,7 +36,7 @@ def list_data_hazards(
 ) -> list[Hazard]:
     """Return the volume hazards of the given services, with actual losses before potential risks.
 
-    placed:  new tasks, each assigned to the node that the scheduler would choose.
+    placed_tasks:  new tasks, each assigned to the node that the scheduler would choose.
     """
     hazards = [*predict_move_hazards(state, placed_tasks)]
     hazards += filter(None, (find_stranded_data(state, service) for service in services))
@@ -91,7 +91,7 @@ def predict_idle_service_hazards(
 ) -> Iterator[Hazard]:
     """Yield a hazard for each job or stopped service whose data is on one of the drained nodes.
 
-    ended:  the tasks on the drained nodes. Only those that have ended are considered.
+    node_tasks:  the tasks on the drained nodes. Only those that have ended are considered.
     """
     by_service = {task.service_id: task for task in node_tasks if task.ended_ns}
     for service_id, task in by_service.items():
