@@ -128,7 +128,7 @@ class Autoscaler:
     def _stabilize(
         self, policy: AutoscalePolicy, replicas: int, wanted: int, now_s: float
     ) -> tuple[int, str]:
-        """Limit `wanted` by the stabilization windows; return the count and why it differs."""
+        """Apply the stabilization windows; return the allowed count and the reason for a delay."""
         if wanted == replicas:
             return replicas, ""
         is_up = wanted > replicas
