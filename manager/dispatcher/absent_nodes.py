@@ -1,4 +1,7 @@
-"""Probe the nodes that have no session, and stop routing traffic to unreachable tasks."""
+"""Probe absent nodes, and stop routing traffic to the tasks of those that are unreachable.
+
+A node is *absent* if it has no dispatcher session. Its host and its tasks may still be running.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +21,11 @@ from manager.state.replicated_store import ReplicatedStore
 
 _PROBE_INTERVAL_S: Final = 1.0
 _MAX_CONCURRENT_PROBES: Final = 100
-_VERSION_CHECK_INTERVAL_S: Final = 5.0  # rate-limited, since the check scans all nodes
+_VERSION_CHECK_INTERVAL_S: Final = 5.0  # the check for nodes too old to probe scans all nodes
 
 
 class AbsentNodes:
-    """Probe results for nodes whose daemons are unresponsive, but whose tasks still get traffic.
+    """Probes the absent nodes whose tasks still receive traffic, and tracks the results.
 
     now_s:        returns the time of the `NodeClock`.
     on_host_up:   called with the id of each node whose host answers a probe.
@@ -44,9 +47,9 @@ class AbsentNodes:
         self._now_s = now_s
         self._on_host_up = on_host_up
         self._absences: dict[str, Absence] = {}
-        self._probed_s: dict[str, float] = {}
+        self._last_probe_s: dict[str, float] = {}
         self._probing_ids: set[str] = set()
-        self._has_older_nodes = False
+        self._has_nodes_without_probes = False
         self._next_version_check_s = -math.inf
 
     def start_probes(self, absent_since_s: Mapping[str, float], group: asyncio.TaskGroup) -> None:
@@ -56,25 +59,25 @@ class AbsentNodes:
         now_s = self._now_s()
         if absent_since_s and now_s >= self._next_version_check_s:
             self._next_version_check_s = now_s + _VERSION_CHECK_INTERVAL_S
-            self._has_older_nodes = has_nodes_without_probes(self._store.view())
+            self._has_nodes_without_probes = has_nodes_without_probes(self._store.view())
         for node_id, since_s in absent_since_s.items():
             self._absences.setdefault(node_id, Absence(since_s))
-            self._probed_s.setdefault(node_id, now_s - _PROBE_INTERVAL_S)
-        due = [
+            self._last_probe_s.setdefault(node_id, now_s - _PROBE_INTERVAL_S)
+        due_ids = [
             node_id
-            for node_id, probed_s in self._probed_s.items()
+            for node_id, probed_s in self._last_probe_s.items()
             if probed_s <= now_s - _PROBE_INTERVAL_S and node_id not in self._probing_ids
         ]
-        due.sort(key=self._probed_s.__getitem__)
-        for node_id in due[: _MAX_CONCURRENT_PROBES - len(self._probing_ids)]:
+        due_ids.sort(key=self._last_probe_s.__getitem__)
+        for node_id in due_ids[: _MAX_CONCURRENT_PROBES - len(self._probing_ids)]:
             self._probing_ids.add(node_id)
-            self._probed_s[node_id] = now_s
+            self._last_probe_s[node_id] = now_s
             group.create_task(self._probe(node_id, self._absences[node_id]))
 
     def forget(self, node_id: str) -> None:
         """Discard a node's probe results."""
         self._absences.pop(node_id, None)
-        self._probed_s.pop(node_id, None)
+        self._last_probe_s.pop(node_id, None)
 
     def is_reachable(self, node_id: str) -> bool:
         """Return whether the last probe found a node's tasks reachable."""
@@ -87,7 +90,7 @@ class AbsentNodes:
         return [
             node_id
             for node_id, absence in self._absences.items()
-            if absence.is_withdrawal_due(now_s, has_older_nodes=self._has_older_nodes)
+            if absence.is_withdrawal_due(now_s, has_older_nodes=self._has_nodes_without_probes)
         ]
 
     async def _probe(self, node_id: str, absence: Absence) -> None:
@@ -106,6 +109,6 @@ class AbsentNodes:
             node_id,
             self._reports.get_paths_to(node_id),
             is_host_up=is_host_up,
-            has_older_nodes=self._has_older_nodes,
+            has_older_nodes=self._has_nodes_without_probes,
         )
         absence.record(self._now_s(), is_host_up=is_host_up, is_reachable=is_reachable)

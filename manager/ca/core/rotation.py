@@ -32,14 +32,14 @@ class KeepRoot:
 
 @dataclass(frozen=True, slots=True)
 class CancelRotation:
-    """Keep the current root and end the rotation; `key` signs from now on."""
+    """Keep the current root and end the rotation, with `key` as the signing key."""
 
     key: str = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
 class ContinueRotation:
-    """Continue the rotation; `key` signs from now on."""
+    """Continue the rotation, with `key` as the new root's signing key."""
 
     key: str = field(repr=False)
 
@@ -58,8 +58,8 @@ RotationPlan: TypeAlias = KeepRoot | CancelRotation | ContinueRotation | StartRo
 def plan_rotation(root: RootCA, config: CAConfig) -> RotationPlan:
     """Return the action that `config` requests. Its certificates must already be validated.
 
-    A known certificate without a key keeps its current key. The API redacts keys, so a client that
-    reads the spec and sends it back must not cause a change.
+    If `config` has the current or the new root's certificate but no key, the stored key is kept.
+    The API redacts keys, and a client that sends the spec back unmodified must not cause a change.
     Errors:  InvalidSpec if neither a key nor an external CA could sign for the desired root.
     """
     certificate, key = config.SigningCACert, config.SigningCAKey
@@ -115,7 +115,7 @@ def cancel_rotation(root: RootCA, key: str, force_rotate: int) -> RootCA:
 
 
 def continue_rotation(root: RootCA, key: str, force_rotate: int) -> RootCA:
-    """Return the CA in the same rotation, with another signing key."""
+    """Return the CA with the signing key of its ongoing rotation replaced."""
     assert root.rotation is not None
     return replace(root, rotation=replace(root.rotation, key=key), last_forced=force_rotate)
 
@@ -147,10 +147,11 @@ class RotationProgress:
 def compute_progress(
     nodes: Iterable[Node], issuer_key: bytes, is_issued: Callable[[Node], bool]
 ) -> RotationProgress:
-    """Return the nodes' progress towards the root with this public key (DER).
+    """Return the progress of a rotation to the root whose public key (DER) is `issuer_key`.
 
-    is_issued: returns whether that root signed the node's latest certificate. This suffices only
-    for nodes that never report their issuer, since a node may have failed to store the certificate.
+    is_issued: returns whether that root signed the node's latest certificate. A node may have
+    failed to store that certificate, so this alone marks a node as done only if the node does not
+    report its issuer.
     """
     ids_to_renew, pending_ids = [], []
     for node in nodes:
