@@ -79,12 +79,12 @@ class RpcServer:
         self._idle = Notifier()
 
     def add_method(self, method: RpcMethod, handler: Handler) -> None:
-        """Serve one method."""
+        """Register the handler for a method."""
         is_async = iscoroutinefunction(handler) or isasyncgenfunction(handler)
         self.handlers[method.path] = (method, handler, is_async or method.has_request_stream)
 
     def add_service(self, service: str, servicer: object) -> None:
-        """Serve a service such as `skep.v1.Raft` with the servicer's methods of the same names."""
+        """Register the servicer's methods as the handlers of a service such as `skep.v1.Raft`."""
         for name, method in find_methods(service).items():
             self.add_method(method, getattr(servicer, name))
 
@@ -142,7 +142,7 @@ class RpcServer:
 class ServerConnection(Connection["ServerCall"]):
     """A client's connection. `authorize` may cache the client's identity in `peer`.
 
-    `peer_host` is the client's address; "" if it is unknown, as behind a relay.
+    `peer_host` is the client's address, or "" if it is unknown, for example behind a relay.
     """
 
     __slots__ = ("peer", "peer_host", "server")
@@ -203,7 +203,7 @@ class FeedResponse(Generic[T]):
 class ServerCall(Call):
     """A server-side call, which is also an async iterator over its requests.
 
-    It has a task only while its handler awaits something, or its feed has values to send.
+    An asyncio task exists only while an async handler is running or there is output to send.
     """
 
     __slots__ = ("_has_sent_headers", "_is_started", "_method", "_source", "_task")
@@ -271,7 +271,7 @@ class ServerCall(Call):
             self._timer = self.connection.loop.call_later(timeout_s, self._expire)
 
     def _take_request(self) -> Any:
-        """Return the handler's first argument; None if it is incomplete."""
+        """Return the request or request iterator, or None if the request has not fully arrived."""
         if self._method.has_request_stream:
             return self
         if (message := self._take_message()) is not None:
@@ -285,7 +285,7 @@ class ServerCall(Call):
     def _respond(self, result: Any) -> None:
         """Send a synchronous handler's result, starting a task only if the write would block."""
         if isinstance(result, FeedResponse):
-            self._follow(result)
+            self._attach_feed(result)
             self._on_feed_woken()
             return
         data = self._pack(result)
@@ -302,12 +302,12 @@ class ServerCall(Call):
                     await self._write_data(self._pack(response))
                     del response  # the stream may now be idle for days
         elif isinstance(result := await result, FeedResponse):
-            self._follow(result)
+            self._attach_feed(result)
             await self._send_feed(result)
         else:
             await self._write_data(self._pack(result))
 
-    def _follow(self, source: FeedResponse[Any]) -> None:
+    def _attach_feed(self, source: FeedResponse[Any]) -> None:
         self._source = source
         source.feed.on_wake = self._on_feed_woken
 

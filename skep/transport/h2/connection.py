@@ -34,7 +34,7 @@ CONNECTION_CLOSED = "the client closed the connection"
 MAX_CALLS = 1000
 
 _READ_BYTES = 256 << 10
-_SEND_BUFFER_BYTES = 256 << 10  # above this, DATA stays queued in its call
+_SEND_BUFFER_BYTES = 256 << 10  # once the buffer is this full, calls queue their own data
 _UNSENT_LIMIT_BYTES = 16 << 20
 _PENDING_LIMIT_BYTES = 32 << 20
 _GOAWAY_TIMEOUT_S = 1.0
@@ -51,10 +51,10 @@ class PeerClosed(Unavailable):
 
 
 class ByteTransport(Protocol):
-    """The byte stream under a connection: a socket, or a tunnel inside a call."""
+    """The underlying byte stream of a connection: a socket, or a tunnel through a gRPC call."""
 
     async def read(self, limit: int = 65536) -> bytes:
-        """Return the next bytes, about `limit` at most; b"" at EOF."""
+        """Read up to approximately `limit` bytes; return b"" at EOF."""
 
     async def write(self, data: bytes) -> None:
         """Send data, waiting while the peer is slow. Errors: ConnectionError."""
@@ -131,7 +131,7 @@ class Http2Connection(ABC):
 
     @abstractmethod
     def _on_headers(self, stream_id: int, headers: Headers, *, is_last: bool) -> None:
-        """Handle a header block; with `is_last` it ends the stream."""
+        """Handle a header block; `is_last` is true if the block ends the stream."""
 
     @abstractmethod
     def _on_stream_ended(self, call: Call) -> None:
@@ -143,7 +143,7 @@ class Http2Connection(ABC):
 
     @contextmanager
     def _sending(self) -> Iterator[None]:
-        """Queue the frames that the block makes h2 emit, and ignore a stream that is closed.
+        """Queue the frames that h2 emits in the `with` block, ignoring closed-stream errors.
 
         h2 may already have processed a RST_STREAM whose event is still pending in the current
         batch. That event ends the call.
@@ -222,7 +222,7 @@ class Http2Connection(ABC):
                 call.feed(event.data)
 
     def _refill_connection_window(self) -> None:
-        """Keep the connection's window so large that only the streams' windows limit the peer."""
+        """Keep the connection window large enough that only the stream windows limit the peer."""
         window = self._h2.inbound_flow_control_window
         if window < MAX_31_BITS // 2:
             self._h2.increment_flow_control_window(MAX_31_BITS - window)
