@@ -1,6 +1,7 @@
 """Queue the store's pending changes, and pack them into Raft entries.
 
-A change is a function that reads and writes a transaction.
+A change is a function that reads and writes a transaction. An *update* is a single change from the
+store's `update` method; a *bulk* batch is a series of changes from its `batch` method.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ class ChangeBatch:
         return self._peek() is not None
 
     def mark_committed(self) -> None:
-        """Mark the entry's changes as committed; finish if none remain. Idempotent."""
+        """Mark the in-flight changes as committed, and finish if none remain. Idempotent."""
         self._committed_results += self._in_flight_results
         self._in_flight_changes, self._in_flight_results, self._attempts = [], [], 0
         if self.future.done():
@@ -90,7 +91,7 @@ class ChangeBatch:
             self.future.set_result(self._committed_results)
 
     def retry(self) -> None:
-        """Retry the changes on the current state."""
+        """Requeue the in-flight changes, so that they run again on the current state."""
         self._attempts += 1
         if self._attempts >= MAX_ATTEMPTS:
             self.fail(_TooManyConflicts())
@@ -134,10 +135,10 @@ def _failing_change(error: Exception) -> Change[Any]:
 
 
 class BatchQueue:
-    """The waiting batches. An entry takes single updates first, then bulk batches round-robin.
+    """A queue that fills each entry with updates first, then with bulk batches in round-robin.
 
     A client's write thus waits for one entry, however much work the control loops have queued. Each
-    entry takes at least one bulk change, so that clients cannot starve the control loops.
+    entry includes at least one bulk change, so that clients cannot starve the control loops.
     """
 
     def __init__(self, max_change_s: float = math.inf) -> None:
@@ -163,7 +164,7 @@ class BatchQueue:
         await self._wakeup.wait()
 
     def pop_slow(self) -> ChangeBatch | None:
-        """Take the next update, if it is too slow for the event loop."""
+        """Dequeue the next update if it is too slow to run on the event loop, else return None."""
         while self._updates and self._updates[0].future.done():
             self._updates.popleft()
         return self._updates.popleft() if self._updates and self._updates[0].is_slow else None

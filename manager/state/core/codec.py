@@ -1,9 +1,9 @@
 """Encode and decode objects field by field.
 
-An update stores the changed fields, and a create the fields that differ from their defaults. A new
+An update stores only the changed fields, and a creation stores only the non-default fields. A new
 task status therefore costs one field, not a whole task. Fields that have equal values in many
 objects (`Table.shared`) are deduplicated, both in a command and in memory. All other fields (`own`)
-are encoded inline. Tasks are written in runs with many equal values, so the writer and the reader
+are encoded inline. Consecutive tasks usually have many equal values, so the writer and the reader
 each remember the last value of every field, and reuse its encoding or its object.
 """
 
@@ -97,7 +97,7 @@ class FieldCodec:
 
 
 def _compile_diff(attributes: Mapping[str, str]) -> Callable[[Any, Any], dict[str, Any]]:
-    """Return a function of two objects that returns the second one's differing fields.
+    """Generate `diff(old, new)`, which returns the fields of `new` that differ from `old`.
 
     The function is generated, like dataclass methods. A loop over a task's fields is five times
     slower, and would account for a tenth of the time that the leader spends in the store.
@@ -123,8 +123,8 @@ def get_codec(kind: str) -> FieldCodec:
 class FieldWriter:
     """Encodes fields, and collects shared values.
 
-    `shared` has each shared value once; objects refer to it by position. `size_bytes` is an upper
-    bound for all that was written, including names and headers.
+    `shared` lists the distinct shared values, which objects refer to by position. `size_bytes` is
+    an upper bound on the size of the output, including names and headers.
     """
 
     def __init__(self) -> None:
@@ -137,7 +137,7 @@ class FieldWriter:
     def write(
         self, table: Table[T], values: Mapping[str, Any]
     ) -> tuple[dict[str, Raw], dict[str, int]]:
-        """Return the encoded own fields, and the positions of the shared fields."""
+        """Return the encoded inline fields, and the positions of the shared fields."""
         own: dict[str, Raw] = {}
         positions: dict[str, int] = {}
         size_bytes = 0
@@ -184,7 +184,7 @@ class FieldWriter:
 
 
 class FieldReader:
-    """Decodes objects, and interns their values so that equal values are one object."""
+    """Decodes objects, and interns their field values so that equal values share memory."""
 
     def __init__(self) -> None:
         self._cache: OrderedDict[tuple[object, bytes], Any] = OrderedDict()
@@ -225,7 +225,10 @@ class FieldReader:
         return structs.replace(base, **values)
 
     def _decode_shared(self, codec: FieldCodec, name: str, raw: Raw) -> Any:
-        """Decode a value once for all fields of its type, such as a spec and its revision's."""
+        """Decode a shared value, using a cache keyed by its type and encoding.
+
+        A service and its revision, for example, then share a single spec object.
+        """
         key = (codec.optional_types.get(name), bytes(raw))
         if key in self._cache:
             self._cache.move_to_end(key)

@@ -4,8 +4,9 @@ Layout (msgpack): [schema, [sequence, time_ns, shared, changes]]; a change is [a
 fields, positions of shared fields]. The schema comes first, so that an older manager can refuse the
 command before it reads unknown content.
 
-From schema 3 on, an object of the same group as the preceding change's may be written as a copy of
-that object, with only the fields that differ. A service's tasks are created in long runs.
+Since schema 3, a new object may be encoded as a copy of the object created just before it, with
+only the fields that differ. Both must be in the same group, such as the tasks of one service, which
+are typically created many at a time.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class _Body(Struct, frozen=True, array_like=True):
 
 
 class Command(Struct, frozen=True):
-    """The changes of one entry. It is a no-op unless `sequence` directly follows the state's.
+    """The changes in one log entry; a no-op unless `sequence` is the next sequence number.
 
     `schema` is the schema version in which the command was written.
     """
@@ -116,7 +117,7 @@ class CommandWriter:
         return self._writer.shared
 
     def allow_schema(self, schema: int) -> None:
-        """Accept the fields of this schema from now on: the entry raises the state to it."""
+        """Accept the fields of `schema` from now on, because this entry upgrades the state."""
         self._allowed_schema = schema
 
     def mark(self) -> tuple[int, int, tuple[int, int]]:
@@ -133,7 +134,7 @@ class CommandWriter:
     def add(
         self, codec: FieldCodec, old: StoredObject | None, new: StoredObject | None
     ) -> ObjectChange:
-        """Add the change from `old` to `new`: a creation without `old`, a removal without `new`."""
+        """Add a change. `old` is None for a creation, and `new` is None for a removal."""
         table, previous = codec.table, self._last_created
         self._last_created = new if old is None else None
         if new is None:
