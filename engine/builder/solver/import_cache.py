@@ -58,7 +58,7 @@ class ImportedCache:
         self._layers: dict[str, _ImportedLayer] = {}
 
     async def load(self, entries: Sequence[CacheEntry]) -> None:
-        """Read the cache manifests. A failure is reported as progress, and is not fatal."""
+        """Read the cache manifests. Failures appear in the progress output and are not fatal."""
         await asyncio.gather(*(self._load(entry) for entry in entries))
 
     async def import_layer(
@@ -74,7 +74,8 @@ class ImportedCache:
         if imported is None or list(parents) != imported.step.parents or parent_chain_ids is None:
             return None
         if self._env.access is not UNRESTRICTED:
-            # Reject a layer outside this user's own build cache, or the build could read it.
+            # A restricted user has a separate partition of the build cache. Reject the ID of an
+            # existing layer outside that partition; otherwise the build could read that layer.
             layer_id = imported.step.id
             if not is_canonical(layer_id) or self._is_outside_partition(layer_id):
                 return None

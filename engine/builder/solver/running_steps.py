@@ -40,7 +40,7 @@ class _RunningStep:
 
 
 class RunningSteps:
-    """The running steps by cache key, and the running builds.
+    """Tracks the running builds and their running steps, which are indexed by cache key.
 
     `semaphore` limits how many steps run concurrently, across all builds.
     """
@@ -81,7 +81,8 @@ class RunningSteps:
 
         If the build that runs the step is cancelled, the next waiting build takes over.
 
-        Errors:  StepFailed in all waiting builds. Other errors reach only the caller of `work`.
+        Errors:  StepFailed is raised in every waiting build. Any other error is raised only in the
+                 build that ran `work`.
         """
         while (running := self._running.get(key)) is not None:
             for stream, content in running.backlog:

@@ -26,7 +26,7 @@ from skep.registry.core.manifest import (
 
 @dataclass(frozen=True, slots=True)
 class RemoteBlobStore:
-    """A registry repository or a client's content store, and a manifest `reference` in it.
+    """A registry repository or a client's content store. `reference` names a manifest in it.
 
     `images.registry` points to the store, so that pull and push also work for a client's store.
     """
@@ -36,7 +36,10 @@ class RemoteBlobStore:
     auth: AuthConfig | None = None
 
     async def fetch_manifest(self, platform: OciPlatform) -> Manifest:
-        """Fetch the manifest, selecting the platform from an index. Errors: as `Registry`."""
+        """Fetch the manifest. If the reference names an index, fetch its manifest for `platform`.
+
+        Errors:  see `Registry`.
+        """
         registry, reference = self.images.registry, self.reference
         parsed = parse_manifest((await registry.manifest(reference, self.auth)).document)
         if isinstance(parsed, ImageIndex):
@@ -59,7 +62,7 @@ class RemoteBlobStore:
         return document
 
     async def fetch_layer(self, plan: LayerPlan, progress: ProgressOutput) -> Layer:
-        """Fetch a layer and unpack it. Errors: as `fetch_layer`."""
+        """Fetch a layer and unpack it. Errors: see the `fetch_layer` function that it calls."""
         return await fetch_layer(self.images, self.reference, plan, self.auth, progress)
 
 
