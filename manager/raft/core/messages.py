@@ -58,7 +58,8 @@ class ConfState(msgspec.Struct, frozen=True):
     """The serializable form of a configuration, with ids in ascending order.
 
     `voters_outgoing` is empty except in a joint configuration, which needs two majorities.
-    `learners_next` become learners when it is left. With `auto_leave`, it is left automatically.
+    The members in `learners_next` become learners when the cluster leaves the joint configuration.
+    If `auto_leave` is set, the leader proposes that transition automatically.
     """
 
     voters: tuple[int, ...] = ()
@@ -117,7 +118,7 @@ class ConfChangeSingle(msgspec.Struct, frozen=True):
 
 
 class ConfChange(msgspec.Struct, frozen=True):
-    """A configuration change (etcd's ConfChangeV2). If empty, it leaves the joint configuration.
+    """A configuration change (etcd's ConfChangeV2). An empty change ends joint consensus.
 
     `context` is for the code that applies the change (addresses, names); consensus ignores it.
     """
@@ -169,10 +170,10 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
     """One message; fields that a kind does not use stay at their defaults.
 
     APPEND          the entries after (log_term, index), and the leader's commit index
-    APPEND_REPLY    the follower's match index; if reject, the rejected index, and a hint
-                    where to probe next: (log_term, reject_hint)
+    APPEND_REPLY    index is the follower's match index. If reject is set, it is the rejected
+                    index, and (log_term, reject_hint) suggests where to probe next
     VOTE, PRE_VOTE  (log_term, index) of the candidate's last entry; context marks a transfer
-    HEARTBEAT       commit, never above the receiver's match index; context of a read
+    HEARTBEAT       commit is capped at the receiver's match index; context identifies a read
     READ_INDEX(_REPLY)  context identifies the read; index is the result
     TRANSFER_LEADER  vote is the id of the member that should become the leader
     STORAGE_APPEND  the entries and snapshot to write, and the hard state if term is set;
@@ -200,7 +201,7 @@ _CONF_CHANGE_DECODER = msgspec.msgpack.Decoder(ConfChange)
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """Encode a conf change as entry data; b"" leaves the joint configuration."""
+    """Encode a conf change as entry data. The empty change is encoded as b""."""
     return b"" if change == ConfChange() else msgspec.msgpack.encode(change)
 
 
