@@ -58,7 +58,10 @@ class ContainerGuard:
         return stack
 
     def check_node(self, stack: str, kinds: str) -> None:
-        """Reject a type of workload, such as "builds", if the stack's scope excludes this node."""
+        """Reject a workload if the stack's scope excludes this node.
+
+        `kinds` names the type of workload in the error message, for example "builds".
+        """
         scope = self.rights.get_scope(stack)
         if scope is not None and not self.env.scopes.may_run(scope.Name):
             raise PermissionDenied(

@@ -1,6 +1,6 @@
 """Admission control for a task's container.
 
-The managers have already checked everything except its mounts and images, which depend on the
+The managers have already checked the task, except for its mounts and images, which depend on the
 node. A scope is a set of stacks that the access policy isolates from other stacks.
 """
 
@@ -90,7 +90,10 @@ class TaskAdmission:
                     )
 
     def _check_redirect(self, stack: str, requested_source: str, mount: MountRecord) -> None:
-        """Check a bind source that `docker-paths` redirected; managers saw only the original."""
+        """Check a bind mount whose source was redirected by the `docker-paths` setting.
+
+        The managers have only checked the original source.
+        """
         scope = self.scopes.by_stack.get(stack)
         is_redirected = is_redirectable(requested_source) and mount.source != requested_source
         if scope and is_redirected and list_resolved_mount_requirements(mount, scope):
@@ -102,8 +105,9 @@ class TaskAdmission:
 
     def _check_volume(self, record: ContainerRecord, mount: MountRecord) -> None:
         volume = self.env.volumes.store.find(mount.volume)
-        # A task that names a volume plugin may adopt a tentative volume without further checks,
-        # because managers allow only administrators to name a plugin.
+        # A tentative volume is a plugin's volume that has never been mounted, or is being created
+        # or removed. A task whose mount specifies a plugin may adopt it without further checks,
+        # because the managers allow only administrators to specify a plugin.
         if volume is None or (volume.is_tentative and is_plugin(mount.driver)):
             return
         check_reference(self.scopes, record.stack, "volume", volume.name, volume.stack)
@@ -131,7 +135,7 @@ class TaskAdmission:
             )
 
     def _find_privileged_field(self, record: ContainerRecord) -> str:
-        """Return a container field that needs more than the scope's deployer role, or ""."""
+        """Return the first field that needs privileges beyond the scope's deployer role, or ""."""
         scope = self.scopes.by_stack.get(record.stack)
         own_scopes = {"", scope.Name if scope else ""}
         for required in list_required_entitlements(self.env, record, scope):

@@ -61,7 +61,7 @@ class FileBlobStore:
             return self.path(digest).stat().st_size
 
     def read(self, digest: str) -> bytes:
-        """Return a small blob. Errors: NotFound."""
+        """Read a blob into memory; use this only for small blobs. Errors: NotFound."""
         with _translate_not_found(digest):
             return self.path(digest).read_bytes()
 
@@ -155,7 +155,10 @@ class FileBlobStore:
         await finish_in_thread(_unlink, [trash_path, self.partial(digest)[0]])
 
     def partial(self, digest: str, source: str = "") -> tuple[Path, int]:
-        """Return the path and the current size of a partially downloaded blob."""
+        """Return the path and the current size of a partially downloaded blob.
+
+        Each download `source` has its own partial file.
+        """
         suffix = f".{hashlib.sha256(source.encode()).hexdigest()}" if source else ""
         path = self._partial / (self.path(digest).name + suffix)
         try:
@@ -208,7 +211,7 @@ class FileBlobStore:
                 leftover.unlink(missing_ok=True)
 
     def _is_truncated(self, digest: str) -> bool:
-        """Return whether a power loss emptied a blob; a load or pull then replaces it."""
+        """Return whether a power loss has left the blob empty, so it must be fetched again."""
         empty_hex = hashlib.new(algorithm_of(digest)).hexdigest()
         return self.size(digest) == 0 and hex_of(digest) != empty_hex
 
@@ -271,7 +274,7 @@ def _write_decompressed(path: Path, read: Callable[[int], bytes]) -> tuple[str, 
 
 
 async def _hash_while_writing(fd: int, write_task: Awaitable[None]) -> tuple[str, int]:
-    """Return digest and size of a file, hashed in another thread while it is written."""
+    """Hash a file in another thread while it is being written; return its digest and size."""
     algorithm = algorithm_of(None)
     hasher, hashed_bytes = hashlib.new(algorithm), 0
 
