@@ -2,7 +2,7 @@
 
 <data root>/layers/<chain hex>/
     diff              the layer's files
-    link              the layer's short name
+    link              the layer's short name, which the code calls its link, as overlay2 does
     unlisted          its implicit directories; see unlisted.py
 <data root>/layers/l/<short name>
                       a symlink to the layer's `diff`, which keeps the `lowerdir` option short
@@ -92,7 +92,7 @@ class OverlaySnapshotter:
         # Held while a mount resolves the short links, because the builder renames layers.
         self._rename_lock = Lock()
         self._inherit_lock = Lock()
-        self._pending_inherit: set[str] = set()
+        self._links_awaiting_attributes: set[str] = set()
         self._link_by_chain = self._read_layers()
         self._rootfs_links = self._read_rootfs_links()
         self._view_links = {
@@ -180,7 +180,7 @@ class OverlaySnapshotter:
         await self._run(self._mount_view, links, target, mount_label)
 
     async def unmount(self, container_id: str) -> None:
-        """Undo `mount`, if mounted."""
+        """Unmount a container's rootfs, if it is mounted."""
         await self._run(detach, self.root(container_id))
 
     async def remove(self, container_id: str) -> None:
@@ -194,7 +194,7 @@ class OverlaySnapshotter:
         return self._roots / container_id / "merged"
 
     def driver_data(self, container_id: str, chain_ids: Sequence[str]) -> dict[str, str]:
-        """Return LowerDir, MergedDir, UpperDir, WorkDir as inspect shows them."""
+        """Return the LowerDir, MergedDir, UpperDir and WorkDir paths for `docker inspect`."""
         # Use plain strings: pathlib would account for a fifth of the time of an inspect call.
         layers, directory = str(self._layers), f"{self._roots}/{container_id}"
         names = [chain.removeprefix("sha256:") for chain in reversed(chain_ids)]
@@ -223,7 +223,7 @@ class OverlaySnapshotter:
         return set(self._rootfs_links)
 
     async def sweep(self, keep: set[str]) -> None:
-        """Delete staging directories, and every layer that is not in `keep` or in use."""
+        """Delete staging directories, and every layer that is neither in `keep` nor in use."""
         await self._run(self._sweep_staging)
         await self._run(self._add_overlay2_paths, self.container_ids())
         for chain in self.layers() - keep:
@@ -259,25 +259,25 @@ class OverlaySnapshotter:
 
     async def _inherit_attributes(self, links: Sequence[str]) -> None:
         """Set the attributes of implicit directories (see unlisted.py); `links` are top first."""
-        if not self._pending_inherit.isdisjoint(links):
+        if not self._links_awaiting_attributes.isdisjoint(links):
             with _translate_errors():
                 await run_in_new_thread(partial(self._inherit_attributes_blocking, links))
 
     def _inherit_attributes_blocking(self, links: Sequence[str]) -> None:
         """Set the attributes layer by layer, from the base up, in a private mount namespace."""
         with self._inherit_lock:
-            if self._pending_inherit.isdisjoint(links):
+            if self._links_awaiting_attributes.isdisjoint(links):
                 return  # another thread has already processed these layers
             self._init_thread()
             unshare_mounts()
             for index in reversed(range(len(links))):
-                if links[index] in self._pending_inherit:
+                if links[index] in self._links_awaiting_attributes:
                     lower_links = links[index + 1 :]
                     self._mount_view(lower_links, self._roots)
                     layer = (self._links / links[index]).resolve().parent
                     inherit_attributes(layer, self._roots if lower_links else None, self._owner)
                     detach(self._roots)
-                    self._pending_inherit.discard(links[index])
+                    self._links_awaiting_attributes.discard(links[index])
 
     def _init_thread(self) -> None:
         unshare_working_directory()
@@ -294,7 +294,7 @@ class OverlaySnapshotter:
                     continue
                 links[f"sha256:{directory.name}"] = link
                 if not has_inherited_attributes(directory):
-                    self._pending_inherit.add(link)
+                    self._links_awaiting_attributes.add(link)
         return links
 
     def _read_rootfs_links(self) -> dict[str, list[str]]:
@@ -322,7 +322,7 @@ class OverlaySnapshotter:
         self._trash.discard(layer_dir)
         staging.rename(layer_dir)
         if not has_inherited_attributes(layer_dir):
-            self._pending_inherit.add(link)
+            self._links_awaiting_attributes.add(link)
         return link
 
     def _delete_layer(self, chain: str, link: str) -> None:

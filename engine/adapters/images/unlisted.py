@@ -1,4 +1,4 @@
-"""Fix the attributes of implicit directories, which a layer's tar uses but does not list.
+"""Fix the attributes of implicit directories, which have no entry of their own in a layer's tar.
 
 overlayfs shows the owner, mode and times of the uppermost directory. An implicit ("unlisted")
 directory must therefore inherit them from the same directory in the lower layers. Layers are
@@ -26,7 +26,7 @@ _CHUNK_BYTES = 1 << 16
 
 
 def has_inherited_attributes(layer: Path) -> bool:
-    """Return whether a layer's unlisted directories already have their attributes."""
+    """Return whether a layer's implicit directories have already inherited their attributes."""
     try:
         return (layer / "unlisted").stat().st_size == 0
     except FileNotFoundError:
@@ -34,10 +34,11 @@ def has_inherited_attributes(layer: Path) -> bool:
 
 
 def inherit_attributes(layer: Path, lower_root: Path | None, owner: tuple[int, int]) -> None:
-    """Copy the attributes of a layer's unlisted directories from the lower layers.
+    """Copy the attributes of a layer's implicit directories from the lower layers.
 
-    `lower_root` is a mount of all lower layers, which must be fixed first, or None for a base
-    layer. `owner` is the uid and gid of implicit directories. An interrupted call can be repeated.
+    `lower_root` is a mount of all lower layers, or None for a base layer. The lower layers must
+    have been processed first. `owner` is the uid and gid with which implicit directories were
+    created. An interrupted call can be repeated.
 
     Errors:  OSError.
     """

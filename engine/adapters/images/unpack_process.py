@@ -44,7 +44,7 @@ class UnpackResult(msgspec.Struct, frozen=True):
 class UnpackPool:
     """Runs at most as many unpacking processes as there are CPUs (and at least two).
 
-    With `ids` (`userns-remap`), the owners in a layer are mapped to host ids.
+    If `ids` is given (`userns-remap`), file owners in a layer are mapped to host uids and gids.
     """
 
     def __init__(self, ids: IdMaps | None = None) -> None:
@@ -63,8 +63,9 @@ class UnpackPool:
     ) -> UnpackResult:
         """Unpack a blob into an empty directory, which the caller must discard after an error.
 
-        The file name of a stored blob is its digest. For an uncompressed blob that is also the diff
-        id, so the worker skips hashing.
+        `over_lower` is True if the layer has a parent layer. The file name of a stored blob is its
+        digest. If the blob is uncompressed, the digest is also its diff id, so the worker skips
+        hashing.
         Errors:  InvalidArgument, Unsupported, Internal.
         """
         loop = asyncio.get_running_loop()
