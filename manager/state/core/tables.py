@@ -71,7 +71,7 @@ class TableIndex(Generic[T]):
     values: Callable[[T], object] = field(init=False)
 
     def __post_init__(self) -> None:
-        """Derive the getter of `fields`."""
+        """Set `values` to a function that reads `fields` from an object."""
         object.__setattr__(self, "values", attrgetter(*self.fields))
 
 
@@ -80,7 +80,7 @@ class Table(Generic[T]):
     """The schema of one kind of object.
 
     `name` returns an object's unique name; None for kinds without unique names. Fields in `shared`
-    have equal values in many objects, and are written and kept once. `interners` maps fields to
+    have equal values in many objects, and are deduplicated. `interners` maps fields to
     functions that intern their values, to save memory. Objects with the same `group` tend to have
     the same values, so a snapshot keeps them together.
     """
@@ -195,7 +195,10 @@ def _endpoint_keys(service: Service) -> list[str]:
 
 
 def _lost_session_keys(node: Node) -> tuple[str, ...]:
-    """Index nodes that lost their session but may still serve. UNKNOWN nodes reconnect soon."""
+    """Index the nodes that have lost their session but may still be serving traffic.
+
+    The UNKNOWN state alone does not count, because such nodes usually reconnect soon.
+    """
     is_lost = node.status.State == NodeState.DISCONNECTED or node.is_serving
     return ("lost",) if is_lost else ()
 
@@ -267,7 +270,7 @@ def _slot_keys(task: Task) -> tuple[str, ...]:
 
 
 def _pull_stack_keys(task: Task) -> tuple[str, ...]:
-    """Index a task that only pulls an image by the stack that is being deployed."""
+    """Index image pre-pull tasks by the name of the stack being deployed."""
     return (task.pull_for.rpartition(".")[0],) if task.pull_for else ()
 
 
@@ -277,7 +280,7 @@ def slot_key(service_id: str, slot: int) -> str:
 
 
 def _bind_mount_scope_keys(claim: Claim) -> tuple[str, ...]:
-    """Index a claim, which pins a task's data to a node, by scope if it is for a bind mount."""
+    """Index bind mount claims by scope. A claim pins a task's data to a node."""
     return (claim.realm,) if claim.source.startswith("/") and claim.node_id else ()
 
 
