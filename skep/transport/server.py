@@ -215,7 +215,7 @@ class ServerCall(Call):
         super().__init__()
         self.connection = connection
         self._task: asyncio.Task[None] | None = None
-        self._source: FeedResponse[Any] | None = None
+        self._source: FeedResponse[Any] | None = None  # the feed being streamed, if any
         self._has_sent_headers = self._is_started = False
 
     @property
