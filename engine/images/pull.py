@@ -106,9 +106,9 @@ async def pull(
 ) -> list[ImageRecord]:
     """Pull images, and return their records.
 
-    `tag` may be a digest; if neither argument has a tag, all tags are pulled. No progress is
-    reported until the first manifest is fetched. The tag keeps previously pulled platforms if the
-    registry's index still lists them. With `keep_other_platforms`, it always keeps them.
+    `tag` may be a digest. If neither `reference` nor `tag` specifies a tag or digest, all tags are
+    pulled. No progress is reported until the first manifest is fetched. Previously pulled platforms
+    stay under the tag if the registry's index still lists them or `keep_other_platforms` is set.
 
     Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
@@ -219,8 +219,8 @@ async def _fetch_image(
 ) -> ImageRecord:
     """Fetch the missing blobs, and register the image.
 
-    A failure leaves no new unpacked layers. Complete blobs are kept for the next attempt, unless
-    the registry sent invalid data or the disk is full.
+    On failure, newly unpacked layers are removed. Fully downloaded blobs are kept for the next
+    attempt, unless the registry sent invalid data or the disk is full.
     """
     config_digest = resolved.manifest.config.digest
     blobs = [resolved.digest, config_digest, *(plan.blob.digest for plan in plans)]
@@ -248,7 +248,8 @@ async def _fetch_image(
                     entries += await pull_attestations.pull_attestations(
                         env, names[0], index.attestations, request.auth, progress, holds
                     )
-            # Lock the repository, so that concurrent pulls of other platforms lose no entries.
+            # Lock the repository, so that concurrent pulls of different platforms do not overwrite
+            # each other's index entries.
             async with env.store.named_lock(f"name {reference.name}"):
                 merged = (
                     merge_index(env, index.descriptor, entries, names, holds) if index else None
@@ -374,7 +375,7 @@ async def _fetch_layers(
     request: _PullRequest,
     progress: ProgressOutput,
 ) -> list[Layer]:
-    """Return all layers unpacked, fetching the missing layers in parallel."""
+    """Fetch and unpack the missing layers in parallel, and return all of the image's layers."""
     layers: dict[int, Layer] = {}
     missing: list[int] = []
     for index, plan in enumerate(plans):

@@ -61,7 +61,7 @@ further blobs, and returns the document and media type to push in place of the m
 
 @dataclass(frozen=True, slots=True)
 class PushResult:
-    """A tag in the registry, with the digest and size of its manifest."""
+    """A pushed tag, with the digest and size of its manifest."""
 
     tag: str
     digest: str
@@ -70,7 +70,7 @@ class PushResult:
 
 @dataclass(frozen=True, slots=True)
 class _OriginalManifest:
-    """An image's original manifest, if it still lists the stored blobs."""
+    """An image's original manifest; empty if it is missing or does not match the stored blobs."""
 
     manifest: Manifest | None = None
     document: bytes = b""
@@ -85,7 +85,7 @@ async def push(
     progress: ProgressOutput = NO_PROGRESS,
     manifest_hook: ManifestHook | None = None,
 ) -> list[PushResult]:
-    """Push a tag, or all tags of the repository if neither argument has one.
+    """Push a tag, or all tags of the repository if neither `name` nor `tag` specifies a tag.
 
     Errors:  InvalidArgument, NotFound, Internal (the registry is unreachable or returns an error).
     """
@@ -235,9 +235,9 @@ async def _fetch_attested_index(
 ) -> tuple[bytes, str] | None:
     """Fetch the remote tag's index if it lists only this image and its attestations.
 
-    Returns the index document and its media type, or None for any other tag. Older versions of
-    buildx push the result of a build a second time, and that push would otherwise replace the index
-    and drop the attestations.
+    Returns the index document and its media type, or None if the tag points to anything else. Older
+    versions of buildx push the result of a build a second time, and that push would otherwise
+    replace the index and drop the attestations.
     """
     prefix = f"{target.reference.bare()}@"
     repo_digests = [name for name in env.store.references(image.id) if name.startswith(prefix)]

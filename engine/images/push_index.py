@@ -29,7 +29,7 @@ _UNCOMPRESSED = "none"
 async def reduce_index(
     env: ImagesEnv, index: IndexRecord, progress: ProgressOutput, holds: ExitStack
 ) -> IndexRecord | None:
-    """Rebuild a partial index from its local images; None if there is only one image to push."""
+    """Rebuild a partially stored index from its local images; None if there is only one image."""
     progress.report_message(
         f"Only a part of {index.descriptor.digest} is on this node: pushing the stored platforms"
     )
@@ -76,7 +76,7 @@ async def push_index(
 
 
 def _list_layers(env: ImagesEnv, target: PushTarget, entry: IndexEntry) -> Iterator[LayerToPush]:
-    """Yield the layers of an image entry; none for an attestation, which reports no progress."""
+    """Yield an image entry's layers. Attestations are skipped: they get no progress bars."""
     image = env.store.find(entry.image)
     for digest, diff_id in zip(entry.layers, image.diff_ids if image else (), strict=False):
         compression = detect_layer_compression(env, digest) or _UNCOMPRESSED

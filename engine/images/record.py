@@ -14,9 +14,9 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     `id` is the sha256 digest of the config blob. `config_digest` is set only if the manifest uses
     another digest algorithm for that blob. `layer_digests` identify the stored, possibly compressed
     blobs; `diff_ids` and `chain_ids` identify the same layers. All three lists start at the base
-    layer. `size` is the total size of the unpacked layers in bytes. `created` is RFC 3339. `parent`
-    is the id of a committed image's parent. `descriptor` describes the manifest that `save`
-    writes; it is None if an older release wrote the record or a blob is missing.
+    layer. `size` is the total size of the unpacked layers in bytes. `created` is an RFC 3339
+    timestamp. `parent` is the id of a committed image's parent. `descriptor` describes the manifest
+    that `save` writes; it is None if an older release wrote the record or a blob is missing.
     """
 
     id: str
@@ -80,8 +80,8 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `descriptor` describes the index's blob. `image` is the id of the image for the host's platform,
     to which the index's reference also points. If the reference points to a different image, the
-    record is stale: a release without index support has moved the tag. With `is_partial`, the
-    document lists manifests that are not stored, such as those of platforms that were not pulled.
+    record is stale: an older release without index support has moved the tag. `is_partial` is true
+    if the index lists manifests that are not stored, such as for platforms that were not pulled.
     """
 
     image: str
@@ -106,7 +106,7 @@ class IndexRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class CompressedBlobInfo(Struct, frozen=True):
-    """The digest and size of an uncompressed blob after gzip, as it was pushed."""
+    """The digest and size of the gzip blob that was pushed for an uncompressed layer."""
 
     digest: str
     size: int

@@ -13,12 +13,12 @@ _TIMEOUT_S = 5.0
 
 
 async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> None:
-    """Pull a local image again if its registry has a different image under the tag.
+    """Pull an image again if its tag now points to a different image in the registry.
 
-    Image ids and pulled digests are immutable, so they are not checked. A digest reference that
-    matches only a locally computed digest is pulled, because only a pull proves that the image is
-    in that repository.
-    Errors:  as `inspect_distribution` and `pull`; the local image is then unchanged.
+    Image ids and previously pulled digest references are immutable, so they are not checked. A
+    digest reference that matches only a locally computed digest is pulled, because only a pull
+    proves that the image is in that repository.
+    Errors:  as `inspect_distribution` and `pull`. On error, the local image is left unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
         return
@@ -37,7 +37,7 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
 
 
 def _is_local_only(env: ImagesEnv, reference: Reference) -> bool:
-    """Return whether a Docker Hub repository name was never pulled or pushed on this node.
+    """Return whether this is a Docker Hub repository that the node never pulled from or pushed to.
 
     Such an image was built or loaded, and Docker Hub's image of that name is unrelated.
     """

@@ -22,7 +22,7 @@ from skep.registry.core.manifest import MAX_LAYERS
 
 
 class LayerBlob(Struct, frozen=True):
-    """A layer with its blob in the store: the blob's digest, and its diff id."""
+    """The digest of a stored layer blob, and the diff id of its uncompressed content."""
 
     digest: str
     diff_id: str
@@ -88,7 +88,7 @@ async def register_image(
     references: Sequence[str],
     parent: str = "",
 ) -> ImageRecord:
-    """Register an image with a stored configuration, unpacked layers and references.
+    """Register and tag an image whose configuration is stored and whose layers are unpacked.
 
     The image id is always a sha256 digest, even if `config_digest` uses another algorithm.
     `references` are normalized and have a tag or digest; they are moved from other images if
@@ -168,7 +168,7 @@ async def put_image(
     *,
     is_private: bool = False,
 ) -> ImageRecord:
-    """Store an image. Administrators' images are shared with all scopes unless `is_private`."""
+    """Store an image. An administrator's image is visible to all users unless `is_private`."""
     if references:
         image = replace(image, tagged_ns=env.clock.now_ns())
     layer_records = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]

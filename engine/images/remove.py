@@ -104,7 +104,7 @@ async def delete_image(
 def _select_platforms(
     env: ImagesEnv, index: IndexRecord, ref: str, platforms: Sequence[OciPlatform]
 ) -> set[str]:
-    """Return the images for exactly these platforms, not for compatible ones. Errors: NotFound."""
+    """Return the ids of the images whose platform is an exact match. Errors: NotFound."""
     requested = [format_platform(normalize_platform(platform)) for platform in platforms]
     selected = {
         image.id
@@ -207,7 +207,7 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
 
 
 def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> list[Reference]:
-    """Return the stored references that `ref` matches; for a locally computed digest, the tags."""
+    """Return the stored references that match `ref`. A locally computed digest matches tags."""
     reference = parse_normalized(ref)
     names = env.store.catalog.find_references(reference)
     matching = [
@@ -217,7 +217,7 @@ def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> 
 
 
 async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> ImagesPruneReport:
-    """Delete unused images: only untagged images, or all with dangling=false.
+    """Delete unused dangling images, or all unused images if the `dangling=false` filter is set.
 
     Errors:  InvalidArgument for an unknown filter.
     """
@@ -268,7 +268,7 @@ def _iter_top_level_images(env: ImagesEnv) -> Iterator[ImageRecord]:
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:
-    """Return the images used by containers, plus the default images of their indexes."""
+    """Return the images used by containers, and the default image of each index that lists one."""
     used = {ref.image_id for ref in env.container_image_refs()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

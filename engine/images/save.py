@@ -133,7 +133,7 @@ def select_index(
 
 
 def _list_repository_tags(env: ImagesEnv, ref: str) -> list[Reference]:
-    """Return the tags of a repository for a reference without a tag."""
+    """Return all tags of the repository if `ref` is a bare repository name, or [] otherwise."""
     hex_id = ref.removeprefix("sha256:")
     if is_canonical(f"sha256:{hex_id}") or ref.startswith("sha256:"):
         return []
@@ -154,7 +154,7 @@ async def _write_and_publish_events(
 
 
 async def write_archive(env: ImagesEnv, saved_images: Sequence[SavedImage]) -> AsyncIterator[bytes]:
-    """Yield an archive of images. Their blobs must be stored, but they need not be registered."""
+    """Stream an archive of images. They need not be registered if their blobs are stored."""
     with env.store.holding([digest for saved in saved_images for digest in saved.blobs]):
         decompressed: dict[str, Descriptor] = {}
         entries = [await _plan_entry(env, saved, decompressed) for saved in saved_images]
@@ -218,7 +218,7 @@ async def _plan_entry(
 
 
 def _build_metadata_files(entries: Sequence[_ArchiveEntry]) -> dict[str, bytes]:
-    """Return the members that describe the images, by name."""
+    """Return the contents of the archive's manifests and other metadata files, by path."""
     files = {"oci-layout": b'{"imageLayoutVersion":"1.0.0"}'}
     descriptors: list[dict[str, Any]] = []
     for entry in entries:
