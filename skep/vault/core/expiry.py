@@ -69,9 +69,10 @@ def find_rotation_delay_s(response: VaultResponse, epoch_s: float) -> float | No
 def find_lifetime_s(
     response: VaultResponse, values: Iterable[bytes], epoch_s: float
 ) -> float | None:
-    """Return the seconds until the first expiry that a lease renewal does not extend, if any.
+    """Return the seconds until the earliest expiry that renewing the lease cannot extend.
 
-    The result is not positive if the credentials have expired.
+    The result is None if there is no such expiry, and zero or negative if the credentials have
+    already expired. `epoch_s` is the current Unix time.
     values:  the data of the secrets that were rendered from the response.
     """
     data = {} if is_from_kv_store(response) else response.data or {}
@@ -83,7 +84,8 @@ def find_lifetime_s(
         durations_s += filter(None, (_parse_seconds(data.get(name)) for name in _DURATION_FIELDS))
     lifetimes_s = [time_s - epoch_s for time_s in expiries_s]
     if durations_s or response.lease_id:
-        # Ignore past timestamps: unlike them, durations are right even if the clocks disagree.
+        # Ignore timestamps in the past: they may be due to clock skew, which durations are not
+        # affected by.
         lifetimes_s = [lifetime_s for lifetime_s in lifetimes_s if lifetime_s > 0]
     return min([*durations_s, *lifetimes_s], default=None)
 
@@ -95,23 +97,23 @@ def _iter_expiries(text: bytes) -> Iterator[float]:
         (_SSH_CERTIFICATE, _read_ssh_expiry),
         (_PEM_BODY, _read_x509_expiry),
     ):
-        for found in islice(pattern.finditer(text), _MAX_MATCHES):
+        for match in islice(pattern.finditer(text), _MAX_MATCHES):
             with suppress(ValueError, RecursionError, UnsupportedAlgorithm, x509.InvalidVersion):
-                if time_s := _parse_seconds(read(found)):
+                if time_s := _parse_seconds(read(match)):
                     yield time_s
 
 
-def _read_jwt_expiry(found: re.Match[bytes]) -> Any:
-    claims = json.loads(urlsafe_b64decode(found[1] + b"=="))
+def _read_jwt_expiry(match: re.Match[bytes]) -> Any:
+    claims = json.loads(urlsafe_b64decode(match[1] + b"=="))
     return claims.get("exp") if isinstance(claims, Mapping) else None
 
 
-def _read_ssh_expiry(found: re.Match[bytes]) -> Any:
-    return getattr(load_ssh_public_identity(found[0]), "valid_before", None)
+def _read_ssh_expiry(match: re.Match[bytes]) -> Any:
+    return getattr(load_ssh_public_identity(match[0]), "valid_before", None)
 
 
-def _read_x509_expiry(found: re.Match[bytes]) -> Any:
-    body = found[1].replace(rb"\r", b"").replace(rb"\n", b"")  # JSON escapes line breaks
+def _read_x509_expiry(match: re.Match[bytes]) -> Any:
+    body = match[1].replace(rb"\r", b"").replace(rb"\n", b"")  # JSON escapes line breaks
     certificate = x509.load_der_x509_certificate(b64decode(body))
     with suppress(x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
         if certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca:
@@ -120,7 +122,10 @@ def _read_x509_expiry(found: re.Match[bytes]) -> Any:
 
 
 def _parse_seconds(value: object) -> float | None:
-    """Parse a number or a duration such as `1h` to seconds; None if invalid or huge ("never")."""
+    """Convert a number or a duration such as `1h` to seconds.
+
+    Returns None if the value is invalid, or so large that it means "never".
+    """
     if isinstance(value, str):
         duration_ns = parse_duration(f"{value[:20]}s" if value.isdecimal() else value[:100])
         value = None if duration_ns is None else duration_ns / 1e9
@@ -130,7 +135,7 @@ def _parse_seconds(value: object) -> float | None:
 
 
 def _parse_time(value: object) -> float | None:
-    """Parse epoch seconds or RFC 3339 to epoch seconds. Go's zero time means never."""
+    """Parse a Unix or RFC 3339 timestamp. Go's zero time means "never", and returns None."""
     if isinstance(value, str) and not value.isdecimal():
         with suppress(ValueError, OverflowError):
             time = datetime.fromisoformat(value)

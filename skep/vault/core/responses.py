@@ -36,7 +36,7 @@ UNKNOWN_KEY_HINT: Final = "give Vault the output of `skep identity keys --format
 
 
 class VaultToken(Struct, frozen=True, kw_only=True):
-    """A token. It expires `ttl_s` after the response, or never if that is 0."""
+    """A token. It expires `ttl_s` seconds after the response, or never if `ttl_s` is 0."""
 
     value: str = msgspec.field(name="client_token")
     ttl_s: int = msgspec.field(default=0, name="lease_duration")
@@ -72,7 +72,7 @@ class _Envelope(Struct):
 
 
 def decode_response(path: str, status: int, body: bytes) -> VaultResponse:
-    """Return the response to a request for `path`. Errors: a subclass of VaultError."""
+    """Decode the response to a request for `path`. Errors: a subclass of VaultError."""
     if status == HTTPStatus.NO_CONTENT:
         return VaultResponse()
     if status in _REDIRECT_STATUSES:
@@ -131,7 +131,7 @@ def is_unknown_key(error: VaultRefused) -> bool:
 
 
 def explain_login_error(error: VaultRefused, auth_path: str) -> VaultRefused:
-    """Return the error for a refused login."""
+    """Add a troubleshooting hint to a login error, if its likely cause is known."""
     if is_unknown_key(error):
         return VaultRefused(f"Vault does not trust the cluster's signing key: {UNKNOWN_KEY_HINT}")
     if isinstance(error, VaultDenied | VaultNotFound):
@@ -142,7 +142,7 @@ def explain_login_error(error: VaultRefused, auth_path: str) -> VaultRefused:
 
 
 def explain_read_error(error: VaultRefused, path: str, stack: str, role: str) -> VaultRefused:
-    """Return the error for a refused read.
+    """Add a troubleshooting hint to a read error, if its likely cause is known.
 
     The `vault kv` commands insert `data/` into KV v2 paths implicitly. No policy matches a path
     that lacks it, so the message suggests the corrected path.

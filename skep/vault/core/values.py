@@ -1,4 +1,4 @@
-"""Turn the fields of Vault's response into a secret's data: one field, a template, or JSON."""
+"""Build a secret's data from a Vault response: a single field, a rendered template, or JSON."""
 
 from __future__ import annotations
 
@@ -65,7 +65,10 @@ def split_query(path: str) -> tuple[str, dict[str, str]]:
 
 
 def render_value(path: str, fields: Mapping[str, Any], field: str, template: str) -> bytes:
-    """Return a secret's data, which is never empty. Errors: UnusableValue (quotes no values)."""
+    """Return a secret's data, which is never empty.
+
+    Errors:  UnusableValue, whose message never includes a field's value.
+    """
     if not fields:
         raise UnusableValue(f"Vault has no fields at {path}")
     if template:
@@ -92,7 +95,7 @@ def uses_newer_functions(template: str) -> bool:
 
 
 def check_template(template: str) -> str:
-    """Return the syntax error of a template, or ""."""
+    """Return a template's syntax error message, or "" if the template is valid."""
     try:
         if template:
             check_syntax(_TEMPLATE_NAME, template.encode(), _build_functions({}))
@@ -139,7 +142,7 @@ def _build_functions(values: Mapping[bytes, Value]) -> dict[str, Function]:
 
 
 def _index(budget: Budget, value: Value, *keys: Value) -> Value:
-    """Implement Go's `index`, except that a missing map key is absent instead of ""."""
+    """Implement Go's `index`, except that a missing map key yields `_ABSENT` instead of ""."""
     for key in keys:
         is_missing_key = isinstance(value, dict) and isinstance(key, bytes) and key not in value
         if is_missing_key or isinstance(value, Missing):
@@ -154,7 +157,10 @@ def _encode_base64(budget: Budget, text: bytes) -> bytes:
 
 
 def _escape_for_url(budget: Budget, text: bytes) -> bytes:
-    """Escape text for any part of a URL. The `+` of `urlquery` is a space only in a query."""
+    """Escape text for any part of a URL.
+
+    Go's `urlquery` encodes a space as `+`, which is valid only in a query string.
+    """
     return escape_query(budget, text).replace(b"+", b"%20")
 
 
