@@ -54,7 +54,7 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-# How long a node has to retry after its registration was refused or slow.
+# The time that a node is given to register again after a refused or slow registration.
 _REREGISTER_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
 # After a registration this slow, an agent of release 0.2 may time out before the response.
 _SLOW_REGISTRATION_S = 2.0
@@ -87,7 +87,7 @@ class AgentSessions:
         is_host_up: Callable[[str], Awaitable[bool]] = _assume_host_down,
         load: LoadMonitor | None = None,
     ) -> None:
-        """Start without sessions.
+        """Initialize the dispatcher's session state, with no agent registered.
 
         unreachable_managers: returns the nodes whose Raft members do not respond to the leader.
         is_host_up: returns whether the host at an address is up, even if its daemon is not.
@@ -152,11 +152,11 @@ class AgentSessions:
     async def admit(self, node_id: str, registration: Registration) -> str:
         """Register a node once the queue admits it. The wait does not count towards its timeout.
 
-        Errors:  Overloaded; as `register`.
+        Errors:  Overloaded, and the errors of `register`.
         """
         self._store.view().nodes.require(node_id)
         self._table.defer_expiry(node_id, math.inf)
-        started_s, may_have_given_up = self._clock.now_s(), True
+        started_s, may_have_timed_out = self._clock.now_s(), True
         has_long_timeout = supported_version(registration.description) > 1
         try:
             await self.load.registrations.enter(_MAX_QUEUE_WAIT_S if has_long_timeout else None)
@@ -164,10 +164,10 @@ class AgentSessions:
                 session_id = await self.register(node_id, registration)
             finally:
                 self.load.registrations.leave()
-            may_have_given_up = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
+            may_have_timed_out = self._clock.now_s() - started_s >= _SLOW_REGISTRATION_S
             return session_id
         finally:
-            if may_have_given_up:
+            if may_have_timed_out:
                 self._table.defer_expiry(node_id, self._detector.now_s() + _REREGISTER_TIMEOUT_S)
 
     async def register(self, node_id: str, registration: Registration) -> str:
@@ -206,7 +206,7 @@ class AgentSessions:
         return self._table.period_s
 
     def record_link_mtu(self, node_id: str, link_mtu: int) -> None:
-        """Record a node's smallest link MTU (0 for none); send all nodes the cluster's minimum."""
+        """Record a node's smallest link MTU (0 for none), and broadcast the cluster minimum."""
         if self._link_mtus.put(node_id, link_mtu):
             for feed in self._feeds.values():
                 feed.wake()

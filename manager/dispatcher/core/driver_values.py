@@ -73,7 +73,7 @@ class DriverValues:
         return replace(task, spec=replace_version_ids(task.spec, ids)), missing_ids
 
     def track(self, task_id: str, view: View) -> Collection[ReuseScope]:
-        """Update a task from the store; return the scopes that it has joined or left."""
+        """Refresh a task's reuse scopes from the store; return the scopes it joined or left."""
         task = view.tasks.get(task_id)
         scopes = {} if task is None else _find_scopes(task, view)
         old_scopes = self._scopes_by_task.pop(task_id, [])
@@ -91,7 +91,7 @@ class DriverValues:
         return [*self._states[scope].waiting] if scope in self._states else []
 
     def postpone(self, scope: ReuseScope, task_id: str) -> None:
-        """Move a task to the end of the queue, so that a driver error does not block others."""
+        """Move a task to the end of the queue, so its driver error blocks no other task."""
         if task_id in self.list_waiting(scope):
             waiting = self._states[scope].waiting
             waiting[task_id] = waiting.pop(task_id)
@@ -101,7 +101,7 @@ class DriverValues:
         waiting_ids = self.list_waiting(scope)
         served_ids = [id_ for id_ in waiting_ids if is_reusable or id_ == task_id]
         for served_id in served_ids:
-            self._serve(self._states[scope], served_id, data)
+            self._assign_value(self._states[scope], served_id, data)
         if served_ids and is_reusable:
             self._states[scope].reusable = data
         return served_ids
@@ -114,7 +114,7 @@ class DriverValues:
         if not _needs_values(task):
             state.waiting.pop(task.id, None)
         elif state.reusable:
-            self._serve(state, task.id, state.reusable)
+            self._assign_value(state, task.id, state.reusable)
         else:
             state.waiting[task.id] = None
 
@@ -126,7 +126,7 @@ class DriverValues:
         if not state.task_ids:
             del self._states[scope]
 
-    def _serve(self, state: _ScopeState, task_id: str, data: bytes) -> None:
+    def _assign_value(self, state: _ScopeState, task_id: str, data: bytes) -> None:
         secret, assigned_id = state.secret, _format_id(state.secret.id, task_id)
         state.waiting.pop(task_id, None)
         self._values[assigned_id] = AssignedSecret(
@@ -138,7 +138,10 @@ class DriverValues:
 
 
 def is_plugin_secret(spec: SecretSpec) -> bool:
-    """Return whether a stored secret has no value, and its nodes cannot fetch one themselves."""
+    """Return whether the leader must fetch a secret's value from a driver plugin.
+
+    This is the case if no value is stored, and the nodes cannot fetch one themselves.
+    """
     return spec.Driver is not None and not spec.Data and not is_leased(spec)
 
 
@@ -166,7 +169,7 @@ def _find_scopes(task: Task, view: View) -> dict[ReuseScope, Secret]:
 def _needs_values(task: Task) -> bool:
     """Return whether a task's node may still need to write its secret files.
 
-    A new leader does not refetch values for other tasks: each call may create credentials.
+    A new leader refetches values only for such tasks, as each driver call may create credentials.
     """
     return task.desired_state <= TaskState.COMPLETE and (
         task.status.State < TaskState.RUNNING or is_reloadable(task.service_labels)

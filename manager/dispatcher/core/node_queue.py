@@ -1,8 +1,8 @@
 """Rate-limit assignment updates: send them at once when idle, and batch them under load.
 
 An extra message, with the status reports that follow it, costs far more than an extra task in an
-existing message. So while many nodes wait and changes keep arriving, nodes are served at a limited
-rate, and their changes accumulate.
+existing message. So while many nodes are queued and changes keep arriving, nodes are served at a
+limited rate, and their changes accumulate. Urgent and bulk changes use separate queues (*lanes*).
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ BULK_NODES_PER_S: Final = 100
 BURST_NODE_COUNT: Final = 300
 """The token bucket's burst size: the rate limits apply only after this many nodes."""
 
-# A lane is under load when more nodes than this wait.
+# A lane is under load when it holds more than this many nodes.
 _HIGH_LOAD_NODE_COUNT = 32
 # A burst of changes is over after this quiet period. It grows with the number of waiting nodes,
 # because a large deploy has longer gaps.
 _MIN_QUIET_PERIOD_S = 0.2
 _QUIET_PERIOD_PER_NODE_S = 0.0004
-# Throttle while status reports queue for this long: more assignments would add to the backlog.
+# Throttle while status reports are queued longer than this: more assignments add to the backlog.
 _MAX_REPORT_WAIT_S = 0.5
 _CONGESTED_NODES_PER_S = 10
 _THROTTLE_DELAY_S = 0.02
@@ -36,7 +36,10 @@ _MAX_URGENT_SLOT = 100
 
 
 def is_urgent(old: Task | None, task: Task) -> bool:
-    """Return whether a change is urgent, that is, not part of a bulk task creation or removal."""
+    """Return whether a change is urgent, that is, not part of a bulk task creation or removal.
+
+    Changes in a service's first `_MAX_URGENT_SLOT` slots are always urgent.
+    """
     if 0 < task.slot <= _MAX_URGENT_SLOT:
         return True
     if old is task or task.desired_state is TaskState.REMOVE:
@@ -92,7 +95,7 @@ class _Lane:
     def __init__(self) -> None:
         self.waiting: OrderedDict[str, int] = OrderedDict()
         self._has_new_changes = False
-        self._changed_s = self._refilled_s = -inf
+        self._last_change_s = self._refilled_s = -inf
         self._tokens: float = BURST_NODE_COUNT
 
     @property
@@ -104,11 +107,11 @@ class _Lane:
         self._has_new_changes = True
 
     def is_in_burst(self, now_s: float) -> bool:
-        """Return whether many nodes wait, and changes keep arriving."""
+        """Return whether the lane is under load and changes are still arriving."""
         if self._has_new_changes:
-            self._has_new_changes, self._changed_s = False, now_s
+            self._has_new_changes, self._last_change_s = False, now_s
         quiet_period_s = max(_MIN_QUIET_PERIOD_S, len(self.waiting) * _QUIET_PERIOD_PER_NODE_S)
-        return self.is_loaded and now_s < self._changed_s + quiet_period_s
+        return self.is_loaded and now_s < self._last_change_s + quiet_period_s
 
     def take(self, now_s: float, nodes_per_s: int, *, is_paced: bool) -> tuple[list[str], float]:
         """Return the next batch of nodes, and the delay in seconds before the following batch."""

@@ -1,8 +1,8 @@
-"""Keep tasks and addresses valid for an *outdated* node, which routes traffic but gets no updates.
+"""Keep tasks available to *outdated* nodes, which still route traffic but receive no updates.
 
-Without its daemon or its session, a node keeps sending connections to the tasks that it last knew.
-So stopping these tasks is delayed (manager/dispatcher/overlays.py), and their addresses stay
-reserved after they end (manager/allocator/core/allocation.py).
+A node that has lost its daemon or its session keeps routing connections to the tasks from its last
+update. The leader therefore delays stopping these tasks (manager/dispatcher/overlays.py), and keeps
+their addresses reserved after they end (manager/allocator/core/allocation.py).
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def may_route_to(view: View, node: Node, task: Task) -> bool:
 
 
 def may_linger(view: View, task: Task, now_ns: int) -> bool:
-    """Return whether a task that should stop can keep running: no task or deadline waits for it."""
+    """Return whether stopping a task can be delayed without blocking another task or a drain."""
     service, node = view.services.get(task.service_id), view.nodes.get(task.node_id)
     if service is None or service.is_removed or is_immediate(service) or node is None:
         return False
@@ -49,9 +49,9 @@ def may_linger(view: View, task: Task, now_ns: int) -> bool:
 
 
 def _allows_lingering(tasks: list[Task]) -> bool:
-    """Return whether a service still wants tasks, and none is waiting for an old task to stop."""
-    wanted = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
-    return bool(wanted) and not any(
+    """Return whether a service has tasks that should run, and none waits for an old one to stop."""
+    desired_tasks = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
+    return bool(desired_tasks) and not any(
         other.desired_state < TaskState.RUNNING or is_refused_by_scheduler(other)
-        for other in wanted
+        for other in desired_tasks
     )

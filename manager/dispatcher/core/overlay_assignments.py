@@ -1,4 +1,8 @@
-"""Track how far one node has read the feeds of its overlay networks, and compute its updates."""
+"""Track how far one node has read the feeds of its overlay networks, and compute its updates.
+
+Each network has two versioned change *feeds* (see overlay_networks.py): the task feed has its tasks
+and services, and the node feed has the nodes' ingress sandboxes and HTTP gateways.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ class _Position:
     """A node's read position in a network's feeds. A version is None until that feed is read.
 
     own_members: the node's own sandbox and gateway, sent separately until it reads the node feed.
-    partners:    its probe partners.
+    partners:    the peers that the node probes even if it has no tasks, as last sent to it.
     """
 
     feeds: NetworkFeeds
@@ -67,7 +71,7 @@ class OverlayAssignments:
     def take_changed_keys(self, view: View) -> tuple[OverlayKey, ...] | None:
         """Return the IPsec keys for the node; None if they were already sent.
 
-        Only nodes with an encrypted network get keys. Call it after `compute_updates`.
+        Only nodes on an encrypted network get keys. Call this after `compute_updates`.
         """
         is_needed = any(position.feeds.is_encrypted for position in self._positions.values())
         keyring = get_keyring(next(iter(view.clusters), None)) if is_needed else ()
