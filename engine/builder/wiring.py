@@ -29,7 +29,7 @@ from skep.process.version import installed_version
 def create_build_env(
     containers: ContainersEnv, resources: AsyncExitStack, records: Records
 ) -> BuildEnv:
-    """Create the builder's environment. Its adapters close when `resources` does."""
+    """Create the builder's environment. Closing `resources` closes its adapters."""
     settings = containers.settings.current
     root, clock = settings.data_root / "build", containers.clock
     # Images and builds share one snapshotter, so exporting a step's layer only needs a rename.
@@ -67,8 +67,9 @@ def create_build_env(
         history_dir=root / "history",
         access=UNRESTRICTED,
     )
-    # Partitions need their own exit stack: they are created on demand, after the caller has moved
-    # the callbacks of `resources` to another stack.
+    # A cache partition is a separate build cache for restricted users. Partitions need their own
+    # exit stack: they are created on demand, after the caller has moved the callbacks of
+    # `resources` to another stack.
     partition_resources = resources.enter_context(ExitStack())
     create_partition = partial(_create_partition, env, partition_resources, records)
     return replace(env, partitions=CachePartitions(root / "scopes", create_partition))

@@ -39,7 +39,7 @@ _EXIT_TIMEOUT_S = 5.0
 class AttachQuery(Struct, frozen=True, kw_only=True):
     """An attach request: past output (`logs`), live output (`stream`), and the streams to use.
 
-    Without `framed`, output is raw even without a terminal.
+    If `framed` is false, stdout and stderr are not multiplexed, even if the container has no TTY.
     """
 
     logs: bool = False
@@ -184,7 +184,10 @@ async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> Mon
 async def _connect_after_start(
     env: ContainersEnv, live: LiveContainer, container_id: str, waiter: _StartWaiter
 ) -> None:
-    """Connect a client that attached during a start, too late for `launch` to connect it."""
+    """Connect a client that attached while the container was already starting.
+
+    Such a client may have registered too late for `launch` to connect it.
+    """
     if not live.lock.locked():
         return
     async with live.lock:
@@ -211,7 +214,7 @@ class _StartWaiter:
             self.stream.set_result(stream)
 
     def take(self) -> MonitorStream | None:
-        """Hand the stream over to the caller, who must close it; None if none was opened."""
+        """Return the stream, or None if it was not opened. The caller must close it."""
         if not self.stream.done():
             return None
         self._taken = True

@@ -37,7 +37,7 @@ def resolve_cgroups_path(
 
 
 def get_cgroup_driver(env: ContainersEnv, parent: str = "") -> str:
-    """Return "systemd" or "cgroupfs" for a cgroup parent, which defaults to the daemon's."""
+    """Return "systemd" or "cgroupfs" for `parent`, or for the default cgroup parent if it is ""."""
     settings, features = env.settings.current, env.kernel.features()
     return choose_cgroup_driver(settings.cgroup_driver, parent or settings.cgroup_parent, features)
 
@@ -45,9 +45,10 @@ def get_cgroup_driver(env: ContainersEnv, parent: str = "") -> str:
 def with_cgroup_driver(
     env: ContainersEnv, runtime: RuntimeBinary, host_config: HostConfig
 ) -> RuntimeBinary:
-    """Return the runtime with the cgroup driver flag, which only `create` needs.
+    """Return the runtime with `--systemd-cgroup` added if the container uses the systemd driver.
 
-    Later commands read the driver from the runtime's state.
+    Only the runtime's `create` command needs the flag. Later commands read the driver from the
+    runtime's state.
     """
     if get_cgroup_driver(env, host_config.CgroupParent) != "systemd":
         return runtime
@@ -55,7 +56,10 @@ def with_cgroup_driver(
 
 
 def default_cgroupns_mode(env: ContainersEnv) -> str:
-    """Return the configured mode; by default, private under cgroup v2 and host under v1."""
+    """Return the daemon's default cgroup namespace mode.
+
+    If no mode is configured, it is "private" on cgroup v2 and "host" on cgroup v1.
+    """
     if env.settings.current.default_cgroupns_mode:
         return env.settings.current.default_cgroupns_mode
     return "private" if env.kernel.features().cgroup_version == 2 else "host"

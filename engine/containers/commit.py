@@ -35,7 +35,7 @@ _MOUNT_POINTS = (
 
 @dataclass(frozen=True, slots=True)
 class CommitRequest:
-    """A commit request. Non-empty fields of `config` override the container's.
+    """A commit request. Non-empty fields of `config` override the container's config.
 
     `apply_changes` applies the Dockerfile instructions of `--change` to the config. The route
     supplies it, because the Dockerfile parser belongs to a higher layer.
@@ -88,7 +88,8 @@ async def _pause_during_commit(
         yield
         return
     live = env.live.get_or_create(record.id)
-    # Mark the commit before pausing, so that the node never reports the pause as user-initiated.
+    # Record the commit's start time before pausing, so that the node never reports the pause as
+    # user-initiated.
     if is_first_commit := live.commit_started_s is None:
         live.commit_started_s = env.clock.now_s()
     try:
@@ -111,8 +112,9 @@ async def _resume(env: ContainersEnv, container_id: str) -> None:
 
 
 async def changes(env: ContainersEnv, ref: str) -> list[FilesystemChange] | None:
-    """Return the changes, directories before their content; None if there are none.
+    """Return a container's file system changes, or None if there are none.
 
+    Each directory is listed before its contents.
     Errors:  NoSuchContainer.
     """
     record = env.store.resolve(ref)

@@ -1,4 +1,4 @@
-"""The interface that fetches the non-local sources of a build: here-documents, HTTP and Git."""
+"""The interface for fetching the non-local sources of a build: here-documents, HTTP and Git."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from engine.builder.plan.git_url import GitUrl
 from engine.builder.plan.steps import InlineFiles, RemoteFile
 
 DownloadProgress = Callable[[int, int], None]
-"""A callback for the bytes received so far and the total, 0 if unknown."""
+"""A callback that takes the number of bytes received so far and the total size (0 if unknown)."""
 
 
 @dataclass(frozen=True, slots=True)
 class SourceLease:
     """A lease on files, which stay unchanged until `release`. Call `release` only once.
 
-    `digest` identifies the content: `sha1:` and a commit, or the `sha256:` of a download.
+    `digest` identifies the content: `sha1:<commit>` for Git, or `sha256:<hash>` for a download.
     """
 
     tree: FileTree
@@ -65,7 +65,7 @@ class SourceProvider(Protocol):
         """Download a file, and lease a directory that contains only this file.
 
         The file is named after the URL, has mode 0600, and has Last-Modified as its mtime.
-        A cached file is downloaded again only if the server has a newer one. `authorization` is
+        A cached file is downloaded again only if it has changed on the server. `authorization` is
         the Authorization header for the URL's host.
         Errors:  InvalidArgument (checksum mismatch, too large), NotFound, Unavailable, NoSpaceLeft.
         """
@@ -73,8 +73,8 @@ class SourceProvider(Protocol):
     async def clone(self, url: GitUrl, credentials: GitCredentials) -> SourceLease:
         """Provide the checkout of a commit.
 
-        Errors:  NotFound (no such ref or subdir), InvalidArgument (checksum mismatch, git's
-                 message), Unsupported (git is not installed), NoSpaceLeft.
+        Errors:  NotFound (no such ref or subdir), InvalidArgument (checksum mismatch, a failed git
+                 command), Unsupported (git is not installed), NoSpaceLeft.
         """
 
     async def fetch_context(
