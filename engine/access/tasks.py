@@ -145,7 +145,7 @@ class TaskAdmission:
         return ""
 
     def _is_local_tag(self, stack: str, ref: str, image_id: str) -> bool:
-        """Return whether a tag is local to the scope, and the image is not from its repository."""
+        """Return whether `ref` is a scope-local tag of an image not pulled from that repository."""
         with suppress(NoSuchImage):
             if self.env.images.store.resolve(ref).id == image_id:
                 return False

@@ -89,7 +89,7 @@ class OverlaySnapshotter:
         )
         if IS_ROOTLESS:
             self._options = ROOTLESS_OVERLAY_OPTIONS
-        # Held while a mount resolves the short links, because the builder renames layers.
+        # Held while a mount resolves the layer symlinks, because the builder renames layers.
         self._rename_lock = Lock()
         self._inherit_lock = Lock()
         self._links_awaiting_attributes: set[str] = set()

@@ -74,6 +74,8 @@ class _Resolver:
 class DnsServers:
     """Implements `NameServers` on the running event loop.
 
+    Each namespace has its own resolver, which the caller identifies by a key.
+
     inherited:  the previous daemon's sockets, by namespace path; `open` reuses them.
     on_change:  called when a resolver has been opened or closed.
     """
@@ -110,7 +112,7 @@ class DnsServers:
         handler: QueryHandler,
         upstreams: Callable[[], Sequence[str]],
     ) -> None:
-        """Serve DNS on a UDP and a TCP socket. Another process may serve on them too."""
+        """Serve DNS on a UDP and a TCP socket. The sockets may be shared with another process."""
         udp_socket, tcp_socket = sockets
         udp_socket.setblocking(False)  # noqa: FBT003  (it takes no keywords)
         resolver = _Resolver(udp_socket, tcp_socket, handler, upstreams, set())
@@ -157,7 +159,7 @@ class DnsServers:
             _close_all(self.inherited.popitem()[1])
 
     async def drain(self, timeout_s: float) -> None:
-        """Stop accepting queries, which another process takes over, and finish pending queries."""
+        """Hand over to another process: stop accepting queries, and finish the pending ones."""
         tasks: set[asyncio.Task[None]] = set()
         for resolver in self._resolvers.values():
             asyncio.get_running_loop().remove_reader(resolver.udp_socket)

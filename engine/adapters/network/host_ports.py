@@ -108,7 +108,7 @@ class BoundPorts:
     def _open_socket(
         self, protocol: str, host_ip: str, port: int, *, may_reuse_address: bool
     ) -> socket.socket | None:
-        """Return a bound socket; None for a protocol that this kernel lacks (sctp module)."""
+        """Return a bound socket; None if the kernel does not support the protocol, e.g. SCTP."""
         family = socket.AF_INET6 if ":" in host_ip else socket.AF_INET
         try:
             sock = socket.socket(family, *_SOCKET_TYPES[protocol])
@@ -132,7 +132,7 @@ def _get_file_limit() -> int:
 def bind_socket(
     sock: socket.socket, protocol: str, host_ip: str, port: int, *, may_reuse_address: bool
 ) -> socket.socket:
-    """Bind and return a socket, or close it. Errors: PortInUse, HostAddressUnavailable.
+    """Bind a socket and return it; close it on failure. Errors: PortInUse, HostAddressUnavailable.
 
     With `may_reuse_address`, a failed bind is retried with SO_REUSEADDR.
     """
@@ -154,8 +154,8 @@ def _bind(sock: socket.socket, host_ip: str, port: int, *, may_reuse_address: bo
     except OSError as error:
         if error.errno != errno.EADDRINUSE or not may_reuse_address:
             raise
-        # Perhaps only old connections, in TIME_WAIT or still forwarded, block the port. The
-        # option is cleared afterwards, so that no other program can bind the port the same way.
+        # The port may be held only by old connections that are in TIME_WAIT or still being proxied.
+        # SO_REUSEADDR is cleared afterwards, so that no other program can bind the port with it.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((host_ip, port))
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 0)

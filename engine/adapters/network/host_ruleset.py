@@ -51,7 +51,8 @@ class HostRuleset:
     async def watch(self, listener: RulesetListener, inherited: Iterable[TableName] = ()) -> None:
         """Start watching for changes by other programs. Errors: Internal.
 
-        Tables in `inherited` that exist are kept as they are, until a script replaces them.
+        `inherited` names tables that an earlier daemon may have left. If they exist, they are
+        adopted unchanged, until a script replaces them.
         """
         with translate_errors("watch the nftables ruleset"):
             watch = RulesetWatch(self._journal.tables, listener)
@@ -85,7 +86,7 @@ class HostRuleset:
         self._execute(script)
 
     def list_as_json(self) -> str:
-        """Return the whole ruleset. Errors: Internal."""
+        """Return the whole ruleset as JSON. Errors: Internal."""
         return self._execute("list ruleset", as_json=True)
 
     def close(self) -> None:
@@ -100,7 +101,7 @@ class HostRuleset:
             self._execute(script)
         except FirewallFailed:
             # Another program may have just flushed the ruleset. Restore the tables and retry, so
-            # that the container still starts.
+            # that the operation, such as a container start, still succeeds.
             if not self._restore_changed():
                 raise
             self._execute(script)
@@ -121,7 +122,7 @@ class HostRuleset:
         changed |= self._failures.keys()
         self._failures = {}
         candidates = set(self._journal.tables) if has_overflowed else changed
-        # These tables may be intact: compare their content to see whether they were restored.
+        # These tables may be intact, so report them as restored only if the rewrite changes them.
         before = {
             name: self._read_tokens(name)
             for name in candidates
@@ -155,7 +156,7 @@ class HostRuleset:
                 self._journal.adopt(name, listing)
 
     def _read_tokens(self, name: TableName) -> list[str]:
-        """Return a table's tokens without counters; sorted, since sets have no fixed order."""
+        """Tokenize a table's listing, without counters; sort it, since nft sets are unordered."""
         return sorted(_COUNTERS.sub("", self._list_table(name)).replace(",", " ").split())
 
     def _list_table(self, name: TableName) -> str:
