@@ -39,7 +39,7 @@ class _ScopeState:
     secret: Secret
     task_ids: set[str] = field(default_factory=set)
     waiting: dict[str, None] = field(default_factory=dict)
-    reusable: bytes = field(default=b"", repr=False)
+    reusable: bytes = field(default=b"", repr=False)  # the value that the scope's tasks share
 
 
 class DriverValues:
