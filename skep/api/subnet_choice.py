@@ -1,4 +1,4 @@
-"""Choose subnets that avoid existing networks, which containers could otherwise not reach."""
+"""Choose subnets that do not overlap existing networks, which containers must still reach."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def find_subnet_avoiding(
 
     If an overlap is unavoidable, the widest networks in `avoided` are ignored first, since most of
     a route like 10.0.0.0/8 is usually unused.
-    Errors:  PoolsExhausted, only if `used_subnets` fill the pools.
+    Errors:  PoolsExhausted, only if `used_subnets` alone exhaust the pools.
     """
     for min_length in sorted(set(map(get_prefix_length, avoided))):
         narrow = (subnet for subnet in avoided if get_prefix_length(subnet) >= min_length)

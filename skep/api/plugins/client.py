@@ -119,7 +119,7 @@ class PluginClient:
             return _decode(method, body, decode)
 
     async def stream(self, method: str, request: object) -> AsyncGenerator[bytes]:
-        """Yield a response in chunks; only its headers have a time-out. Errors: PluginError."""
+        """Stream a response; the time-out covers only the wait for headers. Errors: PluginError."""
         with self._translate_errors(self._timeout_s):
             async with AsyncExitStack() as stack:
                 async with asyncio.timeout(self._timeout_s):
@@ -131,13 +131,13 @@ class PluginClient:
                     yield chunk
 
     async def activate(self, timeout_s: float) -> str:
-        """Find and activate the plugin; return its unix socket, or "". Errors: PluginError."""
+        """Find and activate the plugin; return its socket path, or "". Errors: PluginError."""
         with self._translate_errors(timeout_s):
             async with asyncio.timeout(timeout_s):
                 return (await self._activate()).socket_path
 
     async def probe(self) -> tuple[frozenset[str], str]:
-        """Return all capabilities in lower case, and the unix socket. Errors: PluginError."""
+        """Return the plugin's lowercased capabilities and its socket path. Errors: PluginError."""
         with self._translate_errors(self._timeout_s):
             async with asyncio.timeout(self._timeout_s):
                 endpoint = await asyncio.to_thread(self._find_endpoint)
@@ -198,7 +198,7 @@ def _create_ssl_context(config: PluginTLSConfig) -> ssl.SSLContext:
 
 
 async def _fetch_capabilities(endpoint: _Endpoint) -> frozenset[str]:
-    """Return a plugin's capabilities in lower case; a legacy plugin's come from its handshake."""
+    """Return a plugin's lowercased capabilities. A legacy plugin reports them in the handshake."""
     if endpoint.capabilities is not None:
         return frozenset(endpoint.capabilities)
     method = "Plugin.Activate"

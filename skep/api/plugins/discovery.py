@@ -1,7 +1,8 @@
 """Find a plugin by its socket or spec file, in the directories that Docker searches.
 
-A daemon's own plugins take precedence: first managed plugins, which it lists in an index file for
-its manager process, and then sockets and spec files in `plugins` under its exec root.
+The daemon's own plugins take precedence. Managed plugins come first; the daemon lists them in an
+index file, so that its manager process can find them too. Next come the sockets and spec files in
+the `plugins` directory under the daemon's exec root.
 
 Source: Docker's documentation, "Docker Plugin API", section "Plugin discovery".
 """
@@ -33,7 +34,7 @@ class PluginError(Unavailable):
 
 
 class NoSuchPlugin(PluginError):
-    """No plugin has the name, or the plugin lacks the capability."""
+    """The plugin does not exist, or does not implement the required capability."""
 
 
 def _get_exec_root() -> Path | None:
@@ -43,7 +44,7 @@ def _get_exec_root() -> Path | None:
 
 @dataclass(frozen=True, slots=True)
 class PluginDirectories:
-    """The directories with plugins' sockets, and with their spec files."""
+    """The directories that are searched for plugin sockets and spec files."""
 
     sockets: Path = Path("/run/docker/plugins")
     specs: tuple[Path, ...] = (Path("/etc/docker/plugins"), Path("/usr/lib/docker/plugins"))
@@ -142,7 +143,7 @@ def _iter_candidates(directory: Path, name: str, *suffixes: str) -> Iterator[Pat
 
 
 def _read_spec(path: Path) -> PluginAddress:
-    """Read a spec file. No error quotes it, because an address may have credentials."""
+    """Read a spec file. Errors never quote its content, since the address may hold credentials."""
     with path.open("rb") as file:
         content = file.read(_MAX_SPEC_BYTES)
     try:

@@ -16,8 +16,8 @@ from manager.state.core.query import View
 from manager.state.objects.node import IssuanceState
 from manager.state.queries.node_status import is_disconnected, is_paused, is_unreachable, is_up
 from skep.api.raft_timing import (
+    ELECTION_TICK_RANGE,
     ELECTION_TICK_S,
-    ELECTION_TICKS,
     ROUND_TRIPS_PER_TIMEOUT,
     clamp_ticks,
 )
@@ -189,5 +189,5 @@ def _check_elections(links: Sequence[ManagerLink], election_tick: int) -> Iterat
 
 
 def _suggest_election_tick(minimum: float) -> str:
-    election_tick = min(10 * math.ceil(minimum / 10), ELECTION_TICKS[-1])
+    election_tick = min(10 * math.ceil(minimum / 10), ELECTION_TICK_RANGE[-1])
     return f"skep cluster update --election-tick {election_tick}"

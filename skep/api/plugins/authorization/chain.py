@@ -72,8 +72,8 @@ class PluginFailed(SkepError):
 class PluginGate:
     """ASGI middleware that calls the configured plugins in order, before and after `app`.
 
-    It must run before the forwarders, so that plugins see all requests.
-    get_names: returns the plugins' names, which a reload of the settings may change.
+    It must run before the middleware that forwards requests, so that plugins see every request.
+    get_names: returns the plugin names, which may change when the settings are reloaded.
     """
 
     def __init__(
@@ -103,7 +103,7 @@ class PluginGate:
             }
         if not names:
             return self._app(scope, receive, send)
-        # A request keeps its plugins, even if the settings are reloaded before its response.
+        # Use the same plugins for a request and its response, even across a settings reload.
         return self._serve(self._plugins, scope, receive, send)
 
     async def _serve(self, plugins: _Plugins, scope: Scope, receive: Receive, send: Send) -> None:
