@@ -23,7 +23,9 @@ class Byte(int):
 
 
 class Missing(Struct, frozen=True):
-    """A value that a template may test, but not use: it must not become part of a secret.
+    """A placeholder for a missing or empty value.
+
+    A template may test it but not output it, so that it cannot end up in a rendered secret.
 
     plain:  the substitute value used in comparisons and in JSON.
     may_be_skipped:  `with` and `range` accept it even without an `else` branch.
@@ -44,7 +46,7 @@ class MissingValue(CallError):
 
 
 OPTIONAL = Missing(may_be_skipped=True)
-"""A missing key that templates can still test as in Go, including by `with`."""
+"""The value of a missing optional key. As in Go, templates can test it with `if` or `with`."""
 
 
 class Function(Struct, frozen=True):

@@ -68,7 +68,7 @@ class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class RoleRule(Struct, frozen=True, kw_only=True):
-    """Allows each of the verbs on each of the kinds; `*` matches all."""
+    """Allows the listed verbs on the listed object kinds; `*` matches any verb or kind."""
 
     Verbs: list[str]
     Kinds: list[str]
@@ -105,8 +105,8 @@ class User(Struct, frozen=True, kw_only=True):
 
     ID:      random, so that a later user with the same name does not inherit the credentials.
     Name:    `NAME` if an administrator created the user, else `PROVIDER:NAME`.
-    Groups:  as an administrator set them, or as the provider reported them at the last login.
-    Issuer, Subject: identify a provider's user.
+    Groups:  set by an administrator, or reported by the provider at the last login.
+    Issuer, Subject: identify the user at an OpenID Connect provider.
     """
 
     ID: str
@@ -130,7 +130,7 @@ class Credential(Struct, frozen=True, kw_only=True):
 
     ID:       the SHA-256 of the token, or of the certificate in DER, in hex.
     Expires:  in seconds since the epoch, as is `Created`.
-    ParentID: the credential that was used to obtain this one. Revoking it revokes this one too.
+    ParentID: the credential used to obtain this credential. Revoking a parent revokes its children.
     """
 
     ID: str

@@ -16,7 +16,7 @@ from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus, VolumeAttachme
 
 
 class Confinement(StrEnum):
-    """What a service may access if a restricted user wrote it and it is in no policy scope.
+    """The access boundary of a service that a restricted user wrote outside any policy scope.
 
     STACK applies to services written through a limited socket in a cluster without a policy.
     """

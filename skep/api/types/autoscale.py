@@ -8,7 +8,7 @@ from msgspec import Struct
 
 
 class Metric(StrEnum):
-    """A measure of load, in cores, bytes, requests a second, or the unit of the query."""
+    """A measure of load, in cores, bytes, requests per second, or the unit of the query."""
 
     CPU = "cpu"
     MEMORY = "memory"
@@ -21,7 +21,8 @@ class MetricStatus(Struct, frozen=True, kw_only=True, gc=False):
 
     Total:     the load of the whole service; null if it is unknown.
     Target:    the load that one task should have.
-    Replicas:  the count that this metric recommends, before bounds and windows.
+    Replicas:  the replica count that this metric recommends, before the minimum, the maximum and
+               the stabilization windows are applied.
     Note:      a correction that affected `Replicas`, such as tasks that are warming up.
     Error:     why the metric cannot be read, or is incomplete.
     """
@@ -45,9 +46,9 @@ class ScalingDecision(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class AutoscalerStatus(Struct, frozen=True, kw_only=True):
-    """An autoscaled service. `Decisions` are its last ten, newest first.
+    """An autoscaled service. `Decisions` holds its last ten scaling decisions, newest first.
 
-    Message:  why the count does not follow the metrics at the moment; "" if it does.
+    Message:  why the replica count does not currently follow the metrics; "" if it does.
     Problem:  a fault that a user must fix, such as an unreadable metric; "" for none.
     """
 

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from skep.api.types.containers import Mount
 
 CLAIMED_VOLUMES_LABEL: Final = "internal.skep.claimed-volumes"
-"""A task label: the comma-separated claimed mount sources, which must already exist."""
+"""A task label that lists the claimed mount sources, separated by commas. They must exist."""
 
 CLAIMS_LABEL: Final = "internal.skep.claims"
 """A task label: `CLAIM=SOURCE` for each claimed mount. If absent, the slot's claim applies."""
@@ -25,7 +25,7 @@ WARNING_HEADER: Final = "Skep-Warning"
 
 
 class VolumeUse(StrEnum):
-    """How a volume differs from the default, which is pinned to a node with one writer per slot."""
+    """A volume's usage mode. By default, a volume is pinned to a node, with one writer per slot."""
 
     CACHE = "cache"
     """Every node may have its own copy."""
@@ -44,12 +44,13 @@ class ClaimState(StrEnum):
 
 
 class ClaimStatus(Struct, frozen=True, kw_only=True):
-    """A claim. `Reason` says why its tasks do not run, or that they run on a down node.
+    """The status of a claim.
 
     Name:     `<service>.<slot>` for a stateful slot, the name of a volume, or `<stack>:<path>` for
               a bind mount.
     Service:  for a volume or bind mount, the first service that mounted it.
     Slot:     0 if the service's slots share the volume or bind mount.
+    Reason:   explains why the claim's tasks are not running, or notes that their node is down.
     """
 
     Name: str

@@ -9,17 +9,17 @@ from msgspec import Struct, field
 from skep.api.types.events import EventMessage
 
 KEEPALIVE_S: Final = 5.0
-"""Keepalive interval of the cluster event stream and of each node's batch stream."""
+"""Keepalive interval of the cluster event stream and of each node's stream of event batches."""
 
 GAP: Final = "gap"
 """The type of an event that reports missing events. It passes every filter."""
 
 BOOKMARK: Final = "bookmark"
-"""The type of a cursor-only line. Its action is `progress`, or `end` on the final line."""
+"""The type of an event with only a cursor. Its action is `progress`, or `end` at end of stream."""
 
 
 class ClusterEvent(Struct, frozen=True, kw_only=True):
-    """An event of an object, a task or a container; or a gap or a bookmark.
+    """An event about a cluster object, task or container, or a `GAP` or `BOOKMARK` event.
 
     Cursor resumes the stream after this event. Node, Service and Stack are names; they and the ids
     are empty where they do not apply.
@@ -39,9 +39,10 @@ class ClusterEvent(Struct, frozen=True, kw_only=True):
 
 
 class ContainerEventBatch(Struct, frozen=True, kw_only=True):
-    """A node's container events since the previous batch, up to the time Until on its clock.
+    """A node's container events since the previous batch.
 
-    A nonzero LostUntil means that the node has dropped its events up to that time.
+    Until is the end of the period that the batch covers, according to the node's clock. A nonzero
+    LostUntil means that the node has dropped its events up to that time.
     """
 
     Events: list[EventMessage]
