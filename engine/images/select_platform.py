@@ -16,7 +16,7 @@ from skep.registry.core.manifest import Descriptor, OciPlatform
 
 
 def choose_image(env: ImagesEnv, ref: str, *platforms: OciPlatform) -> ImageRecord:
-    """Return the image of a reference; for an index, the image of the first matching platform.
+    """Resolve a reference to an image, choosing the first matching platform if it is an index.
 
     Without platforms, return the image that the reference points to directly.
     Errors:  NoSuchImage; NotFound if no image matches any of the platforms.
@@ -49,7 +49,7 @@ def choose_default_image(env: ImagesEnv, entries: Sequence[IndexEntry]) -> str:
 
 
 def select_entries(index: IndexRecord, image_ids: Collection[str]) -> list[IndexEntry]:
-    """Return the index entries of the given images and their attestations, for a new index."""
+    """Return the entries that a new index needs for the given images and their attestations."""
     digests = {entry.descriptor.digest for entry in index.entries if entry.image in image_ids}
     return [
         replace(entry, original=None)
@@ -67,7 +67,10 @@ def with_index_blobs(image: ImageRecord, index: IndexRecord | None) -> ImageReco
 
 
 def resolve_index(env: ImagesEnv, ref: str) -> IndexRecord | None:
-    """Return a reference's index; for an image id, search its references. Errors: NoSuchImage."""
+    """Return the index that `ref` points to, if any. Errors: NoSuchImage.
+
+    If `ref` is an image id, the index is looked up through the image's references.
+    """
     image, index = env.store.resolve(ref), env.store.find_index(ref)
     if index is None and is_id_or_digest(image, ref):
         return env.store.catalog.find_image_index(image.id)
@@ -82,7 +85,7 @@ def describe_manifest(image: ImageRecord, index: IndexRecord | None) -> Descript
 
 
 def is_id_or_digest(image: ImageRecord, ref: str) -> bool:
-    """Return whether a resolved reference is the image's id or a digest, and not a name."""
+    """Return whether `ref`, which resolved to `image`, is an id or a digest rather than a name."""
     hex_id = ref.removeprefix("sha256:")
     return image.id.removeprefix("sha256:").startswith(hex_id) or is_canonical(f"sha256:{hex_id}")
 

@@ -35,6 +35,9 @@ class ImageStore:
     that lists that image. A hold is a reference count that protects a blob, layer or image from
     garbage collection, like a containerd lease. `view_cache` caches API responses, and is cleared
     on every change.
+
+    With access control, a name can belong to a namespace that hides it from other users. A private
+    image is visible only to its owners, which are namespaces, and to administrators.
     """
 
     def __init__(self, records: Records) -> None:
@@ -144,14 +147,14 @@ class ImageStore:
         self.view_cache.clear()
 
     async def upgrade_records(self, images: Sequence[ImageRecord]) -> None:
-        """Replace image records at startup. They stay in memory even if the write fails."""
+        """Replace image records at startup. The in-memory update is kept if the write fails."""
         self.catalog.images.update({image.id: image for image in images})
         await self._records.apply(
             [RecordChange("image", image.id, msgspec.json.encode(image)) for image in images]
         )
 
     def resolve(self, ref: str) -> ImageRecord:
-        """Return the image of a reference, id or unique id prefix.
+        """Look up an image by reference, id or unique id prefix.
 
         As in Docker, a full id takes precedence over a name, and a name over an id prefix.
         Errors:  NoSuchImage, AmbiguousPrefix, InvalidArgument (malformed reference).
@@ -277,8 +280,9 @@ class ImageStore:
     ) -> None:
         """Write an image with its layers and references in one transaction.
 
-        `index` replaces any index that the references had. If `owners` is given, even empty, a
-        new image is private. The owners are added to private images, including those in `index`.
+        `index` replaces any index that the references had. If `owners` is not None, a new image is
+        made private, and the owners are added to it and to the private images in `index`. An
+        existing image gains the owners only if it is already private.
         """
         layers = list(layers)
         if self._has_new_files(image, index):
@@ -318,7 +322,7 @@ class ImageStore:
         await self._change_owners(self.owners.plan_removal(image_id))
 
     async def disown(self, image_id: str, namespaces: Collection[str]) -> None:
-        """Remove owners of an image, which stays private."""
+        """Remove namespaces from an image's owners. The image stays private."""
         await self._change_owners(self.owners.plan_removal(image_id, namespaces))
 
     async def _change_owners(self, changes: Sequence[RecordChange]) -> None:
@@ -343,7 +347,7 @@ class ImageStore:
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
         """Delete the records of an image, its references and the given layers, if they exist.
 
-        Other references whose index lists this image lose that index.
+        If another reference has an index that lists this image, only that index is deleted.
         """
         names = self.references(image_id)
         index_names = self.indexes.find_index_references(image_id)

@@ -51,12 +51,13 @@ _FAILURE_PAUSE_S: Final = 0.2
 
 
 class Keeper:
-    """Repairs each kind of state in a separate task, so that a slow repair blocks no others."""
+    """Repairs each kind of state in its own task, so that a slow repair cannot delay the others."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._changed = {kind: asyncio.Event() for kind in StateKind}
-        # Rejected accept rules are only a warning: the firewall's own rules may allow the bridges.
+        # A failure to add the accept rules is only a warning, because the host firewall's own
+        # rules may already allow traffic on the bridges.
         self._histories = {
             kind: RepairHistory(is_error=kind is not StateKind.ACCEPT_RULES) for kind in StateKind
         }

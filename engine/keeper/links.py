@@ -53,8 +53,8 @@ async def restore_links(env: NetworksEnv) -> Repairs:
 async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
     """Repair the parent interfaces that the engine created for macvlan and ipvlan networks.
 
-    The containers' interfaces are deleted with their parent. `lost` persists between calls, and
-    holds the (container id, network id) of each interface that is still missing.
+    Deleting a parent also deletes the containers' interfaces. `missing_endpoints` persists between
+    calls, and holds the (container id, network id) of each interface that must be recreated.
     """
     restored, failed = [], {}
     async with env.store.change_lock:
@@ -144,7 +144,7 @@ def _iter_bridge_endpoints(
 
 
 async def delete_untranslated_flows(env: OverlayEnv) -> None:
-    """Delete conntrack entries for published UDP ports that missed DNAT. Errors: Internal.
+    """Delete the conntrack entries of UDP flows that bypassed DNAT. Errors: Internal.
 
     The kernel translates a flow's addresses only on its first packet. A client that keeps sending
     from one port would otherwise never reach its container.

@@ -26,7 +26,11 @@ class _Streak(NamedTuple):
 
 
 class RepairHistory:
-    """The recent repairs of one kind of kernel state. Objects are keyed by display name."""
+    """The recent repairs of one kind of kernel state. Objects are keyed by display name.
+
+    `is_error` selects whether problems are reported as errors or as warnings. `remedy` is the
+    advice that is appended to the message about a failed repair.
+    """
 
     def __init__(self, *, is_error: bool) -> None:
         self.remedy = "look for a firewall or network manager that has changed or locked it"
@@ -36,7 +40,7 @@ class RepairHistory:
         self._failure_count = 0
 
     def record(self, restored: Iterable[str], failed: Mapping[str, str], now_s: float) -> None:
-        """Record a check: the restored objects, and the error for each failed repair."""
+        """Record a check's result: the restored objects, and the error for each failed repair."""
         self._streaks = dict(self._list_streaks(now_s))
         for name in restored:
             self._streaks[name] = _Streak(self._streaks.get(name, _Streak(0, 0)).length + 1, now_s)
@@ -44,7 +48,7 @@ class RepairHistory:
         self._failure_count = self._failure_count + 1 if failed else 0
 
     def is_contested(self, name: str) -> bool:
-        """Return whether another program keeps undoing an object's repairs (as last checked)."""
+        """Return whether, as of the last check, another program keeps undoing this repair."""
         return name in self._streaks and self._streaks[name].length >= CONTESTED_STREAK
 
     def pause_s(self, restored: Iterable[str]) -> float:
