@@ -47,7 +47,8 @@ from skep.process.printable import sanitize_line
 _REQUEST_METHOD: Final = "AuthZPlugin.AuthZReq"
 _RESPONSE_METHOD: Final = "AuthZPlugin.AuthZRes"
 TIMEOUT_S: Final = 10.0
-# A plugin may call the daemon while it decides, and each such call needs a slot too.
+# A plugin may call back into the daemon while it authorizes a request. Those nested requests must
+# be authorized too, so they also count against this limit.
 _MAX_CONCURRENT_CALLS: Final = 256
 
 _Plugins = Mapping[str, PluginClient]
