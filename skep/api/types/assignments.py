@@ -38,11 +38,12 @@ class AssignedNetwork(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A task assigned to a node. Slot is 0 for tasks of global services.
 
-    Status is the last status reported to the managers, for a node that has lost its local state.
-    Ports are the service's published ports. RegistryAuth holds the image's registry credentials in
-    the X-Registry-Auth format; nodes do not persist it. ReloadNumber changes when a running task is
-    to switch to the versions of secrets and configs that Spec now names. Owner is the stack that
-    owns the service.
+    Status:        the last status reported to the managers. A node uses it if it has lost its
+                   local state.
+    Ports:         the service's published ports.
+    RegistryAuth:  the image's credentials in X-Registry-Auth format; nodes do not persist them.
+    ReloadNumber:  changes to make a running task reload the secret and config versions in Spec.
+    Owner:         the stack that owns the service.
     """
 
     ID: str
