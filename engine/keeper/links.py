@@ -53,7 +53,7 @@ async def restore_links(env: NetworksEnv) -> Repairs:
 async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
     """Repair the parent interfaces that the engine created for macvlan and ipvlan networks.
 
-    Deleting a parent also deletes the containers' interfaces. `missing_endpoints` persists between
+    Deleting a parent also deletes the containers' interfaces. The set `lost` persists between
     calls, and holds the (container id, network id) of each interface that must be recreated.
     """
     restored, failed = [], {}
