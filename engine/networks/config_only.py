@@ -21,7 +21,7 @@ class InvalidConfigNetwork(Forbidden):
 
 
 class ConfigNetworkNotFound(NotFound):
-    """There is no configuration network with this name."""
+    """There is no config-only network with this name."""
 
     def __init__(self, name: str) -> None:
         super().__init__(f'configuration network "{name}" does not exist')
@@ -63,7 +63,7 @@ def build_config_only_record(env: NetworksEnv, request: NetworkCreateRequest) ->
 
 
 def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> NetworkCreateRequest:
-    """Return a request merged with its configuration network, if it names one.
+    """Merge the settings of the `--config-from` network, if any, into a create request.
 
     Errors:  ConfigNetworkNotFound, InvalidConfigNetwork.
     """
@@ -103,7 +103,7 @@ def merge_config_from(env: NetworksEnv, request: NetworkCreateRequest) -> Networ
 
 
 def check_config_unused(env: NetworksEnv, record: NetworkRecord) -> None:
-    """Fail if another network uses this config-only network. Errors: ConfigNetworkInUse."""
+    """Check that no network was created from this config-only one. Errors: ConfigNetworkInUse."""
     is_config_only = record.configuration is not None
     networks = *env.store.unfiltered.all(), *env.store.pending.values()
     if is_config_only and any(network.config_from == record.name for network in networks):

@@ -45,9 +45,10 @@ class NoSandbox(Conflict):
 async def connect(
     env: NetworksEnv, container_id: str, ref: str, requested: EndpointSettings
 ) -> Sandbox:
-    """Connect a running container to a network; return its new sandbox.
+    """Connect a running container to a network, and return its updated sandbox.
 
-    A failure is rolled back. On return, the container and its peers can resolve each other's names.
+    On failure, all changes are rolled back. Once this returns, the container and its peers can
+    resolve each other's names.
     Errors:  NoSuchNetwork, NoSandbox, EndpointExists, AlreadyAttached, errors of `create_endpoint`,
              PublishingFailed, Internal.
     """
@@ -115,7 +116,7 @@ async def _create_endpoint(
 
 
 async def ensure_network_known(env: NetworksEnv, container_id: str, name: str, ref: str) -> None:
-    """Fetch a network from the managers if this node does not know it yet.
+    """Fetch a swarm network from the managers if it is not in this node's store yet.
 
     No address stays reserved: a stopped container is assigned its addresses when it starts.
     Errors:  as `NetworkDriver.reserve`.
@@ -152,7 +153,7 @@ class NotConnected(Internal):
 
 
 async def disconnect(env: NetworksEnv, container_id: str, ref: str) -> Sandbox:
-    """Disconnect a running container from a network; return its new sandbox.
+    """Disconnect a running container from a network, and return its updated sandbox.
 
     All teardown steps run even if some fail, and failed steps are retried when the sandbox closes.
     The stored record is updated last, so after a crash it still lists everything to remove.

@@ -19,7 +19,7 @@ from skep.api.types.networks import EndpointSettings, NetworkCreateRequest
 
 
 class DriverRules(NamedTuple):
-    """A driver's firewall rules: its bridges, and the VXLAN ports blocked for containers."""
+    """The firewall rules of a driver's networks, and the VXLAN ports to block for containers."""
 
     networks: Sequence[NetworkRules] = ()
     tunnel_ports: frozenset[int] = frozenset()
@@ -53,7 +53,8 @@ class NetworkDriver(Protocol):
         """Return the options of a new network, including defaults.
 
         Errors:  InvalidArgument, UnsupportedNetworkOption; NoSuchNetworkDriver if clients cannot
-                 create this kind; Forbidden if another network uses a required resource.
+                 create networks with this driver; Forbidden if another network uses a required
+                 resource.
         """
         raise NoSuchNetworkDriver(request.Driver)
 
@@ -81,7 +82,7 @@ class NetworkDriver(Protocol):
         return nullcontext(requested)
 
     def check(self, network: NetworkRecord, requested: EndpointSettings) -> None:
-        """Reject endpoint settings that would make every container start fail.
+        """Reject endpoint settings with which the container could never start.
 
         Errors:  InvalidArgument, Forbidden.
         """
@@ -103,7 +104,7 @@ class NetworkDriver(Protocol):
         ...
 
     async def join(self, network: NetworkRecord) -> None:
-        """Prepare a network for the links of a sandbox that is already in the store.
+        """Prepare a network before a sandbox is attached. The sandbox is already in the store.
 
         `after_leave` undoes this call. Errors: Internal.
         """
@@ -154,7 +155,7 @@ class NetworkDriver(Protocol):
         return False
 
     async def shut_down(self) -> None:
-        """Remove the driver's rules from the host, once no container runs. Errors: Internal."""
+        """Remove the driver's host rules after all containers have stopped. Errors: Internal."""
         return  # without a statement, type checkers treat the method as abstract
 
 
@@ -175,7 +176,7 @@ class PluginDriver(NetworkDriver, Protocol):
         ...
 
     async def release_network(self, network_id: str) -> None:
-        """Undo `prepare` and `request_pools`; if a plugin is down, do so once it is available."""
+        """Undo `prepare` and `request_pools`. If a plugin is down, retry when it is back up."""
 
     async def create_endpoint(
         self,

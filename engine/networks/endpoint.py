@@ -22,7 +22,7 @@ from skep.api.types.networks import EndpointIPAMConfig, EndpointSettings
 
 
 class StaticAddressForbidden(InvalidArgument):
-    """The default bridge does not accept requested addresses."""
+    """The default bridge does not support static IP addresses."""
 
     def __init__(self) -> None:
         super().__init__("user specified IP address is supported on user defined networks only")
@@ -53,7 +53,8 @@ async def create_endpoint(
     """Create an endpoint and allocate its addresses; `release_endpoint` releases them.
 
     `name` is the interface's name in the container; a plugin may choose another that is not among
-    `taken_names`. If no address is free, this waits until closing sandboxes have released theirs.
+    `taken_names`. If no address is free, this waits for any sandboxes that are being closed to
+    release their addresses.
     Errors:  ConfigOnlyConnectRefused, StaticAddressForbidden, AddressTaken, AddressOutside,
              SubnetFull, InvalidArgument; errors of the network's driver.
     """
@@ -72,7 +73,7 @@ async def create_endpoint(
 def check_endpoint_settings(
     env: NetworksEnv, network: NetworkRecord, requested: EndpointSettings
 ) -> None:
-    """Reject settings that would make every start fail. Errors: as `create_endpoint`."""
+    """Reject settings with which the container could never start. Errors: as `create_endpoint`."""
     if network.configuration is not None:
         raise ConfigOnlyConnectRefused
     if network.name == DEFAULT_BRIDGE and requested.Aliases:
