@@ -32,7 +32,7 @@ from manager.overload.monitor import LoadMonitor
 from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
-from manager.relay.cut_off import PartitionExplainer
+from manager.relay.partition import PartitionExplainer
 from manager.routing.env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware

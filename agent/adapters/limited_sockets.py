@@ -19,7 +19,7 @@ from engine.core.runtime.docker_paths import LIMITED_SOCKET_SUFFIX
 from skep.api.access.principal import Principal
 from skep.api.errors import Internal
 from skep.api.http.app import build_default_headers
-from skep.api.http.limited_server import LimitedServer
+from skep.api.http.limited_socket_server import LimitedServer
 from skep.process.tasks import finish_in_thread
 from skep.process.version import installed_version
 

@@ -6,7 +6,7 @@ The leader keeps each report in memory until its node's session ends. Reports ar
 untrusted input and may be false, so `core/reports.py` truncates and sanitizes each of them.
 
     core/reports ──► core/findings ──────────────► findings of `skep status`
-                 └─► loop, core/cut_off ─────────► the scheduler and updates
+                 └─► loop, core/partitions ──────► the scheduler and updates
 
 `core/graph.py` decides which end of a broken path is at fault. Both branches above use it.
 """

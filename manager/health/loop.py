@@ -7,7 +7,7 @@ from typing import Final, Never
 
 import structlog
 
-from manager.health.core.cut_off import CutOffTracker, find_cut_off
+from manager.health.core.partitions import CutOffTracker, find_cut_off
 from manager.health.core.reports import HealthReports
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock

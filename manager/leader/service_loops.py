@@ -8,7 +8,7 @@ from typing import Any
 
 from manager.access.logins.operations import remove_expired_credentials
 from manager.allocator.loop import AllocateLoop
-from manager.health.core.cut_off import CutOffTracker
+from manager.health.core.partitions import CutOffTracker
 from manager.health.core.reports import HealthReports
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.run_loops import Loop

@@ -36,7 +36,7 @@ from manager.orchestrator.service_views import (
     may_omit_slots,
 )
 from manager.orchestrator.task_triggers import TaskTriggers
-from manager.scheduler.core.cut_off import CutOffNodes
+from manager.scheduler.core.partitions import CutOffNodes
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action as StoreAction
 from manager.state.core.query import View

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from manager.inventory.core.locations import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.scheduler.core.constraint import is_met
-from manager.scheduler.core.cut_off import CutOffNodes
+from manager.scheduler.core.partitions import CutOffNodes
 from manager.scheduler.core.place import (
     ASSIGNED_MESSAGE,
     CONFIRMED_MESSAGE,

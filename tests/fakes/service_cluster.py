@@ -13,7 +13,7 @@ from manager.allocator.loop import AllocateLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.core.assign import AssignedObject, AssignmentChange, AssignmentKey
 from manager.dispatcher.loop import DispatchLoop
-from manager.health.core.cut_off import CutOffTracker
+from manager.health.core.partitions import CutOffTracker
 from manager.health.loop import track_cut_off_nodes
 from manager.leader.service_loops import record_rollout_series
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS

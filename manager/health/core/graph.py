@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from heapq import heapify, heappop, heappush
 
-from manager.scheduler.core.cut_off import has_overlay_address
+from manager.scheduler.core.partitions import has_overlay_address
 from manager.state.core.query import View
 from skep.api.types.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeRole

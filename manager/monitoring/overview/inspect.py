@@ -13,7 +13,7 @@ from manager.autoscale.status import list_autoscalers
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter
 from manager.monitoring.overview.core.overview import Observations, build_overview
-from manager.relay.cut_off import explain_partition
+from manager.relay.partition import explain_partition
 from manager.routing.env import ManagerEnv
 from manager.secrets.findings import iter_secret_checks
 from manager.state.queries.scopes import get_access_policy

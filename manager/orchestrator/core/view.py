@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from msgspec import Struct, field
 
 from manager.orchestrator.core.omitted_slots import OmittedSlots
-from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes
+from manager.scheduler.core.partitions import NO_CUT_OFF_NODES, CutOffNodes
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service

@@ -15,10 +15,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from manager.scheduler.core.constraint import Constraint
-from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes, select_avoided_nodes
 from manager.scheduler.core.filters import CutOffFilter, Filter, VolumeStateFilter
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.node_set import NodeSet
+from manager.scheduler.core.partitions import NO_CUT_OFF_NODES, CutOffNodes, select_avoided_nodes
 from manager.scheduler.core.pending import PendingTasks
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.place import (

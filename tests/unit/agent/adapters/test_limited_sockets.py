@@ -13,7 +13,7 @@ from starlette.types import Receive, Scope, Send
 from agent.adapters.limited_sockets import LimitedSockets
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.http.hijack import get_connection
-from skep.api.http.limited_server import MAX_CONNECTIONS
+from skep.api.http.limited_socket_server import MAX_CONNECTIONS
 from skep.api.http.principals import get_principal
 
 PRINCIPAL = Principal(PrincipalKind.SERVICE, "web", role="viewer", scope="*")

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from manager.scheduler.core.cut_off import CutOffNodes
+from manager.scheduler.core.partitions import CutOffNodes
 from manager.scheduler.core.scheduler import Scheduler
 from manager.state.objects.task import TaskNetwork
 from skep.api.types.container_spec import ContainerSpec

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.allocator.core.network_keys import is_encrypted
 from manager.health.core.graph import blame_nodes, build_links
-from manager.scheduler.core.cut_off import NO_CUT_OFF_NODES, CutOffNodes
+from manager.scheduler.core.partitions import NO_CUT_OFF_NODES, CutOffNodes
 from manager.state.core.query import View
 from skep.api.types.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeState

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from manager.monitoring.prometheus import PrometheusMetrics
-from manager.relay.cut_off import explain_partition
+from manager.relay.partition import explain_partition
 from manager.routing.env import ManagerEnv
 from manager.swarm.backup_file import AesGcmBackupCodec
 from tests.fakes.clock import FakeClock
