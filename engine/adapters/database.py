@@ -4,6 +4,9 @@ A single thread performs all writes. Changes that arrive while it is busy are co
 (group commit), so starting a hundred containers concurrently costs only a few transactions. A
 transaction that changes one of `SYNCED_KINDS` ends with an fsync of the write-ahead log. Other
 transactions survive a process crash; a power loss may lose them, but never applies them partially.
+
+Each record is a JSON-encoded Struct from api/ or engine/. Only its kind and key have their own
+columns, because the database is read once at startup, and all queries are served from memory.
 """
 
 from __future__ import annotations
@@ -17,18 +20,45 @@ from itertools import groupby
 from pathlib import Path
 
 import structlog
-from sqlalchemy import Connection, bindparam, delete, select
+from sqlalchemy import (
+    Column,
+    Connection,
+    LargeBinary,
+    MetaData,
+    String,
+    Table,
+    bindparam,
+    delete,
+    select,
+)
 from sqlalchemy.dialects.sqlite import insert
 from sqlalchemy.exc import OperationalError, SQLAlchemyError
 
-from engine.adapters.database_tables import MIGRATIONS, RECORDS
 from engine.adapters.disk_reserve import DiskReserve
 from engine.adapters.filesystems import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
 from skep.api.errors import Internal
-from skep.process.sqlite import NewerSchema, describe_error, find_corruption, migrate, open_database
+from skep.process.sqlite import (
+    Migration,
+    NewerSchema,
+    describe_error,
+    find_corruption,
+    migrate,
+    open_database,
+)
 
 log = structlog.get_logger(__name__)
+
+METADATA = MetaData()
+
+RECORDS = Table(
+    "records",
+    METADATA,
+    Column("kind", String, primary_key=True),
+    Column("key", String, primary_key=True),
+    Column("document", LargeBinary, nullable=False),
+    sqlite_with_rowid=False,
+)
 
 _PRAGMAS = (
     "busy_timeout = 5000",
@@ -44,6 +74,14 @@ _UPSERT = _INSERT.on_conflict_do_update(
 _DELETE = delete(RECORDS).where(
     RECORDS.c.kind == bindparam("kind"), RECORDS.c.key == bindparam("key")
 )
+
+
+def _create_records(connection: Connection) -> None:
+    """Version 1: one table of documents."""
+    RECORDS.create(connection, checkfirst=True)
+
+
+MIGRATIONS: Sequence[Migration] = (_create_records,)
 
 
 class DatabaseRecords:

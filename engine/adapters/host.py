@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import platform
+import re
 import shutil
 import uuid
 from collections.abc import Callable
@@ -14,7 +15,6 @@ from pathlib import Path
 import msgspec
 import structlog
 
-from engine.core.runtime.tool_version import parse_version
 from engine.ports.host import HostInfo, SupportedLimits, ToolVersion
 from engine.settings import LiveSettings
 from skep.api.errors import Internal
@@ -25,6 +25,9 @@ from skep.process.ttl_cache import TtlCache
 from skep.process.version import revision
 
 log = structlog.get_logger(__name__)
+
+_VERSION = re.compile(r"\bversion:?\s+v?(\S+)")
+_COMMIT = re.compile(r"^commit:\s*(\S+)", re.MULTILINE)
 
 _VERSION_TIMEOUT_S = 5.0
 _PROBE_TTL_S = 0.02
@@ -43,6 +46,17 @@ _IP_FORWARD = Path("/proc/sys/net/ipv4/ip_forward")
 _INIT_BINARIES = ("docker-init", "tini", "catatonit")
 # Docker reports ext2, ext3 and ext4 as "extfs".
 _DOCKER_FILESYSTEM_NAMES = {"ext2": "extfs", "ext3": "extfs", "ext4": "extfs"}
+
+
+def parse_version(output: str) -> tuple[str, str]:
+    """Parse the output of `--version`: return (version, source revision), "" for missing parts."""
+    version = _VERSION.search(output)
+    commit = _COMMIT.search(output)
+    commit_id = commit.group(1).strip("'\"") if commit else ""
+    return (
+        version.group(1).rstrip(",") if version else "",
+        "" if commit_id == "unknown" else commit_id,
+    )
 
 
 class LinuxHost:

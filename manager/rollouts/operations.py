@@ -6,6 +6,10 @@ traffic to the canary, and holds it for a set time.
 
 from __future__ import annotations
 
+import hashlib
+from collections.abc import Iterable
+from typing import Final
+
 from msgspec.structs import replace
 
 from manager.rollouts.analysis.core.smoke import check_smoke_test_passed
@@ -13,7 +17,6 @@ from manager.rollouts.collector import get_rollout_metrics
 from manager.rollouts.core.changes import split_canary_and_stable, store_rollout
 from manager.rollouts.core.history import get_strategy_name
 from manager.rollouts.core.machine import RolloutCommand, apply_command
-from manager.rollouts.core.state_id import STATE_ID_SCHEMA, compute_state_id, is_failing
 from manager.rollouts.env import RolloutsEnv
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
@@ -32,6 +35,27 @@ from skep.api.types.rollouts import (
     SideSeries,
 )
 from skep.process.times import to_api_time
+
+STATE_ID_SCHEMA: Final = 4
+"""The first schema with state ids. An older leader would ignore the precondition."""
+
+_STATE_ID_LENGTH: Final = 16
+
+
+def is_failing(check: RolloutCheck) -> bool:
+    """Return whether a check's latest result is a failure."""
+    return check.State == "failing"
+
+
+def compute_state_id(rollout: Rollout, checks: Iterable[RolloutCheck]) -> str:
+    """Return an id that changes with each transition and each failure, but not with the metrics.
+
+    Failing checks are hashed too, since a recent or tolerated failure causes no transition.
+    """
+    failing = sorted(check.Name for check in checks if is_failing(check))
+    failures = sorted(rollout.failed_checks.items())
+    parts = rollout.canary, rollout.step, rollout.state.value, rollout.since_ns, failures, failing
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:_STATE_ID_LENGTH]
 
 
 class NoRollout(NotFound):

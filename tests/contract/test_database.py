@@ -15,8 +15,7 @@ from sqlalchemy import Connection, inspect, text
 from sqlalchemy.exc import OperationalError
 
 from engine.adapters import database
-from engine.adapters.database import open_records
-from engine.adapters.database_tables import MIGRATIONS
+from engine.adapters.database import MIGRATIONS, open_records
 from engine.ports.records import RecordChange
 from skep.api.errors import Internal
 from skep.process.sqlite import migrate, open_database, read_version

@@ -16,7 +16,7 @@ import pytest
 
 from agent.adapters import overlay_journal
 from agent.core.node_state import VERSION as NODE_VERSION
-from engine.adapters.database_tables import MIGRATIONS as ENGINE_MIGRATIONS
+from engine.adapters.database import MIGRATIONS as ENGINE_MIGRATIONS
 from manager.raft.storage.tables import MIGRATIONS as RAFT_MIGRATIONS
 from manager.state.core import additions
 from manager.state.core.migrate import SCHEMA

@@ -14,7 +14,7 @@ import pytest
 from agent.adapters.relay_client import GrpcRelays
 from manager.dispatcher.core.session_info import WeightedPeer
 from manager.relay.rpc import NotRelayed, RelayService
-from manager.server.rpc_roles import ROLES_BY_METHOD
+from manager.server.rpc_auth import ROLES_BY_METHOD
 from protos.errors import translate_rpc_errors
 from skep.api.errors import Forbidden, Unavailable, Unsupported
 from skep.pki.certificates import CertificateRole, Identity

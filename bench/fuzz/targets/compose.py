@@ -8,8 +8,7 @@ from pathlib import Path
 from bench.fuzz.target import Shape, Target
 from skep.client.compose.core.env_files import parse_dotenv, parse_raw
 from skep.client.compose.core.report import Dialect, Report
-from skep.client.compose.core.text import decode_text
-from skep.client.compose.files import MAX_FILE_BYTES
+from skep.client.compose.files import MAX_FILE_BYTES, decode_text
 from skep.client.compose.load import load_stack
 
 _SERVICE = b"services:\n a:\n  image: a\n  "

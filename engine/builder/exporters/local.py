@@ -2,18 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
+from contextlib import aclosing
 
 from engine.builder.attestations.attest import mount_with_attestations
 from engine.builder.client import BuildClient
 from engine.builder.env import BuildEnv
-from engine.builder.exporters.core.tars import concatenate_tars
 from engine.builder.plan.export_options import parse_bool_attribute
 from engine.builder.requests import BuildResult, BuiltImage, Export
 from engine.builder.snapshots.views import view_layers
 from engine.core.images.platform import format_platform
 from engine.ports.archiver import StoppedRootfs
 from skep.api.errors import Conflict
+
+_END_OF_ARCHIVE = bytes(1024)
+
+
+async def concatenate_tars(
+    tars: Iterable[AsyncGenerator[bytes, None]],
+) -> AsyncGenerator[bytes, None]:
+    """Yield one tar with the members of all `tars`. Each must end with two zero blocks."""
+    for tar in tars:
+        tail = b""
+        async with aclosing(tar) as chunks:
+            async for chunk in chunks:
+                tail += chunk
+                if len(tail) > len(_END_OF_ARCHIVE):
+                    yield tail[: -len(_END_OF_ARCHIVE)]
+                    tail = tail[-len(_END_OF_ARCHIVE) :]
+        assert tail == _END_OF_ARCHIVE, "the tar has no end-of-archive marker"
+    yield _END_OF_ARCHIVE
 
 
 async def export_directory(

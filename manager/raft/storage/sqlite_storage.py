@@ -12,6 +12,8 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
+from threading import Thread
 from typing import TypeVar
 
 import structlog
@@ -29,7 +31,6 @@ from manager.raft.storage.interface import (
 )
 from manager.raft.storage.record_codec import CorruptRecord, RecordCodec
 from manager.raft.storage.recovery import create_file, has_database, open_file
-from manager.raft.storage.serial_executor import SerialExecutor
 from skep.process.sqlite import describe_error
 from skep.process.tasks import finish_in_thread
 
@@ -39,6 +40,57 @@ _T = TypeVar("_T")
 _COMPACT_BATCH_SIZE = 128
 _RESEAL_BATCH_SIZE = 128
 _DELETE_BATCH_SIZE = 4
+
+
+class SerialExecutor:
+    """Runs jobs in one thread.
+
+    `loop.run_in_executor` has twice the overhead, which every cluster write would pay.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        self._thread = Thread(target=self._run_jobs, name=name, daemon=True)
+        self._thread.start()
+
+    async def run(self, work: Callable[[], _T]) -> _T:
+        """Run work and return its result. The work is completed even if the caller is cancelled."""
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[_T] = loop.create_future()
+
+        def job() -> None:
+            try:
+                result = work()
+            except BaseException as error:
+                loop.call_soon_threadsafe(_set_exception, future, error)
+            else:
+                loop.call_soon_threadsafe(_set_result, future, result)
+
+        self._jobs.put(job)
+        return await future
+
+    def submit(self, job: Callable[[], None]) -> None:
+        """Queue a job without a result; it must not raise."""
+        self._jobs.put(job)
+
+    def close(self) -> None:
+        """Wait for all queued jobs, then stop the thread. Call this only once."""
+        self._jobs.put(None)  # the sentinel that stops the thread
+        self._thread.join()
+
+    def _run_jobs(self) -> None:
+        while (job := self._jobs.get()) is not None:
+            job()
+
+
+def _set_result(future: asyncio.Future[_T], result: _T) -> None:
+    if not future.done():
+        future.set_result(result)
+
+
+def _set_exception(future: asyncio.Future[_T], error: BaseException) -> None:
+    if not future.done():
+        future.set_exception(error)
 
 
 class SqliteRaftStorage:

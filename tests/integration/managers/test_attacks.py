@@ -17,7 +17,7 @@ from dataclasses import replace
 import pytest
 
 from manager.raft.storage.keys import Keys
-from manager.server.rpc_roles import ROLES_BY_METHOD
+from manager.server.rpc_auth import ROLES_BY_METHOD
 from protos.errors import translate_rpc_errors
 from protos.skep.v1 import (
     access_pb2,

@@ -1,4 +1,4 @@
 """Pure functions that convert compose file text to a stack spec.
 
-text -> yaml_nodes -> schema (values, readers, interpolation) -> merge -> stack_spec
+yaml_nodes -> schema (values, readers, interpolation) -> merge -> stack_spec
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from engine.core.overlay.ingress_health import build_health_response
+from engine.adapters.overlay.health_ports import build_health_response
 
 
 def test_node_with_tasks_responds_200_with_the_count() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.runtime.tool_version import parse_version
+from engine.adapters.host import parse_version
 
 
 @pytest.mark.parametrize(

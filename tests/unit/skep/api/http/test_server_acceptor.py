@@ -4,7 +4,7 @@ import asyncio
 import socket
 from contextlib import ExitStack
 
-from skep.api.http.acceptor import Acceptor
+from skep.api.http.server import Acceptor
 from tests.support.waiting import step_until
 
 

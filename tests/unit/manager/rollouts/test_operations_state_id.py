@@ -6,8 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from manager.rollouts.core.machine import RolloutCommand
-from manager.rollouts.core.state_id import compute_state_id
-from manager.rollouts.operations import UnseenRolloutState, control_rollout, inspect_rollout
+from manager.rollouts.operations import (
+    UnseenRolloutState,
+    compute_state_id,
+    control_rollout,
+    inspect_rollout,
+)
 from manager.state.objects.rollout import Rollout
 from skep.api.types.rollouts import RolloutCheck
 from skep.api.types.tasks import TaskState
