@@ -29,7 +29,7 @@ from agent.startup.root_cgroup import leave_root_cgroup
 from agent.startup.systemd import notify, notify_reloading, should_stop_containers
 from agent.swarm.address_watcher import watch_addresses
 from agent.swarm.resume import resume
-from engine.containers.restore import wait_for_boot_starts
+from engine.containers.restore import wait_for_autostart
 from engine.settings import LiveSettings, Settings
 from engine.system.env import SystemEnv
 from engine.system.info import publish_reload
@@ -143,7 +143,7 @@ async def _serve(
     if not swarm.membership.status.in_swarm:  # an operator may have removed the swarm's directory
         await engine.containers.trust.set_swarm_policy(b"")
         await swarm.access.set_enabled(is_enabled=False)
-    await wait_for_boot_starts(engine.containers, swarm.membership.wait_for_networks)
+    await wait_for_autostart(engine.containers, swarm.membership.wait_for_networks)
     headers = build_default_headers(installed_version())
     server = ApiServer(_add_dashboard(app, swarm), listeners, headers)
     metrics_server = swarm_wiring.create_metrics_server(

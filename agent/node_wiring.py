@@ -263,7 +263,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
     await _log_failure(close_gateway(engine.overlay))
     await overlay.set_keys(())
     for network_id in overlay.network_ids():
-        for sandbox in engine.overlay.networks.store.sandboxes_on(network_id):
+        for sandbox in engine.overlay.networks.store.list_attached_sandboxes(network_id):
             request = NetworkDisconnectRequest(Container=sandbox.container_id, Force=True)
             await _log_failure(
                 disconnect(engine.containers, network_id, request), container=sandbox.container_id

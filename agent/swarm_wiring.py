@@ -175,7 +175,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         describe=describe_node,
         new_node=new_node,
         remove_tasks=remove_tasks,
-        launch_early=launcher.launch_early,
+        prestart_manager=launcher.prestart_manager,
     )
     app.state.swarm_env = env
     _install_routes(swarm, app, engine, clock)

@@ -36,7 +36,7 @@ from engine.builder.wiring import create_build_env
 from engine.containers.cgroups import get_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
-from engine.containers.live import LiveContainers
+from engine.containers.live import ContainerTracker
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
@@ -312,7 +312,7 @@ def _create_containers_env(
     return ContainersEnv(
         settings=settings,
         store=store,
-        live=LiveContainers(),
+        tracker=ContainerTracker(),
         images=images,
         volumes=volumes,
         networks=networks,

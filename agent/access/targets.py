@@ -23,7 +23,7 @@ def _find_target(engine: Engine, request: AccessRequest) -> OwnedObject:
     env, ref = engine.containers, request.target
     match request.operation.path.split("/")[1]:
         case "containers" if ref:
-            recent_exit = env.live.recent_exits.find(ref)
+            recent_exit = env.tracker.recent_exits.find(ref)
             record = recent_exit.record if recent_exit else env.store.resolve(ref)
             return OwnedObject(record.stack, record.id, name=record.name)
         case "exec":

@@ -25,7 +25,6 @@ from agent.adapters.assignments_wire import assignments_from_wire, to_wire
 from agent.core.assignments import AssignmentsMessage
 from agent.core.overlay_updates import merge_updates
 from agent.ports.dispatcher import (
-    DialOrder,
     DispatcherClient,
     HeartbeatReply,
     IdentityToken,
@@ -34,6 +33,7 @@ from agent.ports.dispatcher import (
     PublishLogsMessage,
     SessionMessage,
     SessionRequest,
+    TunnelRequest,
 )
 from protos.connections import to_wire as connections_to_wire
 from protos.errors import translate_rpc_errors
@@ -360,14 +360,14 @@ class _GrpcDispatcher:
             reply = await stub.IssueToken(request, timeout=_UPDATE_TIMEOUT_S)
         return IdentityToken(reply.token, reply.lifetime_s, reply.vault_settings)
 
-    async def listen_orders(
+    async def listen_for_requests(
         self, session_id: str
-    ) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
+    ) -> AsyncIterator[LogSubscriptionMessage | TunnelRequest]:
         """Yield log subscriptions, and requests to open a tunnel."""
         request = LogsListenRequest(session_id=session_id, can_dial=True)
         with _streaming(AnyStub(self._channel, "skep.v1.Logs").Listen(request)) as call:
             async for order in call:
-                yield _order_from_wire(order)
+                yield _request_from_wire(order)
 
     async def publish_logs(
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
@@ -426,9 +426,9 @@ async def _write_log_messages(
     await call.done_writing()
 
 
-def _order_from_wire(order: LogsOrder) -> LogSubscriptionMessage | DialOrder:
+def _request_from_wire(order: LogsOrder) -> LogSubscriptionMessage | TunnelRequest:
     if order.HasField("dial"):
-        return DialOrder(order.dial.manager_id, order.dial.address)
+        return TunnelRequest(order.dial.manager_id, order.dial.address)
     return LogSubscriptionMessage(
         order.reading_id,
         from_wire(order.options),

@@ -179,7 +179,7 @@ class EngineExecutor:
         """Start the container."""
         record = self._get_record(container_id)
         # The task's assignment includes the addresses, so the engine must not request any.
-        self._overlay.preallocated.add(container_id)
+        self._overlay.preallocated_ids.add(container_id)
         async with self._start_queues.choose(record.host_config, record.requested_endpoints):
             with suppress(NotModified):
                 await start(self._env, container_id)
@@ -263,7 +263,7 @@ class EngineExecutor:
         response = await wait(self._env, container_id)()
         # Wait until plugin volumes are detached: a replacement task on another node may need them.
         if has_plugin_mounts(self._env.volumes, container_id) and (
-            teardown := self._env.live.get_or_create(container_id).teardown
+            teardown := self._env.tracker.get_or_create(container_id).teardown
         ):
             await asyncio.wait([teardown])
         if isinstance(response.Error, msgspec.Struct):
@@ -297,7 +297,7 @@ class EngineExecutor:
         """Remove the container and its anonymous volumes."""
         with suppress(NoSuchContainer):
             await remove(self._env, container_id, force=True, volumes=True)
-        self._overlay.preallocated.discard(container_id)
+        self._overlay.preallocated_ids.discard(container_id)
 
     def _get_admission(self, owner: str, confinement: Confinement) -> Admission | Unrestricted:
         if self._env.scopes.get_policy() is None and not confinement:

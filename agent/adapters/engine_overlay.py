@@ -62,7 +62,9 @@ class EngineOverlay:
 
     def has_restored_sandboxes(self) -> bool:
         """Return whether any live-restored sandbox is attached to an overlay network."""
-        sandboxes = filter(None, map(self._env.store.sandbox, self._env.state.restored))
+        sandboxes = filter(
+            None, map(self._env.store.sandbox, self._env.state.restored_container_ids)
+        )
         return any(list_overlay_networks(self._env, sandbox) for sandbox in sandboxes)
 
     def attachments(self) -> set[tuple[str, str]]:
@@ -70,7 +72,7 @@ class EngineOverlay:
 
         The result also includes task containers that were started before the daemon restarted.
         """
-        store, preallocated = self._env.store, self._env.state.preallocated
+        store, preallocated = self._env.store, self._env.state.preallocated_ids
         network_ids = self.network_ids()
         return self._env.state.pending_grants | {
             (sandbox.container_id, endpoint.network_id)

@@ -42,11 +42,11 @@ def _list_flows(state: OverlayState) -> set[PortFlow]:
     for port in ports:
         protocol, number = port
         if protocol == "tcp" and number in redirects:
-            translated = {redirects[number]}
+            target_ports = {redirects[number]}
         else:
             targets = () if state.host_mesh is None else state.host_mesh.targets(port)
-            translated = {parse_target(t)[1] for t in targets if get_ip_version(t) == 4}
-        flows.update(PortFlow(protocol, number, target) for target in translated or {0})
+            target_ports = {parse_target(t)[1] for t in targets if get_ip_version(t) == 4}
+        flows.update(PortFlow(protocol, number, target) for target in target_ports or {0})
     return flows
 
 
@@ -80,7 +80,7 @@ def _build_problem(chain: str, dropped: set[PortFlow], allowed: set[PortFlow]) -
 def _describe_port(port: Port, dropped: set[PortFlow], allowed: set[PortFlow]) -> str:
     protocol, number = port
     name = f"{number}/{protocol}"
-    target = min(flow.translated for flow in dropped if flow[:2] == port)
+    target = min(flow.target_port for flow in dropped if flow[:2] == port)
     if any(flow[:2] == port for flow in allowed):
         return f"{name} (only the connections that go on to port {target})"
     return name if target in (0, number) else f"{name} (which goes on to port {target})"

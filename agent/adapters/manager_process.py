@@ -65,7 +65,7 @@ class SubprocessLauncher:
         )
 
     @asynccontextmanager
-    async def launch_early(self, arguments: ManagerArguments) -> AsyncIterator[None]:
+    async def prestart_manager(self, arguments: ManagerArguments) -> AsyncIterator[None]:
         """Prestart a manager process for `launch`; stop it if the block exits without using it."""
         self._prestarted[arguments] = await self._spawn(arguments)
         try:
@@ -75,7 +75,7 @@ class SubprocessLauncher:
                 await unclaimed.stop()
 
     async def launch(self, arguments: ManagerArguments) -> ManagerProcess:
-        """Start a manager, reusing the process from `launch_early` if the arguments match."""
+        """Start a manager, reusing the process from `prestart_manager` if the arguments match."""
         manager = self._prestarted.pop(arguments, None) or await self._spawn(arguments)
         await manager.start(arguments.init)
         return manager
@@ -175,6 +175,6 @@ class _ManagerSubprocess:
                 await self._process.wait()
         except TimeoutError:
             await kill_child(self._process)
-        # Close stdin last, because EOF makes a process from `launch_early` start up.
+        # Close stdin last, because EOF makes a process from `prestart_manager` start up.
         assert self._process.stdin is not None
         self._process.stdin.close()

@@ -91,11 +91,11 @@ def describe_space(
     purposes: Collection[DiskPurpose],
     largest: Consumer | None,
     *,
-    lacks_inodes: bool,
+    is_low_on_inodes: bool,
 ) -> NodeProblem:
     """Return the problem to report for a file system that is low on space or full."""
     effects = "; ".join(purpose.value for purpose in DiskPurpose if purpose in purposes)
-    resource = "inodes" if lacks_inodes else "space"
+    resource = "inodes" if is_low_on_inodes else "space"
     if level is SpaceLevel.FULL:
         state = f"has no {resource} left ({effects})"
     else:

@@ -35,7 +35,7 @@ class PortFlow(NamedTuple):
 
     protocol: str
     published: int
-    translated: int
+    target_port: int
 
 
 def select_foreign_chains(listing: _Json) -> list[_Json]:
@@ -62,7 +62,7 @@ def find_dropped_flows(chain: _Json, listing: _Json, flows: Set[PortFlow]) -> se
         ports = {flow: flow.published for flow in flows}
         dropped &= _evaluate_rules(listing, ports, is_tracked=is_tracked)
     if is_forward or priority >= _DSTNAT_PRIORITY:
-        ports = {flow: flow.translated for flow in flows if flow.translated}
+        ports = {flow: flow.target_port for flow in flows if flow.target_port}
         dropped &= _evaluate_rules(listing, ports, is_tracked=is_tracked)
     return dropped
 

@@ -52,8 +52,8 @@ class _Disk:
     space: DiskSpace
     purposes: list[DiskPurpose] = field(default_factory=list)
     level: SpaceLevel = SpaceLevel.FINE
-    lacks_inodes: bool = False
-    largest: Consumer | None = None
+    is_low_on_inodes: bool = False
+    largest_consumer: Consumer | None = None
     measured_s: float | None = None
 
 
@@ -76,8 +76,8 @@ class DiskSpaceMonitor:
                 str(disk.path),
                 disk.level,
                 disk.purposes,
-                disk.largest,
-                lacks_inodes=disk.lacks_inodes,
+                disk.largest_consumer,
+                is_low_on_inodes=disk.is_low_on_inodes,
             )
             for disk in self._disks.values()
             if disk.level
@@ -97,10 +97,10 @@ class DiskSpaceMonitor:
         disks = await asyncio.to_thread(_read_disks, directories)
         for device, disk in disks.items():
             old = self._disks.get(device, disk)
-            old_state = old.level, old.lacks_inodes
-            disk.level, disk.lacks_inodes = classify_space(disk.space, old.level)
-            if (disk.level, disk.lacks_inodes) == old_state:
-                disk.largest, disk.measured_s = old.largest, old.measured_s
+            old_state = old.level, old.is_low_on_inodes
+            disk.level, disk.is_low_on_inodes = classify_space(disk.space, old.level)
+            if (disk.level, disk.is_low_on_inodes) == old_state:
+                disk.largest_consumer, disk.measured_s = old.largest_consumer, old.measured_s
             else:
                 log.warning(
                     "disk.level_changed", path=str(disk.path), space=disk.level.name.lower()
@@ -112,7 +112,7 @@ class DiskSpaceMonitor:
                 disk.measured_s is None or now_s > disk.measured_s + _MEASURE_INTERVAL_S
             ):
                 disk.measured_s = now_s
-                disk.largest = await asyncio.to_thread(
+                disk.largest_consumer = await asyncio.to_thread(
                     _find_largest_consumer, self._data_root, disk
                 )
 
@@ -138,11 +138,11 @@ def _find_largest_consumer(data_root: Path, disk: _Disk) -> Consumer | None:
     is_complete = True
     for name, consumer in _CONSUMER_BY_DIRECTORY.items():
         size_bytes, file_count = _measure_tree(data_root / name, disk.device)
-        usage_by_consumer[consumer] += file_count if disk.lacks_inodes else size_bytes
+        usage_by_consumer[consumer] += file_count if disk.is_low_on_inodes else size_bytes
         is_complete &= file_count < _MAX_FILES_PER_DIRECTORY
     space = disk.space
     used_bytes = space.total_bytes - space.free_bytes
-    used = space.total_inodes - space.free_inodes if disk.lacks_inodes else used_bytes
+    used = space.total_inodes - space.free_inodes if disk.is_low_on_inodes else used_bytes
     return find_largest(usage_by_consumer, used, is_complete=is_complete)
 
 

@@ -80,7 +80,7 @@ async def check_paused_tasks(env: ContainersEnv) -> list[NodeProblem]:
     for record in env.store.all():
         if record.state.status is not Status.PAUSED or not record.is_task:
             continue
-        commit_started_s = env.live.get_or_create(record.id).commit_started_s
+        commit_started_s = env.tracker.get_or_create(record.id).commit_started_s
         if commit_started_s is None:
             message = f"task {record.name} is paused: run `docker unpause {record.name}` there"
         elif env.clock.now_s() - commit_started_s >= _COMMIT_GRACE_S:

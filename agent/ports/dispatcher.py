@@ -80,7 +80,7 @@ class LogSubscriptionMessage:
     positions: Mapping[str, LogPosition] = field(default_factory=dict)
 
 
-class DialOrder(Struct, frozen=True):
+class TunnelRequest(Struct, frozen=True):
     """Asks this node to open a tunnel to the manager at `address`."""
 
     manager_id: str
@@ -260,7 +260,9 @@ class DispatcherClient(Protocol):
         """Request a JWT for one of this node's tasks."""
         ...
 
-    def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage | DialOrder]:
+    def listen_for_requests(
+        self, session_id: str
+    ) -> AsyncIterator[LogSubscriptionMessage | TunnelRequest]:
         """Yield log subscriptions for this node's tasks, and requests to open a tunnel."""
         ...
 

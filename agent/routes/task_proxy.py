@@ -50,8 +50,8 @@ class TaskProxy:
 
     def _is_local(self, path: str, ref: str) -> bool:
         if path.startswith("/exec/"):
-            return self._containers.live.find_exec(ref) is not None
-        if self._containers.live.recent_exits.find(ref) is not None:
+            return self._containers.tracker.find_exec(ref) is not None
+        if self._containers.tracker.recent_exits.find(ref) is not None:
             return True
         try:
             self._containers.store.resolve(ref)

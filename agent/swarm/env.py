@@ -83,7 +83,7 @@ class SwarmEnv:
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the task containers of the given node id (of any node if ""),
                          and the swarm's other resources; failures are logged.
-    launch_early:        a context manager that prestarts a manager process for the node to adopt.
+    prestart_manager:    a context manager that prestarts a manager process for the node to adopt.
     join_timeout_s:      how long a client waits for a join.
     manager_timeout_s:   how long a client waits for a new swarm's first session, or for a response
                          from the local manager.
@@ -104,7 +104,9 @@ class SwarmEnv:
     describe: Callable[[], Awaitable[NodeDescription]]
     new_node: Callable[[SavedNodeState], Awaitable[SwarmNode]]
     remove_tasks: Callable[[str], Awaitable[None]]
-    launch_early: Callable[[ManagerArguments], AbstractAsyncContextManager[object]] = nullcontext
+    prestart_manager: Callable[[ManagerArguments], AbstractAsyncContextManager[object]] = (
+        nullcontext
+    )
     has_auto_unlock: bool = False
     join_timeout_s: float = 20.0
     manager_timeout_s: float = 60.0

@@ -56,10 +56,10 @@ async def join(env: SwarmEnv, request: SwarmJoinRequest) -> None:
             join=remotes,
         )
         # The role is unknown until the certificate arrives, so prestart a manager just in case.
-        async with env.launch_early(arguments):
+        async with env.prestart_manager(arguments):
             if sources.is_automatic and not request.DataPathAddr:
-                chosen, _ = split_host_port(state.advertise, 0)
-                await check_not_behind_nat(env, remotes, request.JoinToken, chosen)
+                advertise_address, _ = split_host_port(state.advertise, 0)
+                await check_not_behind_nat(env, remotes, request.JoinToken, advertise_address)
             await env.file.save(state)
             await _start_node(env, state)
 
@@ -92,23 +92,20 @@ def _validate(request: SwarmJoinRequest) -> None:
 
 
 class BehindNat(InvalidArgument):
-    """The source address that the managers see is not one of this machine's addresses.
+    """The source address that the managers see is not one of this machine's addresses."""
 
-    `chosen` is the address that this node would advertise; `seen` is the address the managers see.
-    """
-
-    def __init__(self, chosen: str, seen: str) -> None:
+    def __init__(self, advertise_address: str, nat_address: str) -> None:
         super().__init__(
-            f"this machine is behind NAT: the manager sees it as {seen}, so overlay networks "
-            f"would not work at its own address {chosen}. Join with --advertise-addr {seen} and "
-            "let the router forward the tunnels' port (4789/udp) to this machine, and for a "
-            f"manager also 2377/tcp. If the other nodes do reach it at {chosen}, give the flag "
-            "that address instead"
+            f"this machine is behind NAT: the manager sees it as {nat_address}, so overlay "
+            f"networks would not work at its own address {advertise_address}. Join with "
+            f"--advertise-addr {nat_address} and let the router forward the tunnels' port "
+            "(4789/udp) to this machine, and for a manager also 2377/tcp. If the other nodes do "
+            f"reach it at {advertise_address}, give the flag that address instead"
         )
 
 
 async def check_not_behind_nat(
-    env: SwarmEnv, remotes: Sequence[str], token: str, chosen: str
+    env: SwarmEnv, remotes: Sequence[str], token: str, advertise_address: str
 ) -> None:
     """Raise BehindNat if a manager sees a source address that does not belong to this machine.
 
@@ -120,12 +117,12 @@ async def check_not_behind_nat(
     local_addresses = await env.list_addresses()
     for remote in remotes:
         try:
-            seen = await _find_nat_address(env, remote, token, local_addresses)
+            nat_address = await _find_nat_address(env, remote, token, local_addresses)
         except SkepError as error:
             log.debug("swarm.nat_not_checked", manager=remote, error=error.message)
             continue
-        if seen:
-            raise BehindNat(chosen, seen)
+        if nat_address:
+            raise BehindNat(advertise_address, nat_address)
         return
 
 
@@ -136,12 +133,12 @@ async def _find_nat_address(
     first_response = await env.ask_source_address(remote, token)
     if first_response.source in local_addresses:
         return ""
-    seen = ""
+    nat_address = ""
     for address in first_response.direct_addresses:
         response = (
             first_response if address == remote else await env.ask_source_address(address, token)
         )
         if response.source in local_addresses:
             return ""
-        seen = response.source
-    return seen
+        nat_address = response.source
+    return nat_address

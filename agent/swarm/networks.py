@@ -108,7 +108,7 @@ async def list_node_networks(env: NodeNetworksEnv, filters: Filters) -> list[Net
         and (not type_filters or "custom" in type_filters)
         and (
             dangling_filter is None
-            or dangling_filter == (not env.engine.store.sandboxes_on(network.Id))
+            or dangling_filter == (not env.engine.store.list_attached_sandboxes(network.Id))
         )
     ]
     return [*(network for network in local_networks if network.Scope != SWARM), *matching]

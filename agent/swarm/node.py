@@ -399,7 +399,9 @@ class SwarmNode:
     def _session_loops(
         self, dispatcher: DispatcherClient, session_id: str
     ) -> list[Coroutine[Any, Any, None]]:
-        subscriptions = self._tunnels.handle_dial_orders(dispatcher.listen_orders(session_id))
+        subscriptions = self._tunnels.handle_tunnel_requests(
+            dispatcher.listen_for_requests(session_id)
+        )
         return [
             *self._env.worker.session_loops(dispatcher, session_id),
             self._env.worker.log_publisher.run(dispatcher, session_id, subscriptions),

@@ -181,7 +181,7 @@ class TaskController:
         cause = ""
         try:
             if not self._has_started and not executor.inspect(container_id).pid:
-                await self._check_earlier_exit(container_id)
+                await self._check_exit_during_downtime(container_id)
                 return
             if not self._has_started:
                 await self._reopen_socket(container_id)
@@ -216,7 +216,7 @@ class TaskController:
         if timeout_ns:
             await self._env.executor.wait_listening(container_id, ports, timeout_ns / 1e9)
 
-    async def _check_earlier_exit(self, container_id: str) -> None:
+    async def _check_exit_during_downtime(self, container_id: str) -> None:
         """Check a container that exited while the daemon was down; raise TaskFailed on failure."""
         exit_status = await self._env.executor.wait_exit(container_id)
         if exit_status.code == 0 and exit_status.error and MAY_EXIT.read(self._task.ServiceLabels):

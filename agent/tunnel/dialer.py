@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 
 import structlog
 
-from agent.ports.dispatcher import DialOrder, LogSubscriptionMessage
+from agent.ports.dispatcher import LogSubscriptionMessage, TunnelRequest
 from agent.tunnel.server import TunnelServer
 from protos.errors import translate_rpc_errors
 from protos.skep.v1.tunnel_pb2 import RequestHead
@@ -38,17 +38,17 @@ class TunnelDialer:
         finally:
             await cancel(*self._manager_ids)
 
-    async def handle_dial_orders(
-        self, orders: AsyncIterator[LogSubscriptionMessage | DialOrder]
+    async def handle_tunnel_requests(
+        self, requests: AsyncIterator[LogSubscriptionMessage | TunnelRequest]
     ) -> AsyncIterator[LogSubscriptionMessage]:
-        """Open a tunnel for each `DialOrder` in the stream, and pass log subscriptions through."""
-        async for order in orders:
-            if isinstance(order, DialOrder):
-                tunnel = asyncio.create_task(self._serve(order), name="swarm.tunnel")
-                self._manager_ids[tunnel] = order.manager_id
+        """Open a tunnel for each `TunnelRequest`, and pass log subscriptions through."""
+        async for request in requests:
+            if isinstance(request, TunnelRequest):
+                tunnel = asyncio.create_task(self._serve(request), name="swarm.tunnel")
+                self._manager_ids[tunnel] = request.manager_id
                 tunnel.add_done_callback(self._manager_ids.pop)
             else:
-                yield order
+                yield request
 
     def prune_tunnels(self, manager_ids: Collection[str]) -> None:
         """Close the tunnels to nodes that are no longer managers."""
@@ -56,11 +56,11 @@ class TunnelDialer:
             if manager_id not in manager_ids and not tunnel.cancelling():
                 tunnel.cancel()
 
-    async def _serve(self, order: DialOrder) -> None:
+    async def _serve(self, request: TunnelRequest) -> None:
         try:
-            await self._serve_tunnel(order.address)
+            await self._serve_tunnel(request.address)
         except SkepError as error:
-            log.info("tunnel.ended", manager=order.address, error=error.message)
+            log.info("tunnel.ended", manager=request.address, error=error.message)
 
 
 async def serve_tunnel(server: TunnelServer, address: str, credentials: Credentials) -> None:

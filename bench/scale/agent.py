@@ -266,7 +266,7 @@ class SimulatedAgent:
         raise SessionClosed
 
     async def _listen_for_orders(self, client: DispatcherClient, session_id: str) -> None:
-        async for _ in client.listen_orders(session_id):
+        async for _ in client.listen_for_requests(session_id):
             pass
         raise SessionClosed
 

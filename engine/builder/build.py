@@ -57,7 +57,7 @@ async def build(
             )
         finally:
             sources.close()
-            env.live.spawn(collect_garbage(env), f"build:{request.ref}")
+            env.tracker.spawn(collect_garbage(env), f"build:{request.ref}")
         on_error.pop_all()
     platform_count = len(request.options.platforms) or 1
     cache_to = tuple(entry for entry in request.cache_to if entry.kind != INLINE)

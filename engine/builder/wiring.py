@@ -48,7 +48,7 @@ def create_build_env(
         version=installed_version(),
         clock=clock,
         events=containers.events,
-        live=containers.live,
+        tracker=containers.tracker,
         images=containers.images,
         containers=containers,
         pins=containers.volumes.pins,

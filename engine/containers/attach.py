@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.live import LiveContainer, OpenStream
+from engine.containers.live import OpenStream, TrackedContainer
 from engine.containers.logs import check_readable, open_log
 from engine.containers.record import ContainerRecord
 from engine.containers.stdio import (
@@ -88,13 +88,13 @@ async def _serve(
         stream: MonitorStream | None = None
         if query.stream:
             publish_event(env, record, "attach")
-            exited = env.live.get_or_create(record.id).exited.subscribe()
+            exited = env.tracker.get_or_create(record.id).exited.subscribe()
             stack.callback(exited.cancel)
             stream = await _connect(env, record.id, client)
             if stream is None:
                 return
             stack.callback(stream.close)
-            stack.enter_context(env.live.get_or_create(record.id).track_reader())
+            stack.enter_context(env.tracker.get_or_create(record.id).track_reader())
         output = await stack.enter_async_context(
             aclosing(_stream_output(env, record, query, streams, stream))
         )
@@ -114,12 +114,12 @@ async def _wait_until_stopped(env: ContainersEnv, container_id: str) -> None:
 
     This also covers a failed start, which ends the stream without an exit event.
     """
-    live = env.live.get_or_create(container_id)
-    async with live.lock:
+    tracked = env.tracker.get_or_create(container_id)
+    async with tracked.lock:
         record = env.store.find(container_id)
         if record is None or not record.state.has_process:
             return
-        exited = live.exited.subscribe()
+        exited = tracked.exited.subscribe()
     await exited
 
 
@@ -159,39 +159,39 @@ async def _drain(stream: MonitorStream) -> None:
 
 async def _connect(env: ContainersEnv, container_id: str, client: Duplex) -> MonitorStream | None:
     """Connect to the process once it has started; return None if the client disconnects first."""
-    live = env.live.get_or_create(container_id)
+    tracked = env.tracker.get_or_create(container_id)
     record = env.store.find(container_id)
-    if record is not None and record.state.has_process and live.monitored is not None:
-        return await env.monitor.attach(live.monitored.directory)
+    if record is not None and record.state.has_process and tracked.monitored is not None:
+        return await env.monitor.attach(tracked.monitored.directory)
     waiter = _StartWaiter()
-    live.attachers.append(waiter)
-    removed = live.removed.subscribe()
+    tracked.attachers.append(waiter)
+    removed = tracked.removed.subscribe()
     disconnected = asyncio.create_task(client.closed())
-    after_start_task = asyncio.create_task(_connect_after_start(env, live, container_id, waiter))
+    after_start_task = asyncio.create_task(_connect_after_start(env, tracked, container_id, waiter))
     futures: set[asyncio.Future[Any]] = {waiter.stream, removed, disconnected}
     try:
         await asyncio.wait(futures, return_when=asyncio.FIRST_COMPLETED)
         return waiter.take()
     finally:
         waiter.cancel()
-        if waiter in live.attachers:
-            live.attachers.remove(waiter)
+        if waiter in tracked.attachers:
+            tracked.attachers.remove(waiter)
         removed.cancel()
         disconnected.cancel()
         after_start_task.cancel()
 
 
 async def _connect_after_start(
-    env: ContainersEnv, live: LiveContainer, container_id: str, waiter: _StartWaiter
+    env: ContainersEnv, tracked: TrackedContainer, container_id: str, waiter: _StartWaiter
 ) -> None:
     """Connect a client that attached while the container was already starting.
 
     Such a client may have registered too late for `launch` to connect it.
     """
-    if not live.lock.locked():
+    if not tracked.lock.locked():
         return
-    async with live.lock:
-        record, monitored = env.store.find(container_id), live.monitored
+    async with tracked.lock:
+        record, monitored = env.store.find(container_id), tracked.monitored
     if record is not None and record.state.has_process and monitored is not None:
         await waiter.on_created(lambda: env.monitor.attach(monitored.directory))
 

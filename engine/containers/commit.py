@@ -87,11 +87,11 @@ async def _pause_during_commit(
     if not should_pause or record.state.status is not Status.RUNNING:
         yield
         return
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     # Record the commit's start time before pausing, so that the node never reports the pause as
     # user-initiated.
-    if is_first_commit := live.commit_started_s is None:
-        live.commit_started_s = env.clock.now_s()
+    if is_first_commit := tracked.commit_started_s is None:
+        tracked.commit_started_s = env.clock.now_s()
     try:
         await pause(env, record.id)
         try:
@@ -100,7 +100,7 @@ async def _pause_during_commit(
             await run_to_completion(_resume(env, record.id))
     finally:
         if is_first_commit:
-            live.commit_started_s = None
+            tracked.commit_started_s = None
 
 
 async def _resume(env: ContainersEnv, container_id: str) -> None:

@@ -63,7 +63,7 @@ async def connect(env: ContainersEnv, ref: str, request: NetworkConnectRequest) 
     await ensure_network_known(env.networks, container.id, container.name, ref)
     network = env.networks.store.get(ref)
     settings = request.EndpointConfig or EndpointSettings()
-    async with env.live.get_or_create(container.id).lock:
+    async with env.tracker.get_or_create(container.id).lock:
         record = env.store.get(container.id)
         check_networks_can_change(record)
         check_endpoint_settings(env.networks, network, settings)
@@ -124,7 +124,7 @@ async def disconnect(env: ContainersEnv, ref: str, request: NetworkDisconnectReq
         if not request.Force or ref not in container.requested_endpoints:
             raise
         name = network_id = ref
-    async with env.live.get_or_create(container.id).lock:
+    async with env.tracker.get_or_create(container.id).lock:
         record = env.store.get(container.id)
         if record.host_config.NetworkMode == name == "host":
             raise HostNetworkChangeRefused

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from engine.containers.live import LiveContainers
+from engine.containers.live import ContainerTracker
 from engine.containers.record import ContainerRecord
 from engine.containers.scopes import NodeScopes
 from engine.containers.store import ContainerStore
@@ -35,7 +35,7 @@ class ContainersEnv:
 
     settings: LiveSettings
     store: ContainerStore
-    live: LiveContainers
+    tracker: ContainerTracker
     images: ImagesEnv
     volumes: VolumesEnv
     networks: NetworksEnv

@@ -88,7 +88,7 @@ async def prepare_process(
     Errors:  InvalidArgument for an invalid user or working directory;
              NotRunning if the container has just exited.
     """
-    if env.live.get_or_create(record.id).monitored is None:
+    if env.tracker.get_or_create(record.id).monitored is None:
         raise NotRunning(record.id)
     request = instance.request
     user = await resolve_exec_user(env, record, request.User or record.config.User)

@@ -37,7 +37,7 @@ class ExecInstance(Struct, frozen=True, kw_only=True):
 
 def get_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
     """Return an instance. Errors: NoSuchExec (unknown, or its container was removed)."""
-    instance: ExecInstance | None = env.live.find_exec(exec_id)
+    instance: ExecInstance | None = env.tracker.find_exec(exec_id)
     if instance is None:
         raise NoSuchExec(exec_id)
     return instance
@@ -45,14 +45,14 @@ def get_instance(env: ContainersEnv, exec_id: str) -> ExecInstance:
 
 def put_instance(env: ContainersEnv, instance: ExecInstance) -> ExecInstance:
     """Store a new or changed instance, and return it."""
-    env.live.get_or_create(instance.container_id).execs[instance.id] = instance
+    env.tracker.get_or_create(instance.container_id).execs[instance.id] = instance
     return instance
 
 
 def delete_instance(env: ContainersEnv, instance: ExecInstance) -> None:
     """Delete an instance. Idempotent, even after its container's removal."""
-    if env.live.find_exec(instance.id) is not None:
-        env.live.get_or_create(instance.container_id).execs.pop(instance.id, None)
+    if env.tracker.find_exec(instance.id) is not None:
+        env.tracker.get_or_create(instance.container_id).execs.pop(instance.id, None)
 
 
 def apply_exec_event(

@@ -118,7 +118,7 @@ async def _launch(
 ) -> MonitorStream | None:
     """Start the process in a background task, so that a client disconnect cannot cancel it."""
     stream_future: asyncio.Future[MonitorStream | None] = asyncio.get_running_loop().create_future()
-    env.live.spawn(_run(env, instance, console_size, stream_future), f"exec:{instance.id}")
+    env.tracker.spawn(_run(env, instance, console_size, stream_future), f"exec:{instance.id}")
     try:
         return await asyncio.shield(stream_future)
     except asyncio.CancelledError:
@@ -196,7 +196,7 @@ def _record_exit(
     env: ContainersEnv, instance: ExecInstance, event: ExecEvent, exit_code: int
 ) -> None:
     """Record the command's exit, unless the container has been removed, and wake waiters."""
-    if env.live.find_exec(instance.id) is not None:
+    if env.tracker.find_exec(instance.id) is not None:
         apply_exec_event(env, instance.id, event, exit_code=exit_code)
     instance.started.set()
     instance.ended.set()

@@ -42,10 +42,10 @@ def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
     """Start probing a running container, if it has a health check."""
     probe = build_probe(record.config)
     if probe is not None:
-        live = env.live.get_or_create(record.id)
-        if live.health_task is not None:
-            live.health_task.cancel()
-        live.health_task = env.live.spawn(
+        tracked = env.tracker.get_or_create(record.id)
+        if tracked.health_task is not None:
+            tracked.health_task.cancel()
+        tracked.health_task = env.tracker.spawn(
             _probe_loop(env, record.id, record.state.started_ns, probe), f"health:{record.id}"
         )
 
@@ -77,7 +77,7 @@ async def _store_result(
     env: ContainersEnv, container_id: str, started_ns: int, probe: Probe, result: ProbeResult
 ) -> None:
     """Store a probe result; a status change is persisted before clients can see it."""
-    async with env.live.get_or_create(container_id).lock:
+    async with env.tracker.get_or_create(container_id).lock:
         record = _find_if_same_run(env, container_id, started_ns)
         if record is None or record.state.status is not Status.RUNNING:
             # Discard the result if the container was paused or has exited.

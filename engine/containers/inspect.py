@@ -38,13 +38,13 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
     Errors:  NoSuchContainer.
     """
     # A client that has requested the log of an auto-removed container may inspect it once.
-    if (recent := env.live.recent_exits.find(ref)) and recent.expects_inspect:
+    if (recent := env.tracker.recent_exits.find(ref)) and recent.expects_inspect:
         recent.expects_inspect = False
         return recent.response
     record = env.store.resolve(ref)
-    live = env.live.get_or_create(record.id)
-    live.expects_inspect = False
-    if launching := live.launching:
+    tracked = env.tracker.get_or_create(record.id)
+    tracked.expects_inspect = False
+    if launching := tracked.launching:
         # Wait for the launch to finish: cAdvisor inspects a container as soon as its cgroup
         # appears, and would ignore it if it were still reported as stopped.
         await asyncio.wait([launching], timeout=_LAUNCH_TIMEOUT_S)
@@ -99,7 +99,7 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
     """Build the inspect response from in-memory state."""
     directory = env.files.directory(record.id)
     has_started = record.state.started_ns > 0
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     driver_data = env.images.snapshotter.driver_data(record.id, record.chain_ids)
     return ContainerInspectResponse(
         Id=record.id,
@@ -118,7 +118,9 @@ def render_container(env: ContainersEnv, record: ContainerRecord) -> ContainerIn
         AppArmorProfile=record.apparmor_profile,
         ProcessLabel=record.process_label,
         MountLabel=record.mount_label,
-        ExecIDs=[exec_id for exec_id, instance in live.execs.items() if not instance.ended.is_set()]
+        ExecIDs=[
+            exec_id for exec_id, instance in tracked.execs.items() if not instance.ended.is_set()
+        ]
         or None,
         HostConfig=replace(
             record.host_config,

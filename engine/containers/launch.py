@@ -15,7 +15,7 @@ from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
-from engine.containers.live import LiveContainer
+from engine.containers.live import TrackedContainer
 from engine.containers.mounts import get_mount_label, prepare_mounts
 from engine.containers.oci_spec import (
     MountedRootfs,
@@ -52,20 +52,20 @@ async def launch(
     The caller holds the container's lock. A failed launch is rolled back, and its error is
     recorded with an exit code of 126, 127 or 128.
     """
-    live = env.live.get_or_create(record.id)
-    if live.teardown is not None:
-        await asyncio.shield(live.teardown)
-        live.teardown = None
+    tracked = env.tracker.get_or_create(record.id)
+    if tracked.teardown is not None:
+        await asyncio.shield(tracked.teardown)
+        tracked.teardown = None
     try:
         for check in env.start_checks.values():
             check(record)
         record = await with_apparmor_profile(env, record)
-        sandbox, monitored = await _start_process(env, record, live)
+        sandbox, monitored = await _start_process(env, record, tracked)
         record = _with_running_state(env, record, sandbox, monitored)
     except BaseException as error:
         await run_to_completion(_roll_back(env, record, error))
         raise
-    live.monitored = monitored
+    tracked.monitored = monitored
     env.store.set(record)
     publish_event(env, record, "start")
     # Supervise before saving, so that the exit is handled even if the save fails or is cancelled.
@@ -74,7 +74,7 @@ async def launch(
 
 
 async def _start_process(
-    env: ContainersEnv, record: ContainerRecord, live: LiveContainer
+    env: ContainersEnv, record: ContainerRecord, tracked: TrackedContainer
 ) -> tuple[Sandbox | None, MonitoredProcess]:
     async with AsyncExitStack() as stack:
         create, rootfs, sandbox = await _prepare_concurrently(
@@ -88,11 +88,11 @@ async def _start_process(
         )
         if env.selinux is not None:
             await env.selinux.label_files(env, record, spec)
-        stack.enter_context(live.mark_launching())
+        stack.enter_context(tracked.mark_launching())
         monitored = await create()
         if links := {mount.destination: mount.link for mount in record.mounts if mount.link}:
             await env.files.mount_links(monitored.pid, links)
-        await _connect_attachers(env, record.id, live, monitored)
+        await _connect_attachers(env, record.id, tracked, monitored)
         await env.runtime.start(get_runtime(env, record.runtime), record.id)
     return sandbox, monitored
 
@@ -143,9 +143,9 @@ async def _prepare_concurrently(
 
 
 async def _connect_attachers(
-    env: ContainersEnv, container_id: str, live: LiveContainer, monitored: MonitoredProcess
+    env: ContainersEnv, container_id: str, tracked: TrackedContainer, monitored: MonitoredProcess
 ) -> None:
-    attachers, live.attachers = live.attachers, []
+    attachers, tracked.attachers = tracked.attachers, []
     for attacher in attachers:
         try:
             async with asyncio.timeout(_ATTACH_TIMEOUT_S):

@@ -1,6 +1,6 @@
 """Legacy container links (`--link`), which add /etc/hosts entries and environment variables.
 
-The container that declares a link is its owner, and the linked container is its target.
+The container that declares a link is its parent, and the linked container is its target.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from skep.api.types.containers import ContainerConfig, HostConfig
 class LinkTargetNotRunning(Conflict):
     """The linked container has no address, because it is not running."""
 
-    def __init__(self, target: str, owner: str, alias: str) -> None:
-        super().__init__(f"Cannot link to a non running container: /{target} AS /{owner}/{alias}")
+    def __init__(self, target: str, parent: str, alias: str) -> None:
+        super().__init__(f"Cannot link to a non running container: /{target} AS /{parent}/{alias}")
 
 
 def check_links(env: ContainersEnv, host_config: HostConfig) -> None:
@@ -97,11 +97,11 @@ async def unlink(env: ContainersEnv, ref: str) -> None:
     Errors:  NoSuchContainer, NotALink.
     """
     env.store.resolve(ref)
-    owner_name, alias = split_link_name(ref)
-    if not owner_name:
+    parent_name, alias = split_link_name(ref)
+    if not parent_name:
         raise NotALink
-    owner = env.store.resolve(owner_name)
-    async with env.live.get_or_create(owner.id).lock:
-        owner = env.store.get(owner.id)
-        host_config = replace(owner.host_config, Links=without_link(owner.host_config, alias))
-        await env.store.put(replace(owner, host_config=host_config))
+    parent = env.store.resolve(parent_name)
+    async with env.tracker.get_or_create(parent.id).lock:
+        parent = env.store.get(parent.id)
+        host_config = replace(parent.host_config, Links=without_link(parent.host_config, alias))
+        await env.store.put(replace(parent, host_config=host_config))

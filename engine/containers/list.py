@@ -228,11 +228,11 @@ def _get_cached_summary(
     env: ContainersEnv, record: ContainerRecord, image: str
 ) -> ContainerSummary:
     """Return a container's summary, cached until its record changes; `Status` is added later."""
-    cached = env.live.summaries.get(record.id)
+    cached = env.tracker.summaries.get(record.id)
     if cached is not None and cached.record is record and cached.row.Image == image:
         return cached.row
     row = _build_summary(env, record, image)
-    env.live.summaries[record.id] = CachedSummary(record, row)
+    env.tracker.summaries[record.id] = CachedSummary(record, row)
     return row
 
 

@@ -12,7 +12,7 @@ import structlog
 from msgspec import Struct
 
 from engine.containers.record import ContainerRecord
-from engine.ports.host import Counters, StatsFiles, StatsTarget
+from engine.ports.host import CounterFiles, StatsFiles, StatsTarget
 from engine.ports.logs import LogConnection, LogCursor
 from engine.ports.runtime import MonitoredProcess, MonitorStream
 from skep.api.types.containers import ContainerInspectResponse, ContainerSummary
@@ -116,7 +116,7 @@ class JsonLogs(Protocol):
 
 
 @dataclass(slots=True)
-class LiveContainer:
+class TrackedContainer:
     """The in-memory state of one container.
 
     lock:              held during state changes.
@@ -202,9 +202,9 @@ class StatsCollector:
 
     def __init__(self) -> None:
         self._pending: dict[str, StatsTarget] = {}
-        self._batch: asyncio.Task[dict[str, Counters]] | None = None
+        self._batch: asyncio.Task[dict[str, CounterFiles]] | None = None
 
-    async def read(self, files: StatsFiles, container_id: str, pid: int) -> Counters | None:
+    async def read(self, files: StatsFiles, container_id: str, pid: int) -> CounterFiles | None:
         """Return a container's counters, or None if it has exited."""
         self._pending[container_id] = StatsTarget(container_id, pid)
         if self._batch is None:
@@ -212,18 +212,18 @@ class StatsCollector:
         counters = await asyncio.shield(self._batch)
         return counters.get(container_id)
 
-    async def _read_batch(self, files: StatsFiles) -> dict[str, Counters]:
+    async def _read_batch(self, files: StatsFiles) -> dict[str, CounterFiles]:
         # Yield to the event loop, so that other pending requests can join this batch.
         await asyncio.sleep(0)
         targets, self._pending, self._batch = list(self._pending.values()), {}, None
         return await files.read(targets)
 
 
-class LiveContainers:
+class ContainerTracker:
     """The in-memory state of all containers by id, and their background tasks."""
 
     def __init__(self) -> None:
-        self._by_id: dict[str, LiveContainer] = {}
+        self._by_id: dict[str, TrackedContainer] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self.summaries: dict[str, CachedSummary] = {}
         self.stats_collector = StatsCollector()
@@ -231,12 +231,12 @@ class LiveContainers:
         self.json_logs: JsonLogs | None = None
         self.is_closing = False
 
-    def get_or_create(self, container_id: str) -> LiveContainer:
+    def get_or_create(self, container_id: str) -> TrackedContainer:
         """Return a container's in-memory state, creating it at first use."""
-        live = self._by_id.get(container_id)
-        if live is None:
-            live = self._by_id[container_id] = LiveContainer()
-        return live
+        tracked = self._by_id.get(container_id)
+        if tracked is None:
+            tracked = self._by_id[container_id] = TrackedContainer()
+        return tracked
 
     def forget(self, container_id: str) -> None:
         """Drop the in-memory state of a removed container."""
@@ -245,9 +245,9 @@ class LiveContainers:
 
     def find_exec(self, exec_id: str) -> Any:
         """Return the `ExecInstance` with this id, or None."""
-        for live in self._by_id.values():
-            if exec_id in live.execs:
-                return live.execs[exec_id]
+        for tracked in self._by_id.values():
+            if exec_id in tracked.execs:
+                return tracked.execs[exec_id]
         return None
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:

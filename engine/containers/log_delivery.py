@@ -67,24 +67,24 @@ async def prepare_delivery(env: ContainersEnv, record: ContainerRecord) -> Async
     A plugin expects one stream per run, so its connection is kept for the forwarder.
     Errors:  LogServerUnreachable.
     """
-    config, live = record.host_config.LogConfig, env.live.get_or_create(record.id)
+    config, tracked = record.host_config.LogConfig, env.tracker.get_or_create(record.id)
     if config.Type in REMOTE_DRIVERS:
         server = _ServerDestination(env.log_delivery, config)
         if not server.is_optional:
             (await _connect_before_start(server)).close()
-    if not is_plugin_driver(config.Type) or live.log_sender is not None:
+    if not is_plugin_driver(config.Type) or tracked.log_sender is not None:
         yield
         return
     destination = _create_destination(env, record)
     destination.acquire()
     try:
-        live.log_connection = await _connect_before_start(destination)
+        tracked.log_connection = await _connect_before_start(destination)
         yield
     finally:
-        if live.log_connection is not None:
-            live.log_connection.close()
-            live.log_connection = None
-        if live.log_sender is None:
+        if tracked.log_connection is not None:
+            tracked.log_connection.close()
+            tracked.log_connection = None
+        if tracked.log_sender is None:
             await run_to_completion(destination.release())
 
 
@@ -100,28 +100,28 @@ def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
 
     This also updates the log's copy in Docker's JSON format. A running forwarder is reused.
     """
-    if env.live.json_logs is not None:
-        env.live.json_logs.update(record)
+    if env.tracker.json_logs is not None:
+        env.tracker.json_logs.update(record)
     driver = record.host_config.LogConfig.Type
     if driver not in REMOTE_DRIVERS and not is_plugin_driver(driver):
         return
-    live = env.live.get_or_create(record.id)
-    if live.log_sender is None:
-        live.log_sender = LogForwarder(env, record, live.log_connection)
-        live.log_connection = None
+    tracked = env.tracker.get_or_create(record.id)
+    if tracked.log_sender is None:
+        tracked.log_sender = LogForwarder(env, record, tracked.log_connection)
+        tracked.log_connection = None
     else:
-        live.log_sender.recheck()
+        tracked.log_sender.recheck()
 
 
 async def finish_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
     """Send the remaining log of a container that is being removed, unless the server is down."""
     start_delivery(env, record)
-    live = env.live.get_or_create(record.id)
-    if live.log_sender is not None:
-        await live.log_sender.finish()
-        live.log_sender = None
-    if env.live.json_logs is not None:
-        await env.live.json_logs.remove(record.id)
+    tracked = env.tracker.get_or_create(record.id)
+    if tracked.log_sender is not None:
+        await tracked.log_sender.finish()
+        tracked.log_sender = None
+    if env.tracker.json_logs is not None:
+        await env.tracker.json_logs.remove(record.id)
 
 
 def _create_destination(env: ContainersEnv, record: ContainerRecord) -> LogDestination:
@@ -170,7 +170,7 @@ class LogForwarder:
         self._connection = connection
         self._unreachable = asyncio.Event()
         self._expects_more_output = False
-        self._task = env.live.spawn(self._run(), f"log:{record.id}")
+        self._task = env.tracker.spawn(self._run(), f"log:{record.id}")
 
     def recheck(self) -> None:
         """Read the log once more before finishing: the container may have restarted."""
@@ -202,7 +202,7 @@ class LogForwarder:
             cursor.close()
             self._disconnect()
             # From here on, a container start creates a new forwarder.
-            self._env.live.get_or_create(self._record.id).log_sender = None
+            self._env.tracker.get_or_create(self._record.id).log_sender = None
 
     async def _send_all(self, cursor: LogCursor) -> None:
         encode = self._destination.create_encoder(build_log_source(self._env, self._record))
@@ -212,7 +212,7 @@ class LogForwarder:
                 pass
         finally:
             # A plugin must not delay the daemon's shutdown; the next daemon stops the stream.
-            if not self._env.live.is_closing:
+            if not self._env.tracker.is_closing:
                 await self._destination.release()
             self._disconnect()
 
@@ -229,7 +229,7 @@ class LogForwarder:
 
     async def _send_next(self, cursor: LogCursor, encode: LineEncoder) -> bool:
         """Send the next block, or wait for one; return False when the log is complete."""
-        exited = self._env.live.get_or_create(self._record.id).exited.subscribe()
+        exited = self._env.tracker.get_or_create(self._record.id).exited.subscribe()
         log_written = self._delivery.watch_next_write(self._path)
         try:
             self._expects_more_output = self._is_running()

@@ -42,7 +42,7 @@ def rotate_in_background(
         yield
         return
     work = run_rotation_loop(env, record, rotation, monitored)
-    task = env.live.spawn(work, f"rotate:{container_id}")
+    task = env.tracker.spawn(work, f"rotate:{container_id}")
     try:
         yield
     finally:
@@ -111,9 +111,9 @@ async def _prune(env: ContainersEnv, record: ContainerRecord, rotation: Rotation
 
 async def _wait_for_json_copy(env: ContainersEnv, record: ContainerRecord) -> None:
     """Wait until the rotated files are copied to the JSON log, so that they can be deleted."""
-    if env.live.json_logs is not None:
-        env.live.json_logs.update(record)
-        await env.live.json_logs.catch_up(record.id)
+    if env.tracker.json_logs is not None:
+        env.tracker.json_logs.update(record)
+        await env.tracker.json_logs.catch_up(record.id)
 
 
 async def _resume_interrupted_rotation(

@@ -20,7 +20,7 @@ _DEFAULT_TAG = "{{.ID}}"
 
 def get_log_path(env: ContainersEnv, record: ContainerRecord) -> str:
     """Return a container's `LogPath`: its JSON log if it exists, otherwise its CRI log."""
-    json_logs = env.live.json_logs
+    json_logs = env.tracker.json_logs
     return (json_logs.get_path(record) if json_logs else "") or record.log_path
 
 

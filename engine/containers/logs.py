@@ -44,7 +44,7 @@ async def logs(
         raise InvalidArgument("Bad parameters: you must choose at least one stream")
     await check_readable(env, record)
     # Clients inspect the container next, to learn whether the log is multiplexed.
-    state = env.live.recent_exits.find(record.id) or env.live.get_or_create(record.id)
+    state = env.tracker.recent_exits.find(record.id) or env.tracker.get_or_create(record.id)
     state.expects_inspect = True
     if details:
         query = replace(query, details=build_details_prefix(env, record))
@@ -53,7 +53,7 @@ async def logs(
 
 def resolve_for_logs(env: ContainersEnv, ref: str) -> ContainerRecord:
     """Resolve a container, even if AutoRemove has just removed it. Errors: NoSuchContainer."""
-    recent = env.live.recent_exits.find(ref)
+    recent = env.tracker.recent_exits.find(ref)
     return recent.record if recent and recent.log else env.store.resolve(ref)
 
 
@@ -107,7 +107,7 @@ async def _stream_log(
     if not record.log_path:
         return
     current = env.store.find(record.id)
-    notifier = env.live.get_or_create(record.id).exited if current else ValueNotifier[int]()
+    notifier = env.tracker.get_or_create(record.id).exited if current else ValueNotifier[int]()
     exited = notifier.subscribe()
     output_ended = asyncio.Event()
     if not (follow and current is not None and current.state.has_process):
@@ -127,7 +127,7 @@ async def _stream_log(
 
 
 async def _open_cursor(env: ContainersEnv, record: ContainerRecord, *, follow: bool) -> LogCursor:
-    recent = env.live.recent_exits.find(record.id)
+    recent = env.tracker.recent_exits.find(record.id)
     if recent and recent.log:
         cursor, recent.log = recent.log, None
         return cursor

@@ -14,7 +14,7 @@ from engine.rootless.core import limits as rootless_limits
 async def pause(env: ContainersEnv, ref: str) -> None:
     """Pause a container. Errors: NoSuchContainer, Conflict (not running, paused), RuntimeFailed."""
     record = env.store.resolve(ref)
-    async with env.live.get_or_create(record.id).lock:
+    async with env.tracker.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         state = apply_event(record.state, LifecycleEvent.PAUSE, record.id)
         if not env.kernel.features().has_cgroups:
@@ -30,7 +30,7 @@ async def pause(env: ContainersEnv, ref: str) -> None:
 async def unpause(env: ContainersEnv, ref: str) -> None:
     """Resume a container. Errors: NoSuchContainer, Conflict (it is not paused), RuntimeFailed."""
     record = env.store.resolve(ref)
-    async with env.live.get_or_create(record.id).lock:
+    async with env.tracker.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         state = apply_event(record.state, LifecycleEvent.UNPAUSE, record.id)
         await env.runtime.resume(get_runtime(env, record.runtime), record.id)

@@ -30,7 +30,7 @@ async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: b
     "running", which is enough for a restarted daemon to remove the container.
     """
     record = await unregister(env, record, volumes=True, durable=durable)
-    env.live.spawn(delete_files(env, record), f"erase:{record.id}")
+    env.tracker.spawn(delete_files(env, record), f"erase:{record.id}")
 
 
 async def unregister(
@@ -51,22 +51,22 @@ async def unregister(
         await env.store.write(replace(record, mounts=mounts))
     await _release_volumes(env, record, remove=volumes)
     env.store.hide(record.id)
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     publish_event(env, record, "destroy")
-    live.removed.notify(record.state.exit_code)
+    tracked.removed.notify(record.state.exit_code)
     return record
 
 
 async def delete_files(env: ContainersEnv, record: ContainerRecord) -> None:
     """Delete an unregistered container's files, then its record. Errors: Internal."""
-    live = env.live.get_or_create(record.id)
-    if live.teardown is not None:
-        await asyncio.shield(live.teardown)
+    tracked = env.tracker.get_or_create(record.id)
+    if tracked.teardown is not None:
+        await asyncio.shield(tracked.teardown)
     await finish_delivery(env, record)
     await env.images.snapshotter.remove(record.id)
     await env.files.remove(record.id)
     await env.store.drop(record.id)
-    env.live.forget(record.id)
+    env.tracker.forget(record.id)
 
 
 async def _release_volumes(env: ContainersEnv, record: ContainerRecord, *, remove: bool) -> None:

@@ -41,8 +41,8 @@ async def remove(
             reason = transition_error(record.state.status, LifecycleEvent.REMOVE, record.id).message
             raise CannotRemove(record.name, reason)
         await terminate(env, record, KILL, _KILL_TIMEOUT_S)
-    live = env.live.get_or_create(record.id)
-    async with live.lock:
+    tracked = env.tracker.get_or_create(record.id)
+    async with tracked.lock:
         # AutoRemove may have removed the container already.
         if current := env.store.find(record.id):
             try:
@@ -50,7 +50,7 @@ async def remove(
             except Conflict as error:
                 raise CannotRemove(current.name, error.message) from error
             await _delete_or_mark_dead(env, unregistered)
-    await env.networks.drivers.wait_for_release(record.id, live.teardown)
+    await env.networks.drivers.wait_for_release(record.id, tracked.teardown)
 
 
 async def _delete_or_mark_dead(env: ContainersEnv, record: ContainerRecord) -> None:

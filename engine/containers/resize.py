@@ -30,7 +30,7 @@ async def resize(env: ContainersEnv, ref: str, height: int, width: int) -> None:
     """
     record = env.store.resolve(ref)
     check_size(height, width)
-    monitored = env.live.get_or_create(record.id).monitored
+    monitored = env.tracker.get_or_create(record.id).monitored
     if monitored is None or not record.state.has_process:
         raise NotRunning(record.id)
     if not record.config.Tty:

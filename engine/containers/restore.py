@@ -71,18 +71,19 @@ async def restore(env: ContainersEnv) -> None:
     _apply_restart_policies(env)
 
 
-async def wait_for_boot_starts(
+async def wait_for_autostart(
     env: ContainersEnv, wait_for_swarm: Callable[[], Awaitable[bool]]
 ) -> None:
     """Wait, up to a timeout, for containers with a restart policy to start after daemon startup.
 
     wait_for_swarm:  returns True once the managers can assign addresses, False if they cannot.
     """
-    await env.live.drain("boot:", _BOOT_TIMEOUT_S)
+    await env.tracker.drain("boot:", _BOOT_TIMEOUT_S)
     pending_ids = [
         record.id
         for record in env.store.all()
-        if record.state.status is Status.EXITED and env.live.get_or_create(record.id).restart_task
+        if record.state.status is Status.EXITED
+        and env.tracker.get_or_create(record.id).restart_task
     ]
     if not pending_ids:
         return
@@ -92,21 +93,23 @@ async def wait_for_boot_starts(
                 return
         semaphore = asyncio.Semaphore(_MAX_CONCURRENT_STARTS)
         for container_id in pending_ids:
-            env.live.spawn(_retry_start_now(env, container_id, semaphore), f"boot:{container_id}")
-        await env.live.drain("boot:", _BOOT_TIMEOUT_S)
+            env.tracker.spawn(
+                _retry_start_now(env, container_id, semaphore), f"boot:{container_id}"
+            )
+        await env.tracker.drain("boot:", _BOOT_TIMEOUT_S)
 
 
 async def shutdown(env: ContainersEnv) -> None:
     """Cancel all background tasks. Without `live-restore`, first stop the running containers."""
     if not env.settings.current.live_restore:
-        env.live.is_closing = True
+        env.tracker.is_closing = True
         timeout_s = env.settings.current.shutdown_timeout_s
         running = [record for record in env.store.all() if record.state.is_running]
         await asyncio.gather(*(_stop_for_shutdown(env, record, timeout_s) for record in running))
     # Let the tasks that delete removed containers and release resources finish first.
-    await env.live.drain("erase:", _CLEANUP_TIMEOUT_S)
-    await env.live.drain("teardown:", _CLEANUP_TIMEOUT_S)
-    await env.live.cancel_all()
+    await env.tracker.drain("erase:", _CLEANUP_TIMEOUT_S)
+    await env.tracker.drain("teardown:", _CLEANUP_TIMEOUT_S)
+    await env.tracker.cancel_all()
 
 
 def _backfill_owners(env: ContainersEnv) -> None:
@@ -225,7 +228,7 @@ async def _reconcile(
     if monitored is None:
         await _record_missed_exit(env, record)
         return
-    env.live.get_or_create(record.id).monitored = monitored
+    env.tracker.get_or_create(record.id).monitored = monitored
     for mount in record.mounts:
         if mount.volume:
             await mount_volume(env.volumes, mount.volume, record.id, mount.destination)
@@ -238,9 +241,9 @@ async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> No
     exit_status = env.monitor.last_exit(env.bundles.directory(record.id))
     if exit_status is None:
         exit_status = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
-    env.live.get_or_create(record.id).stop_requested = record.stopped_by_user
+    env.tracker.get_or_create(record.id).stop_requested = record.stopped_by_user
     try:
-        async with env.live.get_or_create(record.id).lock:
+        async with env.tracker.get_or_create(record.id).lock:
             await handle_exit(env, record, exit_status)
     except Internal as error:
         # The disk is full. Continue with the exit recorded only in memory, so that clients can
@@ -253,7 +256,7 @@ def _apply_restart_policies(env: ContainersEnv) -> None:
     for record in env.store.all():
         if (
             record.state.status is Status.RESTARTING
-            and env.live.get_or_create(record.id).restart_task is None
+            and env.tracker.get_or_create(record.id).restart_task is None
         ):
             schedule_restart(env, record)
         elif record.state.status is Status.EXITED and should_restart_at_boot(
@@ -262,9 +265,9 @@ def _apply_restart_policies(env: ContainersEnv) -> None:
             failures=1,
             stop_requested=record.stopped_by_user,
         ):
-            env.live.spawn(_start(env, record.id, semaphore), f"boot:{record.id}")
+            env.tracker.spawn(_start(env, record.id, semaphore), f"boot:{record.id}")
         elif record.host_config.AutoRemove and record.state.status is Status.EXITED:
-            env.live.spawn(_finish_auto_remove(env, record.id), f"erase:{record.id}")
+            env.tracker.spawn(_finish_auto_remove(env, record.id), f"erase:{record.id}")
 
 
 async def _start(env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore) -> None:
@@ -283,16 +286,16 @@ async def _retry_start_now(
     env: ContainersEnv, container_id: str, semaphore: asyncio.Semaphore
 ) -> None:
     """Start a container without waiting for its next retry, unless a retry already started it."""
-    live = env.live.get_or_create(container_id)
-    async with live.lock:
-        if live.restart_task is None:
+    tracked = env.tracker.get_or_create(container_id)
+    async with tracked.lock:
+        if tracked.restart_task is None:
             return
-        live.cancel_restart_task()
+        tracked.cancel_restart_task()
     await _start(env, container_id, semaphore)
 
 
 async def _finish_auto_remove(env: ContainersEnv, container_id: str) -> None:
-    async with env.live.get_or_create(container_id).lock:
+    async with env.tracker.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.status is Status.EXITED:
             await auto_remove(env, record)

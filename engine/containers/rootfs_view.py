@@ -49,20 +49,20 @@ async def rootfs_view(
 
     Errors:  NoSuchContainer, RootfsUnavailable, Internal.
     """
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     if record.state.has_process:
         yield _running_view(env, record, mounts=mounts)
         return
-    async with live.lock:
+    async with tracked.lock:
         record = env.store.get(record.id)
         if record.state.has_process:
             yield _running_view(env, record, mounts=mounts)
             return
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise RootfsUnavailable(record)
-        if live.teardown is not None:
-            await asyncio.shield(live.teardown)
-            live.teardown = None
+        if tracked.teardown is not None:
+            await asyncio.shield(tracked.teardown)
+            tracked.teardown = None
         try:
             yield await _mount_stopped(env, record, mounts=mounts)
         finally:

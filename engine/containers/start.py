@@ -26,20 +26,20 @@ async def start(env: ContainersEnv, ref: str, *, needs_log_server: bool = True) 
              Unavailable.
     """
     record = env.store.resolve(ref)
-    live = env.live.get_or_create(record.id)
-    async with live.lock:
+    tracked = env.tracker.get_or_create(record.id)
+    async with tracked.lock:
         record = env.store.get(record.id)
         # Raises if the container cannot be started in its current status.
         next_status(record.state.status, LifecycleEvent.START, record.id)
-        live.cancel_restart_task()
-        live.stop_requested = False
-        live.failures = live.restart_attempts = 0
+        tracked.cancel_restart_task()
+        tracked.stop_requested = False
+        tracked.failures = tracked.restart_attempts = 0
         try:
             async with prepare_delivery(env, record) if needs_log_server else nullcontext():
                 await launch(env, record, supervise)
         except BaseException:  # `docker run --rm` waits for the removal after any error
             # If the process did start, the container is removed when it exits instead.
-            if record.host_config.AutoRemove and live.monitored is None:
+            if record.host_config.AutoRemove and tracked.monitored is None:
                 await run_to_completion(auto_remove(env, env.store.get(record.id)))
             raise
 
@@ -52,13 +52,13 @@ async def restart(
     Errors:  as `stop` and `start`.
     """
     record = env.store.resolve(ref)
-    live = env.live.get_or_create(record.id)
-    live.skip_auto_remove = True
+    tracked = env.tracker.get_or_create(record.id)
+    tracked.skip_auto_remove = True
     try:
         await stop(env, record.id, timeout_s=timeout_s, signal=signal)
     except NotModified:
         pass  # the container was already stopped
     finally:
-        live.skip_auto_remove = False
+        tracked.skip_auto_remove = False
     await start(env, record.id)
     publish_event(env, env.store.get(record.id), "restart")

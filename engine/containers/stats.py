@@ -9,7 +9,7 @@ from msgspec import UNSET
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.core.containers.create_checks import joined_container
-from engine.core.containers.stats import Sample, parse_sample
+from engine.core.containers.stats import StatsSample, parse_sample
 from skep.api.errors import SkepError
 from skep.api.types.stats import ContainerStatsResponse, CpuStats
 from skep.process.times import ZERO_TIME, to_api_time
@@ -52,7 +52,7 @@ def stats_stream(
 async def _stream(
     env: ContainersEnv, record: ContainerRecord, *, os_type: bool
 ) -> AsyncGenerator[ContainerStatsResponse, None]:
-    previous: Sample | None = None
+    previous: StatsSample | None = None
     current: ContainerRecord | None = record
     while current is not None:
         sample = await _take_sample(env, current)
@@ -62,10 +62,10 @@ async def _stream(
         current = env.store.find(record.id)
 
 
-async def _take_sample(env: ContainersEnv, record: ContainerRecord) -> Sample | None:
+async def _take_sample(env: ContainersEnv, record: ContainerRecord) -> StatsSample | None:
     if not record.state.has_process:
         return None
-    counters = await env.live.stats_collector.read(env.stats, record.id, record.state.pid)
+    counters = await env.tracker.stats_collector.read(env.stats, record.id, record.state.pid)
     if counters is None:
         return None
     return parse_sample(
@@ -91,7 +91,11 @@ def _has_network_stats(env: ContainersEnv, record: ContainerRecord) -> bool:
 
 
 def _build_response(
-    record: ContainerRecord, sample: Sample | None, previous: Sample | None, *, os_type: bool
+    record: ContainerRecord,
+    sample: StatsSample | None,
+    previous: StatsSample | None,
+    *,
+    os_type: bool,
 ) -> ContainerStatsResponse:
     os_name = "linux" if os_type else UNSET
     if sample is None:

@@ -49,25 +49,25 @@ async def stop(
     """
     record = env.store.resolve(ref)
     signal_number = get_stop_signal(record) if not signal else parse_signal(signal)
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     if not record.state.is_running:
         # Prevent a start that the restart policy may have scheduled.
-        live.stop_requested = True
+        tracked.stop_requested = True
         raise AlreadyStopped(record.id)
     if timeout_s is None:
         timeout_s = get_stop_timeout_s(record, env.settings.current.default_stop_timeout_s)
     await terminate(env, record, signal_number, timeout_s)
     publish_event(env, record, "stop")
-    await env.networks.drivers.wait_for_release(record.id, live.teardown)
+    await env.networks.drivers.wait_for_release(record.id, tracked.teardown)
 
 
 async def terminate(
     env: ContainersEnv, record: ContainerRecord, signal_number: int, timeout_s: int
 ) -> None:
     """Stop a running container; its restart policy does not apply."""
-    live = env.live.get_or_create(record.id)
-    live.stop_requested = True
-    exited = live.exited.subscribe()
+    tracked = env.tracker.get_or_create(record.id)
+    tracked.stop_requested = True
+    exited = tracked.exited.subscribe()
     try:
         if await cancel_restart(env, record.id):
             return
@@ -88,18 +88,21 @@ async def send_signal(env: ContainersEnv, container_id: str, signal_number: int)
     A paused container that is being stopped is resumed, so that it receives the signal.
     """
     record = env.store.find(container_id)
-    monitored = env.live.get_or_create(container_id).monitored
+    monitored = env.tracker.get_or_create(container_id).monitored
     if record is None or monitored is None or not record.state.has_process:
         return
     env.runtime.signal(monitored.pid, signal_number)
     publish_event(env, record, "kill", signal=str(signal_number))
-    if record.state.status is Status.PAUSED and env.live.get_or_create(container_id).stop_requested:
+    if (
+        record.state.status is Status.PAUSED
+        and env.tracker.get_or_create(container_id).stop_requested
+    ):
         await _thaw(env, container_id)
 
 
 async def _thaw(env: ContainersEnv, container_id: str) -> None:
     """Resume a paused process so that it receives the signal."""
-    async with env.live.get_or_create(container_id).lock:
+    async with env.tracker.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is None or record.state.status is not Status.PAUSED:
             return
@@ -117,18 +120,18 @@ async def cancel_restart(env: ContainersEnv, container_id: str) -> bool:
 
     Return True if the container is now stopped or removed, False if it still has a process.
     """
-    live = env.live.get_or_create(container_id)
+    tracked = env.tracker.get_or_create(container_id)
     record = env.store.find(container_id)
     if record is None or record.state.status is not Status.RESTARTING:
         return record is None or not record.state.is_running
-    async with live.lock:
+    async with tracked.lock:
         record = env.store.find(container_id)
         if record is None or record.state.status is not Status.RESTARTING:
             return record is None or not record.state.is_running
-        live.cancel_restart_task()
+        tracked.cancel_restart_task()
         state = apply_event(record.state, LifecycleEvent.GIVE_UP, record.id)
         await env.store.put(replace(record, state=state, stopped_by_user=True))
-    live.exited.notify(state.exit_code)
+    tracked.exited.notify(state.exit_code)
     return True
 
 
@@ -174,16 +177,16 @@ async def kill(env: ContainersEnv, ref: str, signal: str = "") -> None:
     record = env.store.resolve(ref)
     if not record.state.is_running:
         raise CannotKill(ref, record.id)
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     if signal_number in {KILL, get_stop_signal(record)}:
-        live.stop_requested = True
+        tracked.stop_requested = True
         if await cancel_restart(env, record.id):
             return
-    exited = live.exited.subscribe()
+    exited = tracked.exited.subscribe()
     try:
         await send_signal(env, record.id, signal_number)
         if signal_number == KILL and not await _completes_within(exited, _KILL_TIMEOUT_S):
             raise KillFailed(ref)
     finally:
         exited.cancel()
-    await env.networks.drivers.wait_for_release(record.id, live.teardown)
+    await env.networks.drivers.wait_for_release(record.id, tracked.teardown)

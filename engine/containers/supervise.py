@@ -15,7 +15,7 @@ from engine.containers.events import publish_event
 from engine.containers.health import watch_health
 from engine.containers.inspect import render_container
 from engine.containers.launch import launch
-from engine.containers.live import RETENTION_S, LiveContainer, RecentExit
+from engine.containers.live import RETENTION_S, RecentExit, TrackedContainer
 from engine.containers.log_delivery import start_delivery
 from engine.containers.log_rotation import rotate_in_background
 from engine.containers.record import ContainerRecord
@@ -37,7 +37,7 @@ _UNAVAILABLE_RETRY_S = 2.0
 
 def supervise(env: ContainersEnv, container_id: str, monitored: MonitoredProcess) -> None:
     """Start the tasks that wait for a container to exit, check its health and forward its logs."""
-    env.live.spawn(_wait_for_exit(env, container_id, monitored), f"watch:{container_id}")
+    env.tracker.spawn(_wait_for_exit(env, container_id, monitored), f"watch:{container_id}")
     watch_health(env, env.store.get(container_id))
     start_delivery(env, env.store.get(container_id))
 
@@ -54,24 +54,24 @@ async def _wait_for_exit(
         if had_oom and not env.store.get(container_id).state.oom_killed:
             on_oom()
         exit_status = await env.monitor.wait(monitored)
-    async with env.live.get_or_create(container_id).lock:
+    async with env.tracker.get_or_create(container_id).lock:
         record = env.store.find(container_id)
         if record is not None and record.state.has_process:
             await handle_exit(env, record, exit_status)
 
 
 def _schedule_oom_report(env: ContainersEnv, container_id: str) -> None:
-    live = env.live.get_or_create(container_id)
-    if not live.has_pending_oom and not env.live.is_closing:
-        live.has_pending_oom = True
-        env.live.spawn(_report_oom(env, container_id, live), f"oom:{container_id}")
+    tracked = env.tracker.get_or_create(container_id)
+    if not tracked.has_pending_oom and not env.tracker.is_closing:
+        tracked.has_pending_oom = True
+        env.tracker.spawn(_report_oom(env, container_id, tracked), f"oom:{container_id}")
 
 
-async def _report_oom(env: ContainersEnv, container_id: str, live: LiveContainer) -> None:
+async def _report_oom(env: ContainersEnv, container_id: str, tracked: TrackedContainer) -> None:
     """Publish the `oom` event and set `OOMKilled`, unless the container has already exited."""
-    async with live.lock:
+    async with tracked.lock:
         record = env.store.find(container_id)
-        is_pending, live.has_pending_oom = live.has_pending_oom, False
+        is_pending, tracked.has_pending_oom = tracked.has_pending_oom, False
         if not is_pending or record is None or not record.state.has_process:
             return
         env.store.set(replace(record, state=replace(record.state, oom_killed=True)))
@@ -88,23 +88,27 @@ async def handle_exit(
     The caller holds the container's lock. A crash before the record is written loses nothing: the
     monitor's exit file stays in the bundle until then.
     """
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     if exit_status.exit_code is None:
         await _kill_unmonitored(env, record)
-    has_new_oom = live.has_pending_oom or (exit_status.oom_killed and not record.state.oom_killed)
-    live.has_pending_oom = False
+    has_new_oom = tracked.has_pending_oom or (
+        exit_status.oom_killed and not record.state.oom_killed
+    )
+    tracked.has_pending_oom = False
     exit_status = replace(exit_status, oom_killed=has_new_oom or record.state.oom_killed)
     record, will_restart = _apply_exit(env, record, exit_status)
     uptime_s = max(record.state.finished_ns - record.state.started_ns, 0) // SECOND_NS
-    will_remove = record.host_config.AutoRemove and not live.skip_auto_remove and not will_restart
-    if will_remove and uptime_s < RETENTION_S and not live.removed.has_waiters:
+    will_remove = (
+        record.host_config.AutoRemove and not tracked.skip_auto_remove and not will_restart
+    )
+    if will_remove and uptime_s < RETENTION_S and not tracked.removed.has_waiters:
         # Do this before publishing the exit, after which clients expect the name to be free.
         await _cache_recent_exit(env, record)
     env.store.set(record)
-    live.monitored = None
-    if live.health_task is not None:
-        live.health_task.cancel()
-        live.health_task = None
+    tracked.monitored = None
+    if tracked.health_task is not None:
+        tracked.health_task.cancel()
+        tracked.health_task = None
     if has_new_oom:
         publish_event(env, record, "oom")
     publish_event(
@@ -112,8 +116,10 @@ async def handle_exit(
     )
     publish_disconnect_events(env.networks, record.id)
     exit_recorded = asyncio.Event()
-    live.teardown = env.live.spawn(teardown(env, record, exit_recorded), f"teardown:{record.id}")
-    live.exited.notify(record.state.exit_code)
+    tracked.teardown = env.tracker.spawn(
+        teardown(env, record, exit_recorded), f"teardown:{record.id}"
+    )
+    tracked.exited.notify(record.state.exit_code)
     try:
         if will_remove:
             await auto_remove(env, record, durable=False)
@@ -130,8 +136,8 @@ async def _cache_recent_exit(env: ContainersEnv, record: ContainerRecord) -> Non
     if record.log_path:
         with suppress(SkepError, OSError):  # an unreadable log must not prevent the removal
             cursor = await env.logs.open(Path(record.log_path), follow=False)
-    expects_inspect = env.live.get_or_create(record.id).expects_inspect
-    env.live.recent_exits.add(
+    expects_inspect = env.tracker.get_or_create(record.id).expects_inspect
+    env.tracker.recent_exits.add(
         RecentExit(record, render_container(env, record), cursor, expects_inspect)
     )
 
@@ -147,17 +153,17 @@ async def _kill_unmonitored(env: ContainersEnv, record: ContainerRecord) -> None
 def _apply_exit(
     env: ContainersEnv, record: ContainerRecord, exit_status: MonitorExit
 ) -> tuple[ContainerRecord, bool]:
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     exit_code = _KILLED_EXIT_CODE if exit_status.exit_code is None else exit_status.exit_code
     if resets_back_off(exit_status.finished_ns - record.state.started_ns):
-        live.failures = 0
-        live.restart_attempts = 0
-    live.failures = live.failures + 1 if exit_code else 0
-    will_restart = not env.live.is_closing and should_restart(
+        tracked.failures = 0
+        tracked.restart_attempts = 0
+    tracked.failures = tracked.failures + 1 if exit_code else 0
+    will_restart = not env.tracker.is_closing and should_restart(
         record.host_config.RestartPolicy,
         exit_code=exit_code,
-        failures=live.failures,
-        stop_requested=live.stop_requested,
+        failures=tracked.failures,
+        stop_requested=tracked.stop_requested,
     )
     state = apply_event(
         record.state,
@@ -172,25 +178,25 @@ def _apply_exit(
         record,
         state=state,
         health=health_after_exit(record.health),
-        stopped_by_user=live.stop_requested or record.stopped_by_user,
+        stopped_by_user=tracked.stop_requested or record.stopped_by_user,
         restart_count=record.restart_count + will_restart,
     ), will_restart
 
 
 def schedule_restart(env: ContainersEnv, record: ContainerRecord) -> None:
     """Schedule a `restarting` container to start again after its back-off delay."""
-    live = env.live.get_or_create(record.id)
-    delay_s = back_off_s(live.restart_attempts)
-    live.restart_attempts += 1
-    live.restart_task = env.live.spawn(
+    tracked = env.tracker.get_or_create(record.id)
+    delay_s = back_off_s(tracked.restart_attempts)
+    tracked.restart_attempts += 1
+    tracked.restart_task = env.tracker.spawn(
         _restart_after(env, record.id, delay_s), f"retry:{record.id}"
     )
 
 
 def schedule_start_retry(env: ContainersEnv, container_id: str) -> None:
     """Retry starting an exited container until the managers can assign its IP address."""
-    live = env.live.get_or_create(container_id)
-    live.restart_task = env.live.spawn(
+    tracked = env.tracker.get_or_create(container_id)
+    tracked.restart_task = env.tracker.spawn(
         _restart_after(env, container_id, _UNAVAILABLE_RETRY_S, Status.EXITED),
         f"retry:{container_id}",
     )
@@ -203,11 +209,11 @@ async def _restart_after(
     expected_status: Status = Status.RESTARTING,
 ) -> None:
     await env.clock.sleep(delay_s)
-    live = env.live.get_or_create(container_id)
-    async with live.lock:
-        live.restart_task = None
+    tracked = env.tracker.get_or_create(container_id)
+    async with tracked.lock:
+        tracked.restart_task = None
         record = env.store.find(container_id)
-        if record is None or record.state.status is not expected_status or live.stop_requested:
+        if record is None or record.state.status is not expected_status or tracked.stop_requested:
             return
         try:
             await launch(env, record, supervise)
@@ -216,5 +222,5 @@ async def _restart_after(
                 schedule_start_retry(env, container_id)
             if expected_status is Status.EXITED:
                 return  # the `die` event was already published
-            live.exited.notify(env.store.get(container_id).state.exit_code)
+            tracked.exited.notify(env.store.get(container_id).state.exit_code)
             publish_event(env, record, "die", exitCode="128", execDuration="0", error=error.message)

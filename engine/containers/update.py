@@ -43,7 +43,7 @@ async def update(env: ContainersEnv, ref: str, request: ContainerUpdateRequest) 
     """
     record = env.store.resolve(ref)
     restart.check(request.RestartPolicy, auto_remove=False)
-    async with env.live.get_or_create(record.id).lock:
+    async with env.tracker.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         if record.state.status in {Status.REMOVING, Status.DEAD}:
             raise CannotUpdate(record.id)
@@ -99,7 +99,7 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
     if not name:
         raise InvalidArgument("Neither old nor new names may be empty")
     name = check_name(name)
-    async with env.live.get_or_create(record.id).lock:
+    async with env.tracker.get_or_create(record.id).lock:
         record = env.store.get(record.id)
         old_name = record.name
         if old_name == name:
@@ -113,8 +113,8 @@ async def rename(env: ContainersEnv, ref: str, name: str) -> None:
             env.store.release_name(name, record.id)
             raise
         env.store.release_name(old_name, record.id)
-        if env.live.json_logs is not None:
-            env.live.json_logs.update(env.store.get(record.id))
+        if env.tracker.json_logs is not None:
+            env.tracker.json_logs.update(env.store.get(record.id))
         await _rename_in_cluster(env, env.store.get(record.id))
     await _update_links(env, old_name, name)
     publish_event(env, env.store.get(record.id), "rename", oldName=f"/{old_name}")
@@ -146,7 +146,7 @@ async def _update_links(env: ContainersEnv, old_name: str, new_name: str) -> Non
         links = with_renamed_target(other.host_config, old_name, new_name)
         if links == (other.host_config.Links or []):
             continue
-        async with env.live.get_or_create(other.id).lock:
+        async with env.tracker.get_or_create(other.id).lock:
             if (current := env.store.find(other.id)) is not None:
                 host_config = replace(current.host_config, Links=links)
                 await env.store.put(replace(current, host_config=host_config))

@@ -30,15 +30,15 @@ def wait(
     """
     if condition not in _CONDITIONS:
         raise InvalidArgument(f'invalid condition: "{condition}"')
-    if env.store.find(ref) is None and (recent := env.live.recent_exits.find(ref)):
+    if env.store.find(ref) is None and (recent := env.tracker.recent_exits.find(ref)):
         return partial(_respond_with, recent.record.state.exit_code)
     record = env.store.resolve(ref)
-    live = env.live.get_or_create(record.id)
+    tracked = env.tracker.get_or_create(record.id)
     future: asyncio.Future[int]
     if condition == "removed":
-        future = live.removed.subscribe()
+        future = tracked.removed.subscribe()
     elif condition == "next-exit" or record.state.is_running:
-        future = live.exited.subscribe()
+        future = tracked.exited.subscribe()
     else:
         future = asyncio.get_running_loop().create_future()
         future.set_result(record.state.exit_code)
@@ -48,9 +48,9 @@ def wait(
             exit_code = await future
         finally:
             future.cancel()
-        if live.readers:
-            await asyncio.wait(set(live.readers), timeout=_READERS_TIMEOUT_S)
-        await env.networks.drivers.wait_for_release(record.id, live.teardown)
+        if tracked.readers:
+            await asyncio.wait(set(tracked.readers), timeout=_READERS_TIMEOUT_S)
+        await env.networks.drivers.wait_for_release(record.id, tracked.teardown)
         current = env.store.find(record.id)
         if current is not None and current.state.error and condition != "removed":
             return ContainerWaitResponse(exit_code, ContainerWaitExitError(current.state.error))

@@ -91,7 +91,7 @@ class _JsonLogWriter:
         self._advanced = asyncio.Event()
         self._source_inode = 0
         self._is_failing = False
-        self.task = env.live.spawn(self._run(), f"json-log:{record.id}")
+        self.task = env.tracker.spawn(self._run(), f"json-log:{record.id}")
 
     def wake(self) -> None:
         """Wake the writer, so that it rereads the container's record and log."""
@@ -137,7 +137,7 @@ class _JsonLogWriter:
         encoder.set_attributes(self._build_attributes())
         while True:
             # Subscribe before reading, so that no write and no exit is missed.
-            exited = self._env.live.get_or_create(self._record.id).exited.subscribe()
+            exited = self._env.tracker.get_or_create(self._record.id).exited.subscribe()
             grown = self._env.log_delivery.watch_next_write(self._source)
             try:
                 self._woken.clear()

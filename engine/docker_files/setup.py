@@ -40,7 +40,9 @@ async def set_up(env: ContainersEnv, resources: AsyncExitStack) -> None:
     if settings.json_log_files:
         executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="log-json")
         resources.callback(executor.shutdown, wait=False)
-        env.live.json_logs = JsonLogWriters(env, settings.data_root / JSON_LOGS_DIRECTORY, executor)
+        env.tracker.json_logs = JsonLogWriters(
+            env, settings.data_root / JSON_LOGS_DIRECTORY, executor
+        )
 
 
 def _prepare_directories(settings: Settings) -> None:

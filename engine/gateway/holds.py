@@ -54,7 +54,7 @@ class ConnectionHolds:
                 self._clock.now_s() + HOLD_TIMEOUT_S,
                 self._get_active_holds(network_id) | elements,
             )
-            restored = self._env.state.restored
+            restored = self._env.state.restored_container_ids
             records = list_client_sandboxes(self._env, {network_id})
             await self._write_tables(
                 record for record in records if record.container_id not in restored

@@ -9,7 +9,11 @@ from collections.abc import Mapping
 
 from engine.gateway.core.plan import RoutePlan
 from engine.gateway.core.route import ProxyRoute
-from engine.gateway.core.tables import RouteElements, build_host_port_elements, build_route_elements
+from engine.gateway.core.tables import (
+    RouteNftElements,
+    build_host_port_elements,
+    build_route_elements,
+)
 from engine.gateway.proxy import Proxy
 from engine.gateway.sandbox import get_gwbridge_addresses
 from engine.gateway.steering import GatewayDnat
@@ -97,11 +101,11 @@ class ServedRoutes:
             if plan.route.http.hosts:
                 self._keys_with_hosts.add(key)
 
-    def _build_rules(self, key: str) -> RouteElements | None:
+    def _build_rules(self, key: str) -> RouteNftElements | None:
         port = self._proxy.get_route_port(key) if key in self._plans else 0
         return build_route_elements(self._plans[key], port) if port else None
 
-    def _sync_host_name_ports(self) -> RouteElements | None:
+    def _sync_host_name_ports(self) -> RouteNftElements | None:
         """Reserve or release ports 80 and 443, and return the rules for the reserved ports."""
         if not self._keys_with_hosts:
             self._ports.release()

@@ -18,7 +18,7 @@ from engine.gateway.core.tables import (
     OPEN_PORTS_TABLE,
     Elements,
     GatewayTable,
-    RouteElements,
+    RouteNftElements,
     build_host_table,
 )
 from engine.gateway.sandbox import has_sandbox, sandbox_path
@@ -39,12 +39,12 @@ class GatewayDnat:
     def __init__(self, env: OverlayEnv) -> None:
         self._env = env
         self._host_table = build_host_table(env.settings.current.firewall_table)
-        self._rules: dict[str, RouteElements] = {}
+        self._rules: dict[str, RouteNftElements] = {}
         # The containers whose tables are in sync with `_rules`.
         self._clients: set[str] = set()
         self._lock = asyncio.Lock()
 
-    async def rebuild(self, rules: Mapping[str, RouteElements]) -> None:
+    async def rebuild(self, rules: Mapping[str, RouteNftElements]) -> None:
         """Replace all tables. Errors: Internal."""
         async with self._lock:
             self._rules = dict(rules)
@@ -54,7 +54,7 @@ class GatewayDnat:
             finally:
                 await self._rebuild_clients(list_client_sandboxes(self._env))
 
-    async def update_rules(self, changes: Mapping[str, RouteElements | None]) -> None:
+    async def update_rules(self, changes: Mapping[str, RouteNftElements | None]) -> None:
         """Add or update rules by route key; None removes a route's rules. Errors: Internal."""
         async with self._lock:
             keys = [key for key, rules in changes.items() if self._rules.get(key) != rules]
@@ -117,11 +117,11 @@ class GatewayDnat:
             for (set_name, key), value in elements.items()
             if not set_name.startswith("subnets")  # `read_elements` skips interval sets
         }
-        present = await self._env.nft.read_elements(path, table.name, with_maps=True)
-        return format_differences(desired, present)
+        kernel_elements = await self._env.nft.read_elements(path, table.name, with_maps=True)
+        return format_differences(desired, kernel_elements)
 
     async def _update_gateway(
-        self, before: Iterable[RouteElements], after: Iterable[RouteElements]
+        self, before: Iterable[RouteNftElements], after: Iterable[RouteNftElements]
     ) -> None:
         script = OPEN_PORTS_TABLE.update(
             _merge_elements(rules.gateway for rules in before),
@@ -131,7 +131,7 @@ class GatewayDnat:
             await self._rebuild_gateway()
 
     async def _update_host(
-        self, before: Iterable[RouteElements], after: Iterable[RouteElements]
+        self, before: Iterable[RouteNftElements], after: Iterable[RouteNftElements]
     ) -> None:
         if not self._env.settings.current.iptables:
             return
@@ -143,7 +143,7 @@ class GatewayDnat:
             await self._rebuild_host()
 
     async def _update_clients(
-        self, before: Collection[RouteElements], after: Collection[RouteElements]
+        self, before: Collection[RouteNftElements], after: Collection[RouteNftElements]
     ) -> None:
         networks = {rules.network_id for rules in (*before, *after) if rules.client}
         if not networks:
@@ -234,7 +234,10 @@ def list_client_sandboxes(
         record
         for record in env.store.all_sandboxes()
         if record.container_id not in SYSTEM_SANDBOXES
-        and (record.container_id in state.balancers or record.container_id in state.restored)
+        and (
+            record.container_id in state.balancers
+            or record.container_id in state.restored_container_ids
+        )
         and any(
             state.find(endpoint.network_id) if networks is None else endpoint.network_id in networks
             for endpoint in record.endpoints
@@ -242,7 +245,9 @@ def list_client_sandboxes(
     ]
 
 
-def _select_client_elements(record: SandboxRecord, all_rules: Iterable[RouteElements]) -> Elements:
+def _select_client_elements(
+    record: SandboxRecord, all_rules: Iterable[RouteNftElements]
+) -> Elements:
     networks = {endpoint.network_id for endpoint in record.endpoints}
     return _merge_elements(rules.client for rules in all_rules if rules.network_id in networks)
 

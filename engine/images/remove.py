@@ -12,7 +12,7 @@ from engine.core.images.image_filters import (
     parse_dangling_filter,
     parse_until_filter,
 )
-from engine.core.images.image_removal import ContainerUse, plan_removal
+from engine.core.images.image_removal import DependentContainer, plan_removal
 from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import format_platform, normalize_platform
 from engine.images.env import ImagesEnv
@@ -61,7 +61,7 @@ async def remove(
         image.id,
         [name for name in names if name not in requested[1:]],
         [
-            ContainerUse(container.container_id, container.running)
+            DependentContainer(container.container_id, container.running)
             for container in env.container_image_refs()
             if container.image_id in affected_ids
         ],

@@ -13,7 +13,7 @@ from typing import Final, Never
 import structlog
 
 from engine.keeper.core.history import RepairHistory
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.errors import SkepError
 from skep.api.types.node_health import NodeProblem
 from skep.process.clock import Clock
@@ -21,7 +21,7 @@ from skep.process.tasks import cancel, wait_first
 
 log = structlog.get_logger(__name__)
 
-Repair = Callable[[], Awaitable[Repairs]]
+Repair = Callable[[], Awaitable[RepairResult]]
 
 
 class StateKind(StrEnum):
@@ -126,11 +126,11 @@ class Keeper:
             )
 
 
-async def _try_repair(kind: StateKind, repair: Repair) -> Repairs:
+async def _try_repair(kind: StateKind, repair: Repair) -> RepairResult:
     try:
         return await repair()
     except SkepError as error:
-        return Repairs(failed={kind.value: error.message})
+        return RepairResult(failed={kind.value: error.message})
     except Exception as error:
         log.exception("network.repair_crashed", part=kind.value)
-        return Repairs(failed={kind.value: repr(error)})
+        return RepairResult(failed={kind.value: repr(error)})

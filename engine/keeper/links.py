@@ -14,7 +14,7 @@ from engine.networks.record import EndpointRecord, NetworkRecord, SandboxRecord
 from engine.networks.sandbox import HOST_NETNS
 from engine.overlay.env import OverlayEnv
 from engine.ports.flows import FlowKind
-from engine.ports.network import LinkSpec, Repairs
+from engine.ports.network import LinkSpec, RepairResult
 from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
@@ -32,7 +32,7 @@ def list_own_links(env: NetworksEnv) -> set[str]:
     return names
 
 
-async def restore_links(env: NetworksEnv) -> Repairs:
+async def restore_links(env: NetworksEnv) -> RepairResult:
     """Repair the bridges, and then the veth pairs of running containers. Errors: Internal."""
     bridges = await env.links.restore_bridges()
     restored, failed = [*bridges.restored], {**bridges.failed}
@@ -47,13 +47,15 @@ async def restore_links(env: NetworksEnv) -> Repairs:
                     restored.append(name)
             except SkepError as error:
                 failed[name] = error.message
-    return Repairs(restored, failed)
+    return RepairResult(restored, failed)
 
 
-async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repairs:
+async def restore_parents(
+    env: NetworksEnv, missing_interfaces: set[tuple[str, str]]
+) -> RepairResult:
     """Repair the parent interfaces that the engine created for macvlan and ipvlan networks.
 
-    Deleting a parent also deletes the containers' interfaces. The set `lost` persists between
+    Deleting a parent also deletes the containers' interfaces. `missing_interfaces` persists between
     calls, and holds the (container id, network id) of each interface that must be recreated.
     """
     restored, failed = [], {}
@@ -61,36 +63,36 @@ async def restore_parents(env: NetworksEnv, lost: set[tuple[str, str]]) -> Repai
         for parent in sorted(_list_managed_parents(env)):
             try:
                 if was_created := await env.links.ensure_parent(parent):
-                    lost.update(
+                    missing_interfaces.update(
                         (sandbox.container_id, network.id)
                         for network in env.store.all()
                         if network.parent == parent
-                        for sandbox in env.store.sandboxes_on(network.id)
+                        for sandbox in env.store.list_attached_sandboxes(network.id)
                     )
                 if await env.links.set_up(parent) or was_created:
                     restored.append(f"interface {parent}")
             except SkepError as error:
                 failed[f"interface {parent}"] = error.message
-    for container_id, network_id in sorted(lost):
+    for container_id, network_id in sorted(missing_interfaces):
         try:
             await _recreate_subinterface(env, container_id, network_id)
         except SkepError as error:
             failed[f"an interface of container {container_id[:12]}"] = error.message
         else:
-            lost.remove((container_id, network_id))
-    return Repairs(restored, failed)
+            missing_interfaces.remove((container_id, network_id))
+    return RepairResult(restored, failed)
 
 
-async def restore_forwarding(env: NetworksEnv) -> Repairs:
+async def restore_forwarding(env: NetworksEnv) -> RepairResult:
     """Re-enable IP forwarding, as at daemon startup. Errors: Internal."""
     if not env.settings.current.ip_forward:
-        return Repairs()
+        return RepairResult()
     has_ipv6 = any(network.bridge and network.ipv6 for network in env.store.all())
     versions = (4, 6) if has_ipv6 else (4,)
     disabled = [version for version in versions if not await env.links.is_forwarding(version)]
     if disabled:
         await enable_ip_forwarding(env, ipv6=has_ipv6)
-    return Repairs([f"IPv{version} forwarding" for version in disabled])
+    return RepairResult([f"IPv{version} forwarding" for version in disabled])
 
 
 async def _restore_veth(env: NetworksEnv, container_id: str, link: str) -> bool:

@@ -20,7 +20,7 @@ from engine.keeper.links import (
 )
 from engine.overlay.encryption import restore_encryption
 from engine.overlay.env import OverlayEnv
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.errors import SkepError
 from skep.process.clock import Clock
 
@@ -71,7 +71,7 @@ class HostKeeper(Keeper):
         self._host_watch.close()
         await super().close()
 
-    async def _restore_tables(self) -> Repairs:
+    async def _restore_tables(self) -> RepairResult:
         repairs = await self._ruleset.restore()
         if repairs.restored:
             await delete_untranslated_flows(self._env)

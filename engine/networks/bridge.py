@@ -180,7 +180,7 @@ class BridgeDriver(NetworkDriver):
 def _has_isolated_ports(env: NetworksEnv) -> bool:
     """Return whether any sandbox is on a network with `enable_icc=false`."""
     return any(
-        not network.icc and env.store.sandboxes_on(network.id)
+        not network.icc and env.store.list_attached_sandboxes(network.id)
         for network in env.store.unfiltered.all()
     )
 
@@ -195,7 +195,7 @@ async def narrow_gwbridge_routes(env: NetworksEnv) -> None:
         return
     addresses = [
         endpoint.settings.IPAddress
-        for sandbox in env.store.sandboxes_on(network.id)
+        for sandbox in env.store.list_attached_sandboxes(network.id)
         for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.settings.IPAddress
     ]

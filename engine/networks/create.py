@@ -34,11 +34,11 @@ class ReservedNetworkName(Forbidden):
 
 
 class NetworkIdentity(Struct, frozen=True):
-    """A new network's id and owning stack. `is_instance` marks a node's copy of a swarm network."""
+    """A new network's id and owning stack, and whether it is a node's copy of a swarm network."""
 
     id: str
     owner: str = ""
-    is_instance: bool = False
+    is_swarm_copy: bool = False
 
 
 async def create(
@@ -121,7 +121,7 @@ def _check_name_available(
     env: NetworksEnv, request: NetworkCreateRequest, identity: NetworkIdentity
 ) -> None:
     # A node's copy of a swarm network is looked up by id, so it may share a local network's name.
-    if not identity.is_instance and env.store.has_name(request.Name):
+    if not identity.is_swarm_copy and env.store.has_name(request.Name):
         raise NetworkExists(request.Name)
 
 
@@ -186,7 +186,7 @@ async def _build_record(
     return NetworkRecord(
         id=identity.id,
         owner=identity.owner,
-        is_instance=identity.is_instance,
+        is_instance=identity.is_swarm_copy,
         is_remote=is_remote,
         ipam_driver=get_ipam_driver(request),
         pools=pools,

@@ -28,7 +28,7 @@ async def inspect(env: NetworksEnv, ref: str) -> Network:
     record = env.store.get(ref)
     containers = {
         sandbox.container_id: _to_endpoint_resource(sandbox, record.id)
-        for sandbox in env.store.sandboxes_on(record.id)
+        for sandbox in env.store.list_attached_sandboxes(record.id)
         if sandbox.container_id != GATEWAY_SANDBOX
     }
     subnets = {str(subnet.network): subnet.status() for subnet in env.store.subnets(record.id)}
@@ -100,7 +100,7 @@ async def list_networks(env: NetworksEnv, filters: Filters) -> list[Network]:
     for record in env.store.all():
         network = to_network_summary(record)
         kind = "builtin" if record.name in PREDEFINED_NAMES else "custom"
-        is_dangling = kind == "custom" and not env.store.sandboxes_on(record.id)
+        is_dangling = kind == "custom" and not env.store.list_attached_sandboxes(record.id)
         if (
             matches(network, filters)
             and (not kinds or kind in kinds)

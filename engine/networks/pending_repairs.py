@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from engine.networks.record import SandboxRecord
 from engine.networks.store import NetworkStore
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.errors import SkepError
 
 SandboxRepair = Callable[[SandboxRecord], Awaitable[None]]
@@ -45,7 +45,7 @@ class PendingRepairs:
             if pending.container_id != container_id
         }
 
-    async def retry(self, store: NetworkStore) -> Repairs:
+    async def retry(self, store: NetworkStore) -> RepairResult:
         """Retry each pending repair once, dropping repairs for stopped containers."""
         restored, self._is_retrying = [], True
         try:
@@ -60,7 +60,9 @@ class PendingRepairs:
                         self._pending[name] = pending._replace(reason=error.message)
         finally:
             self._is_retrying = False
-        return Repairs(restored, {name: pending.reason for name, pending in self._pending.items()})
+        return RepairResult(
+            restored, {name: pending.reason for name, pending in self._pending.items()}
+        )
 
 
 async def _repair(store: NetworkStore, pending: _PendingRepair) -> bool:

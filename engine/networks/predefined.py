@@ -35,7 +35,7 @@ async def ensure_predefined(env: NetworksEnv) -> None:
             )
     stored = env.store.find("bridge")
     if env.settings.current.bridge == NO_BRIDGE:
-        if stored is not None and not env.store.sandboxes_on(stored.id):
+        if stored is not None and not env.store.list_attached_sandboxes(stored.id):
             await env.store.drop(stored)
             await env.links.remove_bridge(build_bridge_spec(stored))
         return

@@ -39,15 +39,16 @@ async def remove(env: NetworksEnv, ref: str) -> None:
     Errors:  NoSuchNetwork, AmbiguousPrefix, PredefinedNetworkNotRemovable, ConfigNetworkInUse,
              NetworkInUse, Internal.
     """
-    async with AsyncExitStack() as after_unlock, env.store.change_lock:
+    # The stack is entered first, so its callbacks run after the lock is released.
+    async with AsyncExitStack() as deferred_cleanup, env.store.change_lock:
         record = env.store.get(ref)
         if record.name in PREDEFINED_NAMES:
             raise PredefinedNetworkNotRemovable(record.name)
         check_config_unused(env, record)
-        if env.store.sandboxes_on(record.id):
+        if env.store.list_attached_sandboxes(record.id):
             raise NetworkInUse(record.name, record.id)
         if record.uses_plugins and env.drivers.plugins:
-            after_unlock.push_async_callback(env.drivers.plugins.release_network, record.id)
+            deferred_cleanup.push_async_callback(env.drivers.plugins.release_network, record.id)
         driver = env.drivers.for_network(record)
         try:
             # Delete the record first, so that no container can connect during the teardown.

@@ -119,7 +119,7 @@ class NetworkStore:
         """Return the sandbox of a container, None if it has none."""
         return self._sandboxes.get(container_id)
 
-    def sandboxes_on(self, network_id: str) -> list[SandboxRecord]:
+    def list_attached_sandboxes(self, network_id: str) -> list[SandboxRecord]:
         """Return the sandboxes with an endpoint on a network."""
         return [
             sandbox

@@ -38,7 +38,7 @@ async def ensure_instance(env: NetworksEnv, network: ClusterNetwork) -> None:
         for record in env.store.unfiltered.all():
             if record.is_instance and record.name == name:  # a stale instance holds the subnet
                 await remove_instance(env, record)
-        identity = NetworkIdentity(network.ID, network.Owner, is_instance=True)
+        identity = NetworkIdentity(network.ID, network.Owner, is_swarm_copy=True)
         try:
             request = merge_config_from(env, _build_request(network))
             await create_network(env, replace(request, Labels=network.Spec.Labels), identity)

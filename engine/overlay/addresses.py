@@ -63,7 +63,7 @@ async def reserve_addresses(
     Errors:  as `Attachments.attach`.
     """
     state = env.state
-    if container_id in state.preallocated or not any(
+    if container_id in state.preallocated_ids or not any(
         _may_be_swarm_scoped(env, ref) for ref in requested
     ):
         yield requested
@@ -98,7 +98,7 @@ def release_addresses(
     env: OverlayEnv, container_id: str, endpoints: Iterable[EndpointRecord]
 ) -> None:
     """Release the overlay addresses of these endpoints. Does nothing for swarm tasks."""
-    if container_id in env.state.preallocated:
+    if container_id in env.state.preallocated_ids:
         return
     networks = [env.store.find(endpoint.network_id) for endpoint in endpoints]
     swarm_ids = {
@@ -113,7 +113,7 @@ async def wait_for_release(
     env: OverlayEnv, container_id: str, teardown: asyncio.Future[None] | None
 ) -> None:
     """Wait until the managers have released the addresses that a container no longer uses."""
-    if container_id in env.state.preallocated:
+    if container_id in env.state.preallocated_ids:
         return
     networks = (env.store.find(id_) for _, id_ in _list_attachments(env, container_id))
     if teardown and any(network is not None and network.scope == SWARM for network in networks):

@@ -79,10 +79,10 @@ async def _rebuild_after_restart(env: OverlayEnv, record: SandboxRecord) -> None
     A sandbox that is still being opened is skipped; `rebuild_balancer` creates its table.
     """
     networks = list_overlay_networks(env, record)
-    is_restored = record.container_id in env.state.restored
+    is_restored = record.container_id in env.state.restored_container_ids
     if is_restored and all(get_network_state(env, network).is_synced for network in networks):
         await _rebuild_or_queue_repair(env, record.container_id)
-        env.state.restored.discard(record.container_id)
+        env.state.restored_container_ids.discard(record.container_id)
 
 
 async def _rebuild_or_queue_repair(env: OverlayEnv, container_id: str) -> None:

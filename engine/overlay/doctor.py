@@ -77,7 +77,7 @@ async def _diff_namespace(
     env: OverlayEnv, network: NetworkRecord, *, has_namespace: bool
 ) -> list[str]:
     net_state = get_network_state(env, network)
-    is_used = bool(env.store.sandboxes_on(network.id))
+    is_used = bool(env.store.list_attached_sandboxes(network.id))
     if is_used and not has_namespace:
         return [f"network {network.name}: its namespace is missing"]
     if has_namespace and not is_used:
@@ -91,7 +91,7 @@ async def _diff_namespace(
     bridge_ports = await env.namespaces.list_bridge_ports(network.id)
     differences += [
         f"the link of container {sandbox.container_name} is missing"
-        for sandbox in env.store.sandboxes_on(network.id)
+        for sandbox in env.store.list_attached_sandboxes(network.id)
         for endpoint in sandbox.endpoints
         if endpoint.network_id == network.id and endpoint.link not in bridge_ports
     ]
@@ -137,7 +137,7 @@ async def _diff_encryption(env: OverlayEnv) -> list[str]:
     return [f"encryption: {difference}" for difference in differences]
 
 
-def _format_xfrm_changes(change: esp.AssociationsChange) -> Iterator[str]:
+def _format_xfrm_changes(change: esp.XfrmConfigChange) -> Iterator[str]:
     for source, target, spi in change.states:
         yield f"state {spi:#010x} from {source} to {target} is missing"
     for source, target, spi in change.removed_states:
@@ -179,7 +179,7 @@ async def _check_resolver(env: OverlayEnv, sandbox: SandboxRecord) -> list[str]:
 def _diff_dns_entries(
     env: OverlayEnv, network: NetworkRecord, net_state: NetworkState
 ) -> Iterable[str]:
-    for service_id, service in (net_state.services | net_state.filtered).items():
+    for service_id, service in (net_state.services | net_state.filtered_services).items():
         for dns_key, entry in build_service_entries(service_id, service, net_state.members).items():
             if not env.store.dns.has(f"{network.id}/{dns_key}", network.id, entry):
                 yield f"network {network.name}: no DNS entry for {', '.join(entry.names)}"

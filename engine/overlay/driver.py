@@ -136,7 +136,7 @@ class OverlayDriver(NetworkDriver):
 
     async def restore(self, sandboxes: Sequence[SandboxRecord]) -> DriverRules:
         """Adopt the networks' existing namespaces, create missing ones, remove unused ones."""
-        self._env.state.restored |= {sandbox.container_id for sandbox in sandboxes}
+        self._env.state.restored_container_ids |= {sandbox.container_id for sandbox in sandboxes}
         used_network_ids = {
             endpoint.network_id for record in sandboxes for endpoint in record.endpoints
         }

@@ -9,8 +9,8 @@ import structlog
 
 from engine.core.overlay.esp import (
     REKEY_PACKETS,
-    Associations,
-    AssociationsChange,
+    XfrmConfig,
+    XfrmConfigChange,
     derive_associations,
     diff_associations,
     namespace_filter_script,
@@ -19,7 +19,7 @@ from engine.core.overlay.overlay import ENCRYPTED, EncryptionUnavailable
 from engine.networks.record import NetworkRecord
 from engine.overlay.env import OverlayEnv
 from engine.overlay.state import EncryptionSpec
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.addresses import get_ip_version
 from skep.api.types.overlay import OverlayKey
 
@@ -124,29 +124,29 @@ async def sync_encryption(env: OverlayEnv) -> None:
         encryption.applied = desired
 
 
-async def restore_encryption(env: OverlayEnv) -> Repairs:
+async def restore_encryption(env: OverlayEnv) -> RepairResult:
     """Restore the XFRM states and policies that another program has changed. Errors: Internal."""
     encryption = env.state.encryption
     await sync_encryption(env)
     async with encryption.lock:
         spec = encryption.applied
         if spec is None or not spec.tunnels:
-            return Repairs()
+            return RepairResult()
         was_block_policy_missing = await env.encryption.block_unknown_peers(spec.ports)
         if spec.keys is not None:
             change = await compute_encryption_change(env, spec)
         else:
             actual = await env.encryption.read_associations()
-            change = diff_associations(actual, encryption.inherited or Associations())
+            change = diff_associations(actual, encryption.inherited or XfrmConfig())
             # In lockdown mode, the kernel reports keys as zeros, so the states cannot be restored.
             if not all(map(any, change.states.values())):
-                return Repairs(failed={_STATES: "the managers have not sent the keys yet"})
+                return RepairResult(failed={_STATES: "the managers have not sent the keys yet"})
         await env.encryption.update_associations(change)
     changed = {_STATES: change.states, _POLICIES: change.policies or was_block_policy_missing}
-    return Repairs([name for name, was_restored in changed.items() if was_restored])
+    return RepairResult([name for name, was_restored in changed.items() if was_restored])
 
 
-async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> AssociationsChange:
+async def compute_encryption_change(env: OverlayEnv, desired: EncryptionSpec) -> XfrmConfigChange:
     """Diff the kernel's security associations against the spec. Errors: Internal."""
     actual = await env.encryption.read_associations()
     # Use a thread: deriving the keys for a thousand peers takes 0.1 s.

@@ -70,7 +70,7 @@ def _collect_permitted_sources(
     env: OverlayEnv, network: NetworkRecord
 ) -> dict[str, PermittedSource]:
     sources = {}
-    for sandbox in env.store.sandboxes_on(network.id):
+    for sandbox in env.store.list_attached_sandboxes(network.id):
         for endpoint in sandbox.endpoints:
             if endpoint.network_id == network.id:
                 sources[endpoint.link] = PermittedSource(

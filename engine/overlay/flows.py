@@ -217,7 +217,9 @@ async def _delete_on_network(
     skip_idle: bool = False,
 ) -> None:
     """Delete flows in the namespaces of a network's containers, and in the ingress sandbox."""
-    container_ids = [sandbox.container_id for sandbox in env.store.sandboxes_on(network_id)]
+    container_ids = [
+        sandbox.container_id for sandbox in env.store.list_attached_sandboxes(network_id)
+    ]
     client_paths = [
         env.links.namespace_path(container_id)
         for container_id in container_ids
@@ -287,7 +289,7 @@ async def reset_zero_weight_connections(env: OverlayEnv) -> None:
 
 
 async def _reset_on_network(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    sandboxes = env.store.sandboxes_on(network_id)
+    sandboxes = env.store.list_attached_sandboxes(network_id)
     paths = [env.links.namespace_path(sandbox.container_id) for sandbox in sandboxes]
     # The host forwards traffic from published ports to local tasks over `docker_gwbridge`.
     gwbridge_addresses = [

@@ -283,7 +283,7 @@ def map_gwbridge_addresses(env: OverlayEnv, network_id: str) -> dict[str, str]:
     """
     return {
         address: gwbridge_ips[version]
-        for sandbox in env.store.sandboxes_on(network_id)
+        for sandbox in env.store.list_attached_sandboxes(network_id)
         if sandbox.container_id != INGRESS_SANDBOX
         for gwbridge_ips in [_get_gwbridge_ips(sandbox)]
         for version, address in _get_addresses_on_network(sandbox, network_id).items()

@@ -64,7 +64,7 @@ async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
         net_state = env.state.find(network_id)
         if net_state is None or not net_state.is_open:
             return
-        if env.store.sandboxes_on(network_id):
+        if env.store.list_attached_sandboxes(network_id):
             if (network := env.store.find(network_id)) is not None:
                 await sync_source_filter(env, network, net_state)
             return
@@ -79,7 +79,7 @@ async def close_unused_namespace(env: OverlayEnv, network_id: str) -> None:
 async def remove_stale_namespaces(env: OverlayEnv) -> None:
     """At daemon startup, remove namespaces that no sandbox uses. Errors: Internal."""
     for network_id in await env.namespaces.keys():
-        if not env.store.sandboxes_on(network_id):
+        if not env.store.list_attached_sandboxes(network_id):
             await env.namespaces.close(network_id)
             log.info("network.overlay_removed", network_id=network_id)
     await remove_stale_tunnel_filter(env)

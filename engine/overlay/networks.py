@@ -59,7 +59,7 @@ async def remove_overlay(env: OverlayEnv, network_id: str) -> bool:
         if network is None or network.overlay is None:
             await close_unused_namespace(env, network_id)
             return True
-        if env.store.sandboxes_on(network_id):
+        if env.store.list_attached_sandboxes(network_id):
             return False
         if env.store.lock(GATEWAY_SANDBOX).locked():
             return False  # the HTTP gateway may still be disconnecting from the network
@@ -163,10 +163,10 @@ async def set_services(
         # result also depends on the canary service.
         for service_id in changes:
             _update_usable_service(env, network_id, net_state, service_id)
-            if (usable := net_state.filtered.get(service_id)) is not None:
+            if (usable := net_state.filtered_services.get(service_id)) is not None:
                 new_targets |= targets_by_address(usable, net_state.members)
         net_state.is_synced = net_state.is_synced or replace_all
-        sandboxes = env.store.sandboxes_on(network_id)
+        sandboxes = env.store.list_attached_sandboxes(network_id)
         await update_balancers(env, sandboxes, new_targets, old_targets.keys() - new_targets.keys())
 
 
@@ -195,7 +195,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             new_targets |= targets_by_address(service_with_added, net_state.members)
             updated_service = replace(service, targets=change.apply_to(service.targets))
             net_state.services[service.id] = updated_service
-            is_filtered = service.id in net_state.filtered or (
+            is_filtered = service.id in net_state.filtered_services or (
                 net_state.filter_service(updated_service) is not updated_service
             )
             if is_filtered:
@@ -213,7 +213,7 @@ async def set_targets(env: OverlayEnv, network_id: str, changes: Iterable[Target
             if vip not in replaced_targets
         }
         await update_balancers(
-            env, env.store.sandboxes_on(network_id), replaced_targets, weights=weights
+            env, env.store.list_attached_sandboxes(network_id), replaced_targets, weights=weights
         )
 
 
@@ -227,9 +227,9 @@ async def set_unreachable_nodes(
     """
     async with env.state.lock(network.id):
         net_state = env.state.find(network.id)
-        if net_state is None or net_state.unreachable == addresses:
+        if net_state is None or net_state.unreachable_addresses == addresses:
             return set()
-        net_state.unreachable = addresses
+        net_state.unreachable_addresses = addresses
         changed_ids = {
             service_id
             for service_id, service in net_state.services.items()
@@ -238,7 +238,7 @@ async def set_unreachable_nodes(
         for service_id in changed_ids:
             _update_usable_service(env, network.id, net_state, service_id)
         if targets := _usable_targets_by_vip(net_state, changed_ids):
-            await update_balancers(env, env.store.sandboxes_on(network.id), targets)
+            await update_balancers(env, env.store.list_attached_sandboxes(network.id), targets)
         return changed_ids
 
 
@@ -287,10 +287,10 @@ def _update_usable_service(
     env: OverlayEnv, network_id: str, net_state: NetworkState, service_id: str
 ) -> None:
     """Recompute a changed or removed service's reachable targets, and replace its DNS entries."""
-    net_state.filtered.pop(service_id, None)
+    net_state.filtered_services.pop(service_id, None)
     service = net_state.services.get(service_id)
     if service is not None and (usable := net_state.filter_service(service)) is not service:
-        service = net_state.filtered[service_id] = usable
+        service = net_state.filtered_services[service_id] = usable
     prefix = _dns_key(network_id, "")
     old_entries = net_state.dns_entries.get(service_id, {})
     new_entries = build_service_entries(service_id, service, net_state.members)

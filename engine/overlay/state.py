@@ -17,7 +17,7 @@ from msgspec import Struct
 from engine.core.networks.dns import DnsEntry
 from engine.core.overlay.balance import BalancerTable
 from engine.core.overlay.discovery import filter_targets, targets_by_address
-from engine.core.overlay.esp import Associations, TunnelPath
+from engine.core.overlay.esp import TunnelPath, XfrmConfig
 from engine.core.overlay.mesh import MeshTable, Port
 from engine.core.overlay.overlay import PeerTable, VxlanTunnel
 from engine.core.overlay.source_filter import SourceFilter
@@ -68,7 +68,7 @@ class EncryptionState:
     applied: EncryptionSpec | None = field(
         default_factory=lambda: EncryptionSpec(frozenset(), frozenset(), None)
     )
-    inherited: Associations | None = None
+    inherited: XfrmConfig | None = None
     on_use: Callable[[], None] = lambda: None
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -88,8 +88,8 @@ class NetworkState:
     """Members and services of one network, from the managers' updates.
 
     `is_open` is set while the namespace exists, and `is_synced` once all services are known.
-    `unreachable` holds the addresses of unreachable nodes, whose targets are withdrawn from load
-    balancing. `services` still includes these targets, but `get_usable_service` omits them.
+    The targets on nodes in `unreachable_addresses` are withdrawn from load balancing. `services`
+    still includes these targets, but `get_usable_service` omits them.
     """
 
     def __init__(self, tunnels: tuple[VxlanTunnel, ...]) -> None:
@@ -102,26 +102,26 @@ class NetworkState:
         self.is_open = False
         self.is_synced = False
         self.version = 0  # incremented on each member or service change
-        self.unreachable: frozenset[str] = frozenset()
+        self.unreachable_addresses: frozenset[str] = frozenset()
         # For each service with withdrawn targets, a copy of the service that omits them.
-        self.filtered: dict[str, OverlayService] = {}
+        self.filtered_services: dict[str, OverlayService] = {}
 
     def get_usable_service(self, service_id: str) -> OverlayService | None:
         """Return a service with the targets that may get new connections from this node."""
-        return self.filtered.get(service_id) or self.services.get(service_id)
+        return self.filtered_services.get(service_id) or self.services.get(service_id)
 
     def filter_service(self, service: OverlayService) -> OverlayService:
         """Return a service without its unreachable targets; the same object if none is removed."""
         canary = self.services.get(canary_side_id(service.id))
         return filter_targets(
-            service, self.members, self.unreachable, canary.targets if canary else ()
+            service, self.members, self.unreachable_addresses, canary.targets if canary else ()
         )
 
     def list_withdrawn_addresses(self, nodes: Collection[str] | None = None) -> set[str]:
         """Return the addresses of withdrawn targets, limited to `nodes` if given."""
         members = (
             self.members.get(member_id)
-            for service_id, usable in self.filtered.items()
+            for service_id, usable in self.filtered_services.items()
             for member_id in self.services[service_id].targets.keys() - usable.targets.keys()
         )
         return {
@@ -135,7 +135,7 @@ class NetworkState:
         """Return the usable targets and their weights by virtual address, for all services."""
         return {
             address: targets
-            for service in (self.services | self.filtered).values()
+            for service in (self.services | self.filtered_services).values()
             for address, targets in targets_by_address(service, self.members).items()
         }
 
@@ -157,9 +157,9 @@ class OverlayState:
         self.encryption = EncryptionState()
         self.balancers: dict[str, BalancerTable] = {}
         # Sandboxes from the previous daemon run whose balancer tables have not been rebuilt yet.
-        self.restored: set[str] = set()
+        self.restored_container_ids: set[str] = set()
         # Containers whose addresses the managers allocate in advance: tasks and system sandboxes.
-        self.preallocated: set[str] = set(SYSTEM_SANDBOXES)
+        self.preallocated_ids: set[str] = set(SYSTEM_SANDBOXES)
         self.attachments: Attachments = NoAttachments()
         # (container id, network id) of addresses that are reserved but not yet used by a sandbox.
         self.pending_grants: set[tuple[str, str]] = set()

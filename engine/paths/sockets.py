@@ -47,8 +47,8 @@ _HOST_CHECK_TIMEOUT_S = 0.7
 class _Tunnel:
     network_id: str
     vni: int
-    probes: socket.socket
-    traffic: socket.socket
+    probe_socket: socket.socket
+    traffic_socket: socket.socket
 
 
 class TunnelSockets:
@@ -71,8 +71,8 @@ class TunnelSockets:
         )
         self._networks[network_id] = {tunnel.vni: tunnel for tunnel in tunnels}
         for tunnel in tunnels:
-            tunnel.probes.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
-            for sock in (tunnel.probes, tunnel.traffic):
+            tunnel.probe_socket.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+            for sock in (tunnel.probe_socket, tunnel.traffic_socket):
                 self._tunnels_by_fd[sock.fileno()] = tunnel
                 self._epoll.register(sock, select.EPOLLIN)
 
@@ -80,7 +80,7 @@ class TunnelSockets:
         """Close the sockets of these networks."""
         tunnels = [tunnel for id_ in network_ids for tunnel in self._networks.pop(id_).values()]
         for tunnel in tunnels:
-            for sock in (tunnel.probes, tunnel.traffic):
+            for sock in (tunnel.probe_socket, tunnel.traffic_socket):
                 del self._tunnels_by_fd[sock.fileno()]
                 self._epoll.unregister(sock)
         if tunnels:
@@ -98,14 +98,14 @@ class TunnelSockets:
         if tunnels.keys() != set(vnis):
             return 0
         try:
-            return min(_read_mtu(tunnel.probes) for tunnel in tunnels.values())
+            return min(_read_mtu(tunnel.probe_socket) for tunnel in tunnels.values())
         except OSError:
             return 0
 
     def send(self, network_id: str, vni: int, frame: bytes) -> bool:
         """Send a frame; return False if the tunnel is gone. Other errors count as packet loss."""
         try:
-            self._networks[network_id][vni].probes.send(frame)
+            self._networks[network_id][vni].probe_socket.send(frame)
         except OSError as error:
             return error.errno not in _DEVICE_GONE_ERRNOS
         return True
@@ -116,10 +116,10 @@ class TunnelSockets:
         samples: list[tuple[str, bytes]] = []
         for fd, _ in self._epoll.poll(0):
             tunnel = self._tunnels_by_fd[fd]
-            if fd == tunnel.probes.fileno():
-                replies += _drain(tunnel.probes, _MAX_REPLIES_PER_READ)
+            if fd == tunnel.probe_socket.fileno():
+                replies += _drain(tunnel.probe_socket, _MAX_REPLIES_PER_READ)
             else:
-                frames = _drain(tunnel.traffic, _MAX_SAMPLES_PER_READ)
+                frames = _drain(tunnel.traffic_socket, _MAX_SAMPLES_PER_READ)
                 samples += ((tunnel.network_id, frame) for frame in frames)
         return replies, samples
 
@@ -157,8 +157,8 @@ def _open_socket(undo: ExitStack, vni: int, program: Program, buffer_bytes: int)
 
 def _close_tunnels(tunnels: list[_Tunnel]) -> None:
     for tunnel in tunnels:
-        tunnel.probes.close()
-        tunnel.traffic.close()
+        tunnel.probe_socket.close()
+        tunnel.traffic_socket.close()
 
 
 def _read_mtu(bound_socket: socket.socket) -> int:

@@ -139,7 +139,7 @@ class StatsTarget(Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Counters:
+class CounterFiles:
     """The unparsed content of a container's counter files.
 
     `files` maps cgroup file names to their content, and omits missing files. `net_dev` is the
@@ -157,5 +157,5 @@ class Counters:
 class StatsFiles(Protocol):
     """Reads the cgroup and network counters of containers."""
 
-    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
+    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, CounterFiles]:
         """Return counters by container id, for containers whose process still runs."""

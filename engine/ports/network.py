@@ -21,7 +21,7 @@ from engine.core.runtime.id_maps import IdMaps
 QueryHandler = Callable[[bytes, bool], bytes | Forward | None]
 
 
-class Repairs(NamedTuple):
+class RepairResult(NamedTuple):
     """The result of repairing objects that other programs changed, listed by display name.
 
     failed:  the objects that are still damaged, each with the reason.
@@ -166,7 +166,7 @@ class Links(Protocol):
     async def remove_bridge(self, spec: BridgeSpec) -> None:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
 
-    async def restore_bridges(self) -> Repairs:
+    async def restore_bridges(self) -> RepairResult:
         """Repair the bridges that `ensure_bridge` created. Errors: Internal."""
         ...
 
@@ -293,7 +293,7 @@ class Firewall(Protocol):
         Bridges and veths in `interfaces` are not exempt. Errors: Internal.
         """
 
-    async def restore_accept_rules(self) -> Repairs:
+    async def restore_accept_rules(self) -> RepairResult:
         """Make other programs' forward chains accept our bridges' traffic if they would drop it.
 
         Errors:  Internal.

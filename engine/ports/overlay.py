@@ -94,7 +94,7 @@ class Encryption(Protocol):
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
         ...
 
-    async def read_associations(self) -> esp.Associations:
+    async def read_associations(self) -> esp.XfrmConfig:
         """Return the engine's XFRM states and policies. Errors: Internal."""
         ...
 
@@ -102,7 +102,7 @@ class Encryption(Protocol):
         """Return the highest packet count of the outbound XFRM states. Errors: Internal."""
         ...
 
-    async def update_associations(self, change: esp.AssociationsChange) -> None:
+    async def update_associations(self, change: esp.XfrmConfigChange) -> None:
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
 
 

@@ -78,7 +78,7 @@ class _Server:
                 self._restart_at_s = now_s + self._restart_delay_s
                 self._restart_delay_s = min(2 * self._restart_delay_s or 1, _MAX_RESTART_DELAY_S)
 
-    def dismiss(self) -> None:
+    def stop_for_takeover(self) -> None:
         """Stop the server because a daemon has taken over, and reset the back-off."""
         self.stop()
         self._restart_delay_s = self._restart_at_s = 0.0
@@ -199,7 +199,7 @@ class _Holder:
                 self._server.command = command
             case [messages.PONG, *_]:
                 self._last_pong_s, self._pong_deadline_s = time.monotonic(), _NEVER
-                self._server.dismiss()
+                self._server.stop_for_takeover()
         messages.close_descriptors(descriptors)
 
     def _send(self, fields: list[str], descriptors: tuple[int, ...] = ()) -> None:

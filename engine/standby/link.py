@@ -69,7 +69,7 @@ def start_holder(path: Path, cgroup: str) -> socket.socket:
         listener.listen()
         connection = undo.enter_context(_connect(path))
         arguments = str(listener.fileno()), str(path), messages.read_inode(str(path))
-        # This process forks the holder and exits, so the block waits only for the holder's parent.
+        # The launcher forks the holder and exits, so the block does not wait for the holder.
         with subprocess.Popen(
             worker_command("standby", *arguments),
             cwd="/",
@@ -78,14 +78,14 @@ def start_holder(path: Path, cgroup: str) -> socket.socket:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
-        ) as parent:
+        ) as launcher:
             try:
                 if cgroup:
-                    move_to_cgroup(cgroup, parent.pid)
+                    move_to_cgroup(cgroup, launcher.pid)
             except OSError as error:
                 log.warning("standby.not_moved", cgroup=cgroup, reason=str(error))
-        if parent.returncode:
-            raise OSError(f"the standby process exited with the code {parent.returncode}")
+        if launcher.returncode:
+            raise OSError(f"the standby process exited with the code {launcher.returncode}")
         undo.pop_all()
     connection.setblocking(False)  # noqa: FBT003  (it takes no keywords)
     return connection
@@ -98,9 +98,9 @@ def unlink_holder_socket(path: Path) -> None:
 
 
 async def send_message(
-    connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()
+    connection: socket.socket, fields: list[str], descriptors: tuple[int, ...] = ()
 ) -> None:
-    """Send a message; `words` are its verb and arguments. Errors: OSError.
+    """Send a verb and its arguments. Errors: OSError.
 
     The caller may close the descriptors while the send is pending.
     """
@@ -109,7 +109,7 @@ async def send_message(
         async with asyncio.timeout(_TIMEOUT_S):
             while True:
                 with suppress(BlockingIOError):
-                    return messages.send(connection, words, copies)
+                    return messages.send(connection, fields, copies)
                 await asyncio.sleep(_SEND_RETRY_S)
     finally:
         messages.close_descriptors(copies)
@@ -117,9 +117,9 @@ async def send_message(
 
 def _receive_state(connection: socket.socket, inherited: InheritedState, undo: ExitStack) -> bool:
     """Receive a message; return False if it was the last."""
-    words, descriptors = messages.receive(connection)
+    fields, descriptors = messages.receive(connection)
     try:
-        match words:
+        match fields:
             case [messages.HOLD, path, inode, *_]:
                 inherited.inodes[path] = inode
                 # Accept an unmounted path: a daemon in a new mount namespace remounts it later.
@@ -136,7 +136,7 @@ def _receive_state(connection: socket.socket, inherited: InheritedState, undo: E
                 log.warning("standby.failed", reason=text)
     finally:
         messages.close_descriptors(descriptors)
-    return words[0] != messages.END
+    return fields[0] != messages.END
 
 
 def _connect(path: Path) -> socket.socket:

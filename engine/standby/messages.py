@@ -25,10 +25,10 @@ _MAX_BYTES = 65536
 _MAX_DESCRIPTORS = 8
 
 
-def send(connection: socket.socket, words: list[str], descriptors: tuple[int, ...] = ()) -> None:
-    """Send a message; `words` are its verb and arguments. Errors: OSError."""
+def send(connection: socket.socket, fields: list[str], descriptors: tuple[int, ...] = ()) -> None:
+    """Send a verb and its arguments. Errors: OSError."""
     rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", descriptors))
-    connection.sendmsg([os.fsencode("\0".join(words))], [rights] if descriptors else [])
+    connection.sendmsg([os.fsencode("\0".join(fields))], [rights] if descriptors else [])
 
 
 def receive(connection: socket.socket) -> tuple[list[str], tuple[int, ...]]:

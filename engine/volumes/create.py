@@ -84,8 +84,8 @@ async def _find_existing(
 ) -> VolumeRecord | None:
     record = env.store.find(requested.name)
     if record is None:
-        may_be_elsewhere = not driver and ANONYMOUS_LABEL not in (requested.labels or {})
-        return await find_in_any_driver(env, requested.name) if may_be_elsewhere else None
+        search_plugins = not driver and ANONYMOUS_LABEL not in (requested.labels or {})
+        return await find_in_any_driver(env, requested.name) if search_plugins else None
     if record.is_local or is_same_driver(record.driver, driver):
         return record
     return await discovery.confirm(env, record)

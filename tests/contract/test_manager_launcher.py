@@ -28,7 +28,7 @@ def launcher(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SubprocessLaunc
 
 
 async def test_launch_takes_over_the_early_manager(launcher: SubprocessLauncher) -> None:
-    async with launcher.launch_early(ARGUMENTS):
+    async with launcher.prestart_manager(ARGUMENTS):
         early = launcher._early[ARGUMENTS]
         manager = await launcher.launch(ARGUMENTS)
     os.kill(int((await manager.wait_ready()).node_id), signal.SIGKILL)
@@ -38,7 +38,7 @@ async def test_launch_takes_over_the_early_manager(launcher: SubprocessLauncher)
 
 
 async def test_unclaimed_manager_is_stopped(launcher: SubprocessLauncher) -> None:
-    async with launcher.launch_early(ARGUMENTS):
+    async with launcher.prestart_manager(ARGUMENTS):
         early = launcher._early[ARGUMENTS]
 
     assert (await early.wait_exit()).code == -signal.SIGTERM

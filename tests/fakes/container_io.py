@@ -10,7 +10,7 @@ from typing import cast
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
-from engine.containers.live import LiveContainers
+from engine.containers.live import ContainerTracker
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
 from engine.core.containers.container_state import LifecycleState, Status
@@ -89,7 +89,7 @@ class ContainerHarness:
         self.monitor = FakeMonitor()
         self.events = FakeEventBus()
         self.runtime = FakeRuntime()
-        self.live = LiveContainers()
+        self.tracker = ContainerTracker()
         self.records = FakeRecords()
         self.store = ContainerStore(self.records)
         self.bundle = directory / "bundle"
@@ -99,7 +99,7 @@ class ContainerHarness:
             SimpleNamespace(
                 settings=LiveSettings(Settings()),
                 store=self.store,
-                live=self.live,
+                tracker=self.tracker,
                 events=self.events,
                 images=SimpleNamespace(snapshotter=SimpleNamespace(root=lambda _: directory)),
                 monitor=self.monitor,
@@ -138,7 +138,7 @@ class ContainerHarness:
         self.store.set(record)
         self.store.reserve_name(record.name, record.id)
         if record.state.has_process:
-            self.live.get_or_create(record.id).monitored = MonitoredProcess(self.bundle, 6, 1, 7)
+            self.tracker.get_or_create(record.id).monitored = MonitoredProcess(self.bundle, 6, 1, 7)
         return record
 
     def set_status(self, status: Status) -> None:
@@ -149,6 +149,6 @@ class ContainerHarness:
     def exit(self) -> None:
         """Simulate the exit of the container's process."""
         self.set_status(Status.EXITED)
-        live = self.live.get_or_create(CONTAINER_ID)
-        live.monitored = None
-        live.exited.notify(0)
+        tracked = self.tracker.get_or_create(CONTAINER_ID)
+        tracked.monitored = None
+        tracked.exited.notify(0)

@@ -227,7 +227,7 @@ class FakeManager:
         assert self.token_source is not None
         return self.token_source(task_id, audience, lifetime_s)
 
-    async def listen_orders(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
+    async def listen_for_requests(self, session_id: str) -> AsyncIterator[LogSubscriptionMessage]:
         """Yield the queued subscriptions."""
         del session_id
         while True:

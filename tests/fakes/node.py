@@ -11,7 +11,7 @@ from typing import Any, NoReturn, cast
 
 from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
-from engine.containers.live import LiveContainers
+from engine.containers.live import ContainerTracker
 from engine.containers.store import ContainerStore
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
@@ -610,7 +610,7 @@ class Daemon:
         self.env = ContainersEnv(
             live_settings,
             self.store,
-            LiveContainers(),
+            ContainerTracker(),
             images,
             volumes,
             networks,
@@ -645,7 +645,7 @@ class Daemon:
 
     async def kill(self) -> None:
         """Stop this daemon without any cleanup."""
-        await self.env.live.cancel_all()
+        await self.env.tracker.cancel_all()
 
     def actions(self) -> list[str]:
         """Return the container events so far, without the names of signals."""

@@ -116,7 +116,7 @@ class FakeEncryption:
         self.missing = ""
         self.sent = 0
         self.vnis: set[int] = set()
-        self.associations = esp.Associations()
+        self.associations = esp.XfrmConfig()
         self.guards: list[set[int]] = []
         self.calls: list[str] = []
 
@@ -141,7 +141,7 @@ class FakeEncryption:
         """Return the guarded VNIs."""
         return self.vnis
 
-    async def read_associations(self) -> esp.Associations:
+    async def read_associations(self) -> esp.XfrmConfig:
         """Return the current associations."""
         self.calls.append("read_associations")
         return self.associations
@@ -150,10 +150,10 @@ class FakeEncryption:
         """Return `sent`."""
         return self.sent
 
-    async def update_associations(self, change: esp.AssociationsChange) -> None:
+    async def update_associations(self, change: esp.XfrmConfigChange) -> None:
         """Apply a change."""
         before = self.associations
-        self.associations = esp.Associations(
+        self.associations = esp.XfrmConfig(
             {
                 **{
                     key: value

@@ -138,7 +138,7 @@ async def test_session_id_of_another_node_is_rejected(harness: Harness) -> None:
         thief.heartbeat(session, 5),
         _first(thief.assignments(session)),
         _first(thief.overlays(session)),
-        _first(thief.listen_orders(session)),
+        _first(thief.listen_for_requests(session)),
         thief.update_task_status(session, {harness.task.id: TaskStatus(State=TaskState.FAILED)}),
         thief.confirm_overlays(session, 1 << 40),
         thief.wait_overlays_settled(session, 1.0),

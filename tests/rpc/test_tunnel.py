@@ -15,7 +15,7 @@ import pytest_asyncio
 from fastapi import Request
 from msgspec.structs import replace
 
-from agent.ports.dispatcher import DialOrder
+from agent.ports.dispatcher import TunnelRequest
 from agent.tunnel.dialer import TunnelDialer, serve_tunnel
 from agent.tunnel.server import TunnelServer
 from manager.dispatcher.agent_sessions import AgentSessions
@@ -143,10 +143,10 @@ class Harness:
         dialer = TunnelDialer(partial(serve_tunnel, TunnelServer(app), credentials=credentials))
         session_id = await self.sessions.register("w1", ARRIVAL)
         orders = (
-            DialOrder(order.manager_id, order.address)
+            TunnelRequest(order.manager_id, order.address)
             async for order in self.broker.listen("w1", session_id, can_dial=can_dial)
         )
-        loops = (anext(dialer.handle_dial_orders(orders)), dialer.run())
+        loops = (anext(dialer.handle_tunnel_requests(orders)), dialer.run())
         self.stack.push_async_callback(cancel, *map(asyncio.ensure_future, loops))
         await until(lambda: self.broker.is_listening("w1"))
         return dialer

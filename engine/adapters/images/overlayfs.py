@@ -121,7 +121,7 @@ class OverlaySnapshotter:
         try:
             await self._run(_create_staging, staging, self._owner)
             unpacked = await self._unpack_pool.unpack(
-                blob, staging / "diff", over_lower=parent is not None, progress=progress
+                blob, staging / "diff", has_parent=parent is not None, progress=progress
             )
             _check_diff_id(diff_id, unpacked.diff_id)
             chain = chain_id(parent, unpacked.diff_id)

@@ -58,19 +58,18 @@ class UnpackPool:
         blob: Path,
         target: Path,
         *,
-        over_lower: bool,
+        has_parent: bool,
         progress: Callable[[int], None] | None = None,
     ) -> UnpackResult:
         """Unpack a blob into an empty directory, which the caller must discard after an error.
 
-        `over_lower` is True if the layer has a parent layer. The file name of a stored blob is its
-        digest. If the blob is uncompressed, the digest is also its diff id, so the worker skips
-        hashing.
+        The file name of a stored blob is its digest. If the blob is uncompressed, the digest is
+        also its diff id, so the worker skips hashing.
         Errors:  InvalidArgument, Unsupported, Internal.
         """
         loop = asyncio.get_running_loop()
         report = (lambda count: loop.call_soon_threadsafe(progress, count)) if progress else None
-        arguments = [str(target), "1" if over_lower else "0", self._id_maps, self._zstd_path]
+        arguments = [str(target), "1" if has_parent else "0", self._id_maps, self._zstd_path]
         async with asyncio.timeout(_TIMEOUT_S):
             return await run_with_processes(
                 self._executor, partial(_unpack, blob, arguments, report)

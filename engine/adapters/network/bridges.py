@@ -11,7 +11,7 @@ from engine.adapters.network import netlink
 from engine.adapters.network.host_links import delete_link, link_exists, translate_errors
 from engine.adapters.network.netlink_socket import NetlinkError, NetlinkSocket
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
-from engine.ports.network import BridgeSpec, Repairs
+from engine.ports.network import BridgeSpec, RepairResult
 from skep.api.errors import InvalidArgument, SkepError
 
 
@@ -68,7 +68,7 @@ class HostBridges:
                 write_sysctl(name, value)
             self._set_addresses(index, spec)
 
-    def restore(self) -> Repairs:
+    def restore(self) -> RepairResult:
         """Repair the bridges that we created, with their addresses, routes and sysctls."""
         with self._lock:
             damaged = self._find_damaged()
@@ -79,7 +79,7 @@ class HostBridges:
                 except SkepError as error:
                     failed[name] = error.message
             failed = (self._find_damaged() if damaged else {}) | failed
-        return Repairs(
+        return RepairResult(
             [f"bridge {name}" for name in damaged if name not in failed],
             {f"bridge {name}": reason for name, reason in failed.items()},
         )

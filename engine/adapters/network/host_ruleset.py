@@ -12,7 +12,7 @@ from engine.adapters.network.host_links import translate_errors
 from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed, NftContext
 from engine.adapters.network.ruleset_watch import RulesetListener, RulesetWatch
 from engine.core.networks.table_journal import TableJournal, TableName
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.process.malloc import schedule_malloc_trim
 from skep.process.tasks import run_to_completion
 
@@ -65,7 +65,7 @@ class HostRuleset:
         watch.start()
         self._watch = watch
 
-    async def restore(self) -> Repairs:
+    async def restore(self) -> RepairResult:
         """Restore the tables that other programs have changed."""
         return await self.call(self._restore_and_report)
 
@@ -106,10 +106,10 @@ class HostRuleset:
                 raise
             self._execute(script)
 
-    def _restore_and_report(self) -> Repairs:
+    def _restore_and_report(self) -> RepairResult:
         self._restore_changed()
         restored, self._restored = self._restored, set()
-        return Repairs(
+        return RepairResult(
             sorted(f"table {name}" for name in restored),
             {f"table {name}": reason for name, reason in self._failures.items()},
         )

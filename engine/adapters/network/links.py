@@ -27,7 +27,7 @@ from engine.adapters.network.sandbox_routes import (
 from engine.adapters.network.sysctl import read_sysctl, write_sysctl
 from engine.adapters.network.user_namespace import create_namespaces
 from engine.adapters.own_thread import run_in_new_thread
-from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, Repairs, UserNamespace
+from engine.ports.network import BridgeSpec, DefaultRoute, LinkSpec, RepairResult, UserNamespace
 from skep.api.subnet_choice import is_default_route
 from skep.process.tasks import finish_in_thread
 
@@ -143,7 +143,7 @@ class KernelLinks:
         """Remove the bridge that was created for a spec, if it exists. Errors: Internal."""
         await self._run(lambda: self._bridges.remove(spec))
 
-    async def restore_bridges(self) -> Repairs:
+    async def restore_bridges(self) -> RepairResult:
         """Repair the bridges that `ensure_bridge` created. Errors: Internal."""
         return await self._run(self._bridges.restore)
 

@@ -33,7 +33,7 @@ from engine.core.networks.foreign_firewall import (
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.networks.port_isolation import isolation_removal_script, isolation_script
 from engine.core.networks.routing_filter import allow_routing_script, block_routing_script
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.errors import Conflict
 
 log = structlog.get_logger(__name__)
@@ -155,13 +155,15 @@ class Nftables:
         """Undo `block_routing`. Idempotent. Errors: Internal."""
         await self._ruleset.run(allow_routing_script(self._table))
 
-    async def restore_accept_rules(self) -> Repairs:
+    async def restore_accept_rules(self) -> RepairResult:
         """Add accept rules for our bridges to the foreign chains that lack them.
 
         Errors:  Internal.
         """
         was_changed = await self._ruleset.call(self._add_accept_rules)
-        return Repairs(["the accept rules in the host's forward chains"] if was_changed else [])
+        return RepairResult(
+            ["the accept rules in the host's forward chains"] if was_changed else []
+        )
 
     def close(self) -> None:
         """Finish pending changes, and close the ruleset."""

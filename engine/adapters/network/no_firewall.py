@@ -10,7 +10,7 @@ import structlog
 from engine.adapters.network.nft_context import FirewallFailed
 from engine.adapters.network.nftables import ForeignTable, Nftables
 from engine.core.networks.firewall import MasqueradedClients, NetworkRules, PortMapping
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 
 log = structlog.get_logger(__name__)
 
@@ -76,9 +76,9 @@ class NoFirewall:
     async def allow_routing(self) -> None:
         """Do nothing."""
 
-    async def restore_accept_rules(self) -> Repairs:
+    async def restore_accept_rules(self) -> RepairResult:
         """Do nothing."""
-        return Repairs()
+        return RepairResult()
 
     def close(self) -> None:
         """Do nothing."""

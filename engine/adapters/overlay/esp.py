@@ -20,8 +20,8 @@ from engine.adapters.network.nft_context import ENOENT_TEXT, FirewallFailed, Nft
 from engine.adapters.own_thread import run_in_new_thread
 from engine.core.networks.nft_batch import delete_table_script
 from engine.core.overlay.esp import (
-    Associations,
-    AssociationsChange,
+    XfrmConfig,
+    XfrmConfigChange,
     decrypted_tag_script,
     encryption_filter_script,
 )
@@ -70,7 +70,7 @@ class KernelEsp:
         """Return the VNIs of the tunnels that require encryption. Errors: Internal."""
         return await run_in_new_thread(lambda: _read_encrypted_vnis(self._table))
 
-    async def read_associations(self) -> Associations:
+    async def read_associations(self) -> XfrmConfig:
         """Return our XFRM states and policies. Errors: Internal."""
         return await run_in_new_thread(_read_associations)
 
@@ -78,7 +78,7 @@ class KernelEsp:
         """Return the highest packet count of our outbound states. Errors: Internal."""
         return await run_in_new_thread(_read_max_packets_sent)
 
-    async def update_associations(self, change: AssociationsChange) -> None:
+    async def update_associations(self, change: XfrmConfigChange) -> None:
         """Apply a change. Deleting an absent entry is not an error. Errors: Internal."""
         if change:
             await run_in_new_thread(lambda: _apply_change(change))
@@ -109,10 +109,16 @@ def _sync_block_policies(ports: Collection[int]) -> bool:
             return False
         families = {socket.AF_INET, *([socket.AF_INET6] if _IPV6_SYSCTLS.is_dir() else [])}
         desired = {(family, port) for family in families for port in ports}
-        present = set(netlink_xfrm.list_block_policies(connection))
-        _send(connection, [netlink_xfrm.set_block_policy(*key) for key in desired - present])
-        _send(connection, [netlink_xfrm.delete_block_policy(*key) for key in present - desired])
-        return bool(desired - present)
+        installed_policies = set(netlink_xfrm.list_block_policies(connection))
+        _send(
+            connection,
+            [netlink_xfrm.set_block_policy(*key) for key in desired - installed_policies],
+        )
+        _send(
+            connection,
+            [netlink_xfrm.delete_block_policy(*key) for key in installed_policies - desired],
+        )
+        return bool(desired - installed_policies)
 
 
 def _read_encrypted_vnis(table: str) -> set[int]:
@@ -129,12 +135,12 @@ def _read_encrypted_vnis(table: str) -> set[int]:
     return {int(vni) for item in items for vni in item.get("set", {}).get("elem", [])}
 
 
-def _read_associations() -> Associations:
+def _read_associations() -> XfrmConfig:
     with _open_xfrm_socket("read the IPsec states and policies") as connection:
         if connection is None:
-            return Associations()
+            return XfrmConfig()
         states = netlink_xfrm.list_states(connection)
-        return Associations(
+        return XfrmConfig(
             # The kernel creates a state without a key while it waits for one; skip it.
             states={key: secret for key, secret in states if secret},
             policies=dict(netlink_xfrm.list_policies(connection)),
@@ -146,7 +152,7 @@ def _read_max_packets_sent() -> int:
         return netlink_xfrm.max_packets_sent(connection) if connection is not None else 0
 
 
-def _apply_change(change: AssociationsChange) -> None:
+def _apply_change(change: XfrmConfigChange) -> None:
     with _open_xfrm_socket("update the IPsec states and policies") as connection:
         if connection is None:
             raise OSError(errno.EPROTONOSUPPORT, "the kernel does not support XFRM")

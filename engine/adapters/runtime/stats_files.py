@@ -7,7 +7,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from engine.ports.host import Counters, StatsTarget
+from engine.ports.host import CounterFiles, StatsTarget
 from skep.process import linux
 
 _CGROUP_ROOT = Path("/sys/fs/cgroup")
@@ -46,11 +46,11 @@ class KernelStatsFiles:
         # Maps a container id to its pid and the paths of its counter files.
         self._paths_by_id: dict[str, tuple[int, dict[str, Path]]] = {}
 
-    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
+    async def read(self, containers: Sequence[StatsTarget]) -> dict[str, CounterFiles]:
         """Return the counters by container id, for containers whose process still runs."""
         return await asyncio.to_thread(self._read, containers)
 
-    def _read(self, containers: Sequence[StatsTarget]) -> dict[str, Counters]:
+    def _read(self, containers: Sequence[StatsTarget]) -> dict[str, CounterFiles]:
         cpu_stat = _read_text("/proc/stat") or ""
         counters_by_id = {}
         for target in containers:
@@ -61,7 +61,7 @@ class KernelStatsFiles:
                 counters_by_id[target.container_id] = counters
         return counters_by_id
 
-    def _read_counters(self, target: StatsTarget, cpu_stat: str) -> Counters | None:
+    def _read_counters(self, target: StatsTarget, cpu_stat: str) -> CounterFiles | None:
         paths = self._find_paths(target)
         net_dev = _read_text(f"/proc/{target.pid}/net/dev")
         if not paths or net_dev is None:
@@ -69,7 +69,7 @@ class KernelStatsFiles:
         files = {name: text for name, path in paths.items() if (text := _read_text(str(path)))}
         if not files:
             return None
-        return Counters(
+        return CounterFiles(
             version=2 if "memory.current" in paths else 1,
             read_ns=time.time_ns(),
             files=files,

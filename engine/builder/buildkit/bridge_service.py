@@ -133,9 +133,9 @@ class BridgeService:
     async def _return(self, request: wire.ReturnRequest, call: Call) -> wire.ReturnResponse:
         """Accept the client's final result, which `Control.Solve` then exports."""
         build = await self._attach_to_build(call)
-        if build.returned.done():
+        if build.return_request.done():
             raise InvalidArgument("Return was already called for this build")
-        build.returned.set_result(request)
+        build.return_request.set_result(request)
         return wire.ReturnResponse()
 
     async def _attach_to_build(self, call: Call) -> ClientBuild:

@@ -41,7 +41,9 @@ class ClientBuild:
         self.started_ns = 0
         self.started = asyncio.Event()
         self.gateway_connected = asyncio.Event()
-        self.returned: asyncio.Future[ReturnRequest] = asyncio.get_running_loop().create_future()
+        self.return_request: asyncio.Future[ReturnRequest] = (
+            asyncio.get_running_loop().create_future()
+        )
         self.results_by_id: dict[str, tuple[BuildResult, BuiltImage]] = {}
         self.build_results: list[BuildResult] = []
         self.readable_refs: dict[str, ReadableRef] = {}
@@ -72,7 +74,7 @@ class ClientBuild:
                 "the request specifies no frontend, and the client made no LLBBridge call within "
                 f"{_GATEWAY_TIMEOUT_S:.0f} s: use the frontend dockerfile.v0"
             ) from None
-        return await self.returned
+        return await self.return_request
 
     async def run_task(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run part of the build as a task that `stop` can cancel, and return its result."""

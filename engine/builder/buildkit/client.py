@@ -39,7 +39,7 @@ _CHUNK_BYTES = 1 << 20
 class SessionClient:
     """Implements `BuildClient` over a session.
 
-    `uploaded` serves the build context if the client sent it as a tar archive.
+    `uploaded_context` serves the build context if the client sent it as a tar archive.
     `other_sessions` and `shared_key_hints` are keyed by local directory name. The first holds the
     sessions of directories that `session` does not serve, and the second holds cache keys that
     distinguish directories with the same name.
@@ -47,14 +47,14 @@ class SessionClient:
 
     session: Session
     cache_dirs: CacheDirectories
-    uploaded: BuildClient | None = None
+    uploaded_context: BuildClient | None = None
     other_sessions: Mapping[str, Session] = field(default_factory=dict)
     shared_key_hints: Mapping[str, str] = field(default_factory=dict)
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Implement `BuildClient.read`."""
-        if name == CONTEXT and self.uploaded:
-            return await self.uploaded.read(name, paths)
+        if name == CONTEXT and self.uploaded_context:
+            return await self.uploaded_context.read(name, paths)
         async with self._open_file_sync(LocalFilesRequest(name, follow=paths)) as call:
             return await read_files(call, paths)
 
@@ -63,8 +63,8 @@ class SessionClient:
         self, request: LocalFilesRequest, progress: Callable[[int], None]
     ) -> AsyncIterator[Path]:
         """Implement `BuildClient.open_directory`."""
-        if request.name == CONTEXT and self.uploaded:
-            async with self.uploaded.open_directory(request, progress) as root:
+        if request.name == CONTEXT and self.uploaded_context:
+            async with self.uploaded_context.open_directory(request, progress) as root:
                 yield root
             return
         # Builds that read different parts of a directory get separate copies. A sync deletes the

@@ -169,8 +169,8 @@ class BuildKitSolver:
             return
         async with self.env.uploads.receive(
             client.pull_upload(frontend_request.upload_path), {}
-        ) as uploaded:
-            yield replace(client, uploaded=uploaded)
+        ) as uploaded_context:
+            yield replace(client, uploaded_context=uploaded_context)
 
 
 def _to_result(build: ClientBuild, build_result: BuildResult, *, is_multi_platform: bool) -> Result:

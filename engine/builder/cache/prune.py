@@ -142,6 +142,6 @@ async def delete_records(env: BuildEnv, layer_ids: Sequence[str]) -> None:
 
 async def remove_duplicate_layers(env: BuildEnv) -> None:
     """Delete layers that are also stored under another name, unless a snapshot uses them."""
-    for layer_id in list(env.cache.duplicates):
+    for layer_id in list(env.cache.duplicate_layer_ids):
         if await env.images.snapshotter.remove_layer(layer_id):
-            env.cache.duplicates.discard(layer_id)
+            env.cache.duplicate_layer_ids.discard(layer_id)

@@ -24,9 +24,9 @@ class LayerCache:
     """The cache records, kept in memory and written through to disk.
 
     The image store holds a reference to each cached layer and its parents, so removing an image
-    does not delete them. `duplicates` are layers that are also stored under another name, and could
-    not be removed yet because a snapshot used them. `bases` are the base images of running builds;
-    their layers and blobs are kept even if the image is removed.
+    does not delete them. The layers in `duplicate_layer_ids` are also stored under another name,
+    and could not be removed yet because a snapshot used them. `base_images` are in use by running
+    builds; their layers and blobs are kept even if the image is removed.
     """
 
     def __init__(self, records: Records, images: ImageStore) -> None:
@@ -39,8 +39,8 @@ class LayerCache:
         self._dirty_ids: dict[str, None] = {}
         self._synced_blobs: dict[str, str] = {}  # maps each fsynced layer to its blob digest
         self._write_lock = asyncio.Lock()  # serializes writes, so that they stay in order
-        self.duplicates: set[str] = set()
-        self.bases: list[ImageRecord] = []
+        self.duplicate_layer_ids: set[str] = set()
+        self.base_images: list[ImageRecord] = []
         self.has_grown = True
 
     async def load(self) -> None:
@@ -188,12 +188,12 @@ class LayerCache:
 
     def acquire_base(self, image: ImageRecord) -> None:
         """Protect a base image's layers and blobs from removal until `release_base`."""
-        self.bases.append(image)
+        self.base_images.append(image)
         self._images.hold([*image.blobs, *image.chain_ids, image.id])
 
     def release_base(self, image: ImageRecord) -> None:
         """Release a base image that `acquire_base` protected."""
-        self.bases.remove(image)
+        self.base_images.remove(image)
         self._images.unhold([*image.blobs, *image.chain_ids, image.id])
 
     def is_in_use(self, layer_id: str) -> bool:

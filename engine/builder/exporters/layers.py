@@ -62,7 +62,7 @@ async def _ensure_blob(env: BuildEnv, layer_id: str, leases: ExitStack) -> Layer
     images, record = env.images, env.cache.get(layer_id)
     chain_id = record.chain_id if record else layer_id
     layer = images.store.layer(chain_id)
-    for image in (*images.store.all(), *env.cache.bases) if layer else ():
+    for image in (*images.store.all(), *env.cache.base_images) if layer else ():
         if layer is not None and chain_id in image.chain_ids:
             digest = image.layer_digests[image.chain_ids.index(chain_id)]
             leases.enter_context(images.store.holding([digest]))
@@ -117,7 +117,7 @@ async def _rename_to_chain_ids(
         await env.cache.write_ahead(list(renamed_records.values()))
         for record in renamed_records.values():
             if images.snapshotter.has_layer(record.chain_id):
-                env.cache.duplicates.add(record.id)
+                env.cache.duplicate_layer_ids.add(record.id)
             else:
                 await env.snapshotter.rename_layer(record.id, record.chain_id)
             if images.store.layer(record.chain_id) is None:
@@ -132,25 +132,27 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
 
     Errors:  Unsupported.
     """
-    requested = attributes.get("compression", "")
-    if requested not in {"", GZIP, UNCOMPRESSED}:
-        raise Unsupported(f"unsupported layer compression type: {requested[:64]}")
-    return requested
+    compression = attributes.get("compression", "")
+    if compression not in {"", GZIP, UNCOMPRESSED}:
+        raise Unsupported(f"unsupported layer compression type: {compression[:64]}")
+    return compression
 
 
-async def convert_blob(env: BuildEnv, digest: str, requested: str, leases: ExitStack) -> list[str]:
-    """Convert a blob to the `requested` compression, unless that is "" or already in use.
+async def convert_blob(
+    env: BuildEnv, digest: str, compression: str, leases: ExitStack
+) -> list[str]:
+    """Convert a blob to `compression`, unless that is "" or already in use.
 
     Return the digests of the original blob, any intermediate blob, and the final blob.
     """
     images = env.images
     current_compression = detect_compression(images.blobs.head(digest, _SIGNATURE_BYTES))
     digests = [digest]
-    if requested and current_compression and current_compression != requested:
+    if compression and current_compression and current_compression != compression:
         digests.append((await images.blobs.ingest_uncompressed(images.blobs.chunks(digest)))[0])
         leases.enter_context(images.store.holding(digests[-1:]))
         current_compression = ""
-    if requested == GZIP and not current_compression:
+    if compression == GZIP and not current_compression:
         chunks = images.blobs.compressed(digests[-1], lambda _: None).chunks()
         digests.append((await images.blobs.ingest(chunks))[0])
         leases.enter_context(images.store.holding(digests[-1:]))

@@ -117,7 +117,7 @@ class Copier:
         resolved = ResolvedPath(self._root, path)
         try:
             return self._create_missing_directories(
-                resolved, resolved.missing, template and get_times(template)
+                resolved, resolved.missing_parts, template and get_times(template)
             ).path
         finally:
             resolved.close()
@@ -141,7 +141,9 @@ class Copier:
         stats: os.stat_result,
     ) -> None:
         try:
-            target = self._create_missing_directories(resolved, resolved.missing, get_times(stats))
+            target = self._create_missing_directories(
+                resolved, resolved.missing_parts, get_times(stats)
+            )
             target.times = get_times(stats)  # even if it already existed, as in BuildKit
             self._copy_entries(source, target, path_filter, "", 0)
         finally:
@@ -157,7 +159,7 @@ class Copier:
         stats: os.stat_result,
     ) -> None:
         try:
-            missing = resolved.missing
+            missing = resolved.missing_parts
             if missing and not destination.endswith("/"):
                 missing, new_name = missing[:-1], missing[-1]
             target = self._create_missing_directories(resolved, missing, get_times(stats))

@@ -135,8 +135,8 @@ class LayerDirectory:
 class ResolvedPath:
     """The open directories along a path, with symlinks resolved inside the tree.
 
-    `directory` is the last directory that exists. `missing` lists the remaining components, which
-    do not exist or are not directories.
+    `directory` is the last directory that exists. `missing_parts` lists the remaining components,
+    which do not exist or are not directories.
     """
 
     def __init__(self, root: LayerDirectory, path: str) -> None:
@@ -144,7 +144,7 @@ class ResolvedPath:
         self._root = root
         self._entered: list[LayerDirectory] = []
         self.directory = root
-        self.missing: list[str] = []
+        self.missing_parts: list[str] = []
         try:
             self._resolve(path)
         except BaseException:
@@ -193,9 +193,9 @@ class ResolvedPath:
             if part == "..":
                 self._leave()
                 continue
-            stats = None if self.missing else self.directory.stat_entry(part)
+            stats = None if self.missing_parts else self.directory.stat_entry(part)
             if stats is None:
-                self.missing.append(part)
+                self.missing_parts.append(part)
             elif stat.S_ISLNK(stats.st_mode):
                 symlink_count += 1
                 if symlink_count > _MAX_SYMLINKS:
@@ -209,11 +209,11 @@ class ResolvedPath:
             elif any(later_part not in {"", "."} for later_part in parts):
                 raise CopyConflict(f"{self.directory.path.rstrip('/')}/{part}: not a directory")
             else:
-                self.missing.append(part)
+                self.missing_parts.append(part)
 
     def _leave(self) -> None:
-        if self.missing:
-            self.missing.pop()
+        if self.missing_parts:
+            self.missing_parts.pop()
         else:
             self.directory = self.directory.parent or self.directory
 

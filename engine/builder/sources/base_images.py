@@ -126,8 +126,8 @@ class BaseImages:
 def release_base_image(env: BuildEnv, image: ImageRecord) -> None:
     """Release a base image. If it was removed during the build, delete its layers and blobs."""
     env.cache.release_base(image)
-    if image not in env.cache.bases and env.images.store.find(image.id) is None:
-        env.live.spawn(_delete_image_content(env, image), f"base:{image.id}")
+    if image not in env.cache.base_images and env.images.store.find(image.id) is None:
+        env.tracker.spawn(_delete_image_content(env, image), f"base:{image.id}")
 
 
 async def _delete_image_content(env: BuildEnv, image: ImageRecord) -> None:

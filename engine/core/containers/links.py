@@ -1,6 +1,6 @@
 """Legacy `--link` on the default bridge: parse links, and build their environment variables.
 
-The owner of a link is the container that declares it. A link's name has the form `owner/alias`,
+The parent of a link is the container that declares it. A link's name has the form `parent/alias`,
 such as `web/db`.
 """
 
@@ -29,9 +29,9 @@ def parse_links(host_config: HostConfig) -> list[tuple[str, str]]:
 
 
 def split_link_name(ref: str) -> tuple[str, str]:
-    """Split a link name such as "/web/db" into (owner, alias); return ("", "") for other names."""
-    owner, _, alias = ref.removeprefix("/").rpartition("/")
-    return (owner, alias) if owner else ("", "")
+    """Split a link name such as "/web/db" into (parent, alias); return ("", "") for other names."""
+    parent, _, alias = ref.removeprefix("/").rpartition("/")
+    return (parent, alias) if parent else ("", "")
 
 
 def without_link(host_config: HostConfig, alias: str) -> list[str]:
@@ -46,14 +46,14 @@ def with_renamed_target(host_config: HostConfig, old: str, new: str) -> list[str
 
 
 def build_link_environment(
-    owner: str, alias: str, address: str, ports: Iterable[str], variables: Sequence[str]
+    parent: str, alias: str, address: str, ports: Iterable[str], variables: Sequence[str]
 ) -> list[str]:
     """Return the environment variables that describe a linked container.
 
     `ports` have the form "80/tcp"; `variables` is the linked container's environment.
     """
     prefix = alias.upper().replace("-", "_").replace(".", "_")
-    environment = [f"{prefix}_NAME=/{owner}/{alias}"]
+    environment = [f"{prefix}_NAME=/{parent}/{alias}"]
     sorted_ports = sorted(
         (int(number), protocol or "tcp")
         for number, _, protocol in (text.partition("/") for text in ports)

@@ -28,7 +28,7 @@ _CPU_FIELD_COUNT = 7
 _NO_LIMIT = (1 << 64) - 1
 
 
-class Sample(Struct, frozen=True, kw_only=True):
+class StatsSample(Struct, frozen=True, kw_only=True):
     """A snapshot of a container's counters, taken at the Unix time `read_ns`."""
 
     read_ns: int
@@ -47,7 +47,7 @@ def parse_sample(
     cpu_stat: str,
     read_ns: int,
     host_memory_bytes: int,
-) -> Sample:
+) -> StatsSample:
     """Parse a sample from the contents of cgroup and /proc files; missing values count as 0."""
     parse_cpu, parse_memory, parse_blkio = (
         (_parse_cpu_v2, _parse_memory_v2, _parse_blkio_v2)
@@ -56,7 +56,7 @@ def parse_sample(
     )
     system_ns, online_cpus = _parse_host_cpu(cpu_stat)
     usage, throttling = parse_cpu(files)
-    return Sample(
+    return StatsSample(
         read_ns=read_ns,
         cpu=CpuStats(
             cpu_usage=usage,

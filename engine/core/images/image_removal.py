@@ -14,7 +14,7 @@ from skep.api.ids import short_id
 from skep.api.references import Reference
 
 
-class ContainerUse(Struct, frozen=True):
+class DependentContainer(Struct, frozen=True):
     """A container that uses the image."""
 
     container_id: str
@@ -32,7 +32,7 @@ def plan_removal(
     ref: str,
     image_id: str,
     references: Sequence[Reference],
-    uses: Sequence[ContainerUse],
+    containers: Sequence[DependentContainer],
     *,
     force: bool,
     by_id: bool,
@@ -41,17 +41,18 @@ def plan_removal(
     """Plan the removal of an image.
 
     `ref` is the name or id that the user gave. `requested_reference` is the stored reference
-    that matches `ref`, or None if `ref` is an id. `uses` lists the containers that use the image.
+    that matches `ref`, or None if `ref` is an id.
 
     Errors:  Conflict.
     """
     if by_id or requested_reference is None:
-        _check_conflicts(image_id, references, uses, force=force)
+        _check_conflicts(image_id, references, containers, force=force)
         return RemovalPlan(references, delete=True)
-    if not force and uses and is_single_reference(references):
+    if not force and containers and is_single_reference(references):
         raise Conflict(
             f'conflict: unable to remove repository reference "{ref}" (must force) - container '
-            f"{short_id(uses[0].container_id)} is using its referenced image {short_id(image_id)}"
+            f"{short_id(containers[0].container_id)} is using its referenced image "
+            f"{short_id(image_id)}"
         )
     untagged = [requested_reference]
     remaining = [reference for reference in references if reference != requested_reference]
@@ -60,7 +61,7 @@ def plan_removal(
     ):
         untagged += [other for other in remaining if other.name == requested_reference.name]
         remaining = [other for other in remaining if other.name != requested_reference.name]
-    is_in_use = any(use.running or not force for use in uses)
+    is_in_use = any(container.running or not force for container in containers)
     return RemovalPlan(untagged, delete=not (remaining or is_in_use))
 
 
@@ -79,9 +80,13 @@ def is_single_reference(references: Sequence[Reference]) -> bool:
 
 
 def _check_conflicts(
-    image_id: str, references: Sequence[Reference], uses: Sequence[ContainerUse], *, force: bool
+    image_id: str,
+    references: Sequence[Reference],
+    containers: Sequence[DependentContainer],
+    *,
+    force: bool,
 ) -> None:
-    running_container = next((use for use in uses if use.running), None)
+    running_container = next((container for container in containers if container.running), None)
     if running_container is not None:
         raise _conflict_error(
             image_id,
@@ -94,11 +99,11 @@ def _check_conflicts(
         raise _conflict_error(
             image_id, "must be forced", "image is referenced in multiple repositories"
         )
-    if uses:
+    if containers:
         raise _conflict_error(
             image_id,
             "must be forced",
-            f"image is being used by stopped container {short_id(uses[0].container_id)}",
+            f"image is being used by stopped container {short_id(containers[0].container_id)}",
         )
 
 

@@ -105,13 +105,13 @@ def _reposition_accept_rules(
         ),
         default=-1,
     )
-    present = set()
+    existing_rules = set()
     for index, rule in enumerate(chain_rules):
         accepted = _parse_accept_rule(rule, bridges)
         if accepted is None:
             continue
         if start <= index < end:
-            present.add(accepted)
+            existing_rules.add(accepted)
         else:
             yield _format_delete_command(chain_ref, rule)
     location = " ".join(chain_ref)
@@ -122,7 +122,7 @@ def _reposition_accept_rules(
     )
     for bridge in sorted(bridges):
         for direction in _DIRECTIONS:
-            if (direction, bridge) not in present:
+            if (direction, bridge) not in existing_rules:
                 yield f'{command} {direction} "{bridge}" counter accept'
 
 

@@ -57,7 +57,7 @@ TunnelPath: TypeAlias = tuple[str, str, int]  # local address, peer address, UDP
 
 
 @dataclass(frozen=True, slots=True)
-class Associations:
+class XfrmConfig:
     """A set of XFRM states and policies, either desired or read from the kernel.
 
     The key material of each state is the AES key followed by the salt (RFC 4106).
@@ -68,7 +68,7 @@ class Associations:
 
 
 @dataclass(frozen=True, slots=True)
-class AssociationsChange:
+class XfrmConfigChange:
     """The changes from one set of associations to another, in the order to apply them.
 
     A state is created before a policy needs it, and deleted after the last policy that used it.
@@ -83,7 +83,7 @@ class AssociationsChange:
         return bool(self.states or self.policies or self.removed_policies or self.removed_states)
 
 
-def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey]) -> Associations:
+def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey]) -> XfrmConfig:
     """Return the associations for these paths (local address, peer address, UDP port).
 
     If two peers derive the same SPI for this node (a 32-bit collision), the second peer's packets
@@ -104,7 +104,7 @@ def derive_associations(paths: Iterable[TunnelPath], keys: Iterable[OverlayKey])
         spi, key_material = _derive_spi_and_key(select_sending_key(newest_first), local, peer)
         states[local, peer, spi] = key_material
         policies[local, peer, port] = spi
-    return Associations(states, policies)
+    return XfrmConfig(states, policies)
 
 
 def select_sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
@@ -112,9 +112,9 @@ def select_sending_key(newest_first: list[OverlayKey]) -> OverlayKey:
     return newest_first[1] if len(newest_first) > 1 else newest_first[0]
 
 
-def diff_associations(current: Associations, desired: Associations) -> AssociationsChange:
+def diff_associations(current: XfrmConfig, desired: XfrmConfig) -> XfrmConfigChange:
     """Return the changes that turn the current associations into the desired ones."""
-    return AssociationsChange(
+    return XfrmConfigChange(
         states={key: value for key, value in desired.states.items() if key not in current.states},
         policies={
             path: spi for path, spi in desired.policies.items() if current.policies.get(path) != spi

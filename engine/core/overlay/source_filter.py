@@ -113,13 +113,12 @@ class SourceFilter:
                     batch.add(set_name, element)
         return batch.script()
 
-    def diff(self, present: Iterable[str]) -> list[str]:
+    def diff(self, kernel_elements: Iterable[str]) -> list[str]:
         """Return a line for each missing or unexpected element.
 
-        The argument lists the kernel's current elements as nft prints them, each prefixed with its
-        set's name.
+        `kernel_elements` are written as nft prints them, each prefixed with its set's name.
         """
-        actual = {_canonicalize(line) for line in present}
+        actual = {_canonicalize(line) for line in kernel_elements}
         desired = {
             _canonicalize(f"{set_name} {element}")
             for elements in self._elements.values()

@@ -144,7 +144,7 @@ def build_host_table(firewall_table: str) -> GatewayTable:
     return GatewayTable(f"{firewall_table}-gateway", _HOST_RULES)
 
 
-class RouteElements(Struct, frozen=True, kw_only=True):
+class RouteNftElements(Struct, frozen=True, kw_only=True):
     """The nftables elements of one route, for the client, host and gateway tables."""
 
     network_id: str = ""
@@ -153,7 +153,7 @@ class RouteElements(Struct, frozen=True, kw_only=True):
     gateway: Elements = {}
 
 
-def build_route_elements(plan: RoutePlan, port: int) -> RouteElements:
+def build_route_elements(plan: RoutePlan, port: int) -> RouteNftElements:
     """Return the elements that redirect connections to a route's `port` in the proxy."""
     targets = {get_ip_version(address): f"{address} . {port}" for address in plan.route.addresses}
     subnets = {
@@ -161,7 +161,7 @@ def build_route_elements(plan: RoutePlan, port: int) -> RouteElements:
         for published in plan.published_ports
         if (key := ("tcp", published)) in plan.port_subnets
     }
-    return RouteElements(
+    return RouteNftElements(
         network_id=plan.network_id,
         client={
             (f"routes{family}", f"{address} . {plan.route.http.port}"): targets[family]
@@ -178,12 +178,12 @@ def build_route_elements(plan: RoutePlan, port: int) -> RouteElements:
     )
 
 
-def build_host_port_elements(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteElements:
+def build_host_port_elements(gwbridge_ips: Iterable[str], ports: Iterable[int]) -> RouteNftElements:
     """Return the elements that redirect ports of the host to the same ports of the gateway."""
     targets = [
         (get_ip_version(ip), port, f"{ip} . {port}") for port in ports for ip in gwbridge_ips
     ]
-    return RouteElements(
+    return RouteNftElements(
         host={(f"routes{family}", str(port)): target for family, port, target in targets},
         gateway={(f"open{family}", target): "" for family, _, target in targets},
     )

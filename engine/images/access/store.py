@@ -16,7 +16,7 @@ from skep.api.references import parse_normalized
 
 
 @dataclass(frozen=True, slots=True)
-class _Projection:
+class _VisibleImages:
     """The visible part of the store, and a map from visible names to namespaced stored names."""
 
     catalog: ImageCatalog
@@ -170,7 +170,7 @@ class ScopedImageStore(ImageStore):
         namespace, _ = split_namespace(stored_name)
         return bool(namespace) and self._access.can_see(namespace)
 
-    def _get_projection(self) -> _Projection:
+    def _get_projection(self) -> _VisibleImages:
         cache = self._store.view_cache
         key = (
             "scope",
@@ -180,10 +180,10 @@ class ScopedImageStore(ImageStore):
         )
         if key not in cache:
             cache[key] = self._build_projection()
-        projection: _Projection = cache[key]
+        projection: _VisibleImages = cache[key]
         return projection
 
-    def _build_projection(self) -> _Projection:
+    def _build_projection(self) -> _VisibleImages:
         source, catalog = self._store.catalog, ImageCatalog()
         catalog.images = {
             image_id: image
@@ -199,7 +199,7 @@ class ScopedImageStore(ImageStore):
             if index is not None and all(map(self._is_visible, index.images)):
                 catalog.indexes.put(name, index)
         catalog.indexes.gc_candidates = source.indexes.gc_candidates
-        return _Projection(catalog, stored_names)
+        return _VisibleImages(catalog, stored_names)
 
     def _map_visible_names(self) -> dict[str, str]:
         """Map visible names to stored names. Precedence: default namespace, scopes, shared."""

@@ -66,38 +66,41 @@ class _SharedNetwork(NamedTuple):
 class PathSpec:
     """A path to probe, with the networks that it serves."""
 
-    own_id: str
-    shared: list[_SharedNetwork] = field(default_factory=list)
+    local_node_id: str
+    shared_networks: list[_SharedNetwork] = field(default_factory=list)
 
     @property
     def node_id(self) -> str:
         """The peer's node id. A machine that rejoined the swarm temporarily has two ids."""
-        return self.shared[-1].peer_id
+        return self.shared_networks[-1].peer_id
 
     @property
     def is_in_use(self) -> bool:
         """Whether this node may send connections to the peer."""
-        return any(shared.peer_targets for shared in self.shared)
+        return any(shared.peer_targets for shared in self.shared_networks)
 
     @property
     def port(self) -> int:
         """The tunnels' UDP port."""
-        return self.shared[0].network.port
+        return self.shared_networks[0].network.port
 
     @property
     def network_ids(self) -> tuple[str, ...]:
         """The ids of the networks that the two nodes share."""
-        return tuple(sorted({shared.network.id for shared in self.shared}))
+        return tuple(sorted({shared.network.id for shared in self.shared_networks}))
 
     @cached_property
     def routes(self) -> list[Route]:
         """All routes, sorted by descending MTU, with Skep's own sandboxes preferred over tasks."""
-        ranked = [ranked for shared in self.shared for ranked in self._list_routes(shared)]
+        ranked = [ranked for shared in self.shared_networks for ranked in self._list_routes(shared)]
         return [route for _, route in sorted(ranked, key=lambda pair: pair[0])]
 
     def _list_routes(self, shared: _SharedNetwork) -> Iterator[tuple[tuple[int, ...], Route]]:
         network, members = shared.network, shared.network.members
-        source_ids = [self.own_id, *([gateway_id(self.own_id)] if shared.peer_targets else [])]
+        source_ids = [
+            self.local_node_id,
+            *([gateway_id(self.local_node_id)] if shared.peer_targets else []),
+        ]
         own_sandboxes = [members[id_] for id_ in source_ids if id_ in members]
         peer_ids = shared.peer_id, probe_partner_id(shared.peer_id), gateway_id(shared.peer_id)
         peer_sandboxes = {members[id_].addresses: None for id_ in peer_ids if id_ in members}
@@ -110,32 +113,32 @@ class PathSpec:
                     yield order, Route(network.id, source.addresses, responder, network.mtu)
 
 
-def list_paths(own_id: str, networks: Iterable[ProbedNetwork]) -> dict[PathKey, PathSpec]:
+def list_paths(local_node_id: str, networks: Iterable[ProbedNetwork]) -> dict[PathKey, PathSpec]:
     """Return the paths to the nodes with targets on these networks, and to the probe partners."""
     paths: dict[PathKey, PathSpec] = {}
     for network in networks:
-        local_tasks = list(islice(_iter_local_tasks(own_id, network), _MAX_SOURCE_TASKS))
-        for (node_id, address), targets in _group_targets_by_peer(own_id, network).items():
-            spec = paths.setdefault(PathKey(address, network.is_encrypted), PathSpec(own_id))
-            spec.shared.append(_SharedNetwork(network, node_id, local_tasks, targets))
+        local_tasks = list(islice(_iter_local_tasks(local_node_id, network), _MAX_SOURCE_TASKS))
+        for (node_id, address), targets in _group_targets_by_peer(local_node_id, network).items():
+            spec = paths.setdefault(PathKey(address, network.is_encrypted), PathSpec(local_node_id))
+            spec.shared_networks.append(_SharedNetwork(network, node_id, local_tasks, targets))
     return paths
 
 
-def _iter_local_tasks(own_id: str, network: ProbedNetwork) -> Iterator[Member]:
-    sandbox_ids = own_id, gateway_id(own_id)
+def _iter_local_tasks(local_node_id: str, network: ProbedNetwork) -> Iterator[Member]:
+    sandbox_ids = local_node_id, gateway_id(local_node_id)
     for member in network.members.values():
-        if member.node_id == own_id and member.id not in sandbox_ids:
+        if member.node_id == local_node_id and member.id not in sandbox_ids:
             yield member
 
 
 def _group_targets_by_peer(
-    own_id: str, network: ProbedNetwork
+    local_node_id: str, network: ProbedNetwork
 ) -> dict[tuple[str, str], list[Member]]:
     """Return the targets by node id and address. A probe partner may have none."""
     peers: defaultdict[tuple[str, str], list[Member]] = defaultdict(list)
     partner_suffix = probe_partner_id("")
     for member in network.members.values():
-        if member.node_id == own_id or not member.node_address:
+        if member.node_id == local_node_id or not member.node_address:
             continue
         if member.id in network.target_ids:
             peers[member.node_id, member.node_address].append(member)

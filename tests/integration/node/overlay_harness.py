@@ -76,7 +76,7 @@ class OverlayNode:
 
     def start(self, name: str, *addresses: str, net: str = NET) -> None:
         """Open a container's sandbox with these addresses."""
-        self.overlay.state.preallocated.add(name)
+        self.overlay.state.preallocated_ids.add(name)
         self.run(open_sandbox(self.env, _request(name, addresses, net)))
 
     def stop(self, name: str) -> None:

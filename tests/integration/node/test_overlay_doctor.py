@@ -48,7 +48,9 @@ def test_doctor_reports_external_changes(pair: list[OverlayNode]) -> None:
     node1.run_on_host("nft", "flush", "set", "inet", "skep-tunnels", "senders4")
     node1.start("c", "10.0.7.4")
     sandbox = next(
-        record for record in node1.env.store.sandboxes_on(NET) if record.container_id == "c"
+        record
+        for record in node1.env.store.list_attached_sandboxes(NET)
+        if record.container_id == "c"
     )
     node1.run_in_overlay("ip", "link", "del", sandbox.endpoints[0].link)
     run(

@@ -195,9 +195,11 @@ def test_kernel_of_a_task_answers(pair, subnets, addresses, ignores_pings) -> No
         peer.inside("far", lambda at=setting: at.write_text(str(int(ignores_pings))))
     with probing(node):
         with firewall(peer, CLOSED_PORT):
-            wait_until(lambda: bool(node.overlay.state.find(NET).unreachable), "the withdrawal")
+            wait_until(
+                lambda: bool(node.overlay.state.find(NET).unreachable_addresses), "the withdrawal"
+            )
 
-        wait_until(lambda: not node.overlay.state.find(NET).unreachable, "an answer")
+        wait_until(lambda: not node.overlay.state.find(NET).unreachable_addresses, "an answer")
         assert node.run(probe_paths(node.overlay)) == ()
 
 
@@ -211,7 +213,7 @@ def test_task_that_ends_does_not_condemn_its_node(pair) -> None:
         peer.stop("far")
 
         assert node.run(probe_paths(node.overlay)) == ()
-        assert not node.overlay.state.find(NET).unreachable
+        assert not node.overlay.state.find(NET).unreachable_addresses
 
 
 def test_answered_clients_keep_a_task_that_drops_all_probes(pair) -> None:
@@ -221,11 +223,13 @@ def test_answered_clients_keep_a_task_that_drops_all_probes(pair) -> None:
     script = f"table inet strict {{ chain arriving {{ {only_http} }}; }}"
     run("nsenter", f"--net={netns_of(peer, 'far')}", "nft", script)
     with probing(node), serve_name(peer, "far"):
-        wait_until(lambda: bool(node.overlay.state.find(NET).unreachable), "the withdrawal")
+        wait_until(
+            lambda: bool(node.overlay.state.find(NET).unreachable_addresses), "the withdrawal"
+        )
 
         def is_restored() -> bool:
             fetch_name(node, "client", ADDRESSES["far"])
-            return not node.overlay.state.find(NET).unreachable
+            return not node.overlay.state.find(NET).unreachable_addresses
 
         wait_until(is_restored, "traffic to count as an answer")
 

@@ -128,7 +128,7 @@ async def test_base_image_may_be_removed_between_build_and_export(harness: Build
         async with harness.build_result("FROM removed:1\nENV alone=1") as built:
             await remove(images, "removed:1")
             await export(harness.env, built, exports, harness.client, harness.journal)
-        await harness.env.live.drain("base:", 10)
+        await harness.env.tracker.drain("base:", 10)
 
         assert bool(exports) == images.blobs.has(base.layer_digests[0])
         assert bool(exports) == images.snapshotter.has_layer(base.chain_ids[0])

@@ -66,4 +66,4 @@ def find_drops(rules, hook, priority, targets):
     listing = {"nftables": [{"rule": {"expr": RULES[rule]}} for rule in rules]}
     flows = {PortFlow("udp", 53, 53), *(PortFlow("tcp", 8080, target) for target in targets)}
     chain = {"hook": hook, "prio": priority}
-    return {flow.translated for flow in find_dropped_flows(chain, listing, flows)}
+    return {flow.target_port for flow in find_dropped_flows(chain, listing, flows)}

@@ -36,7 +36,7 @@ async def test_commit_is_named_only_if_it_pauses_a_task_for_long(daemon):
 
     async with _pause_during_commit(env, env.store.get(container_id), should_pause=True):
         assert await check_paused_tasks(env) == []
-        env.live.get_or_create(container_id).commit_started_s -= 5
+        env.tracker.get_or_create(container_id).commit_started_s -= 5
         (problem,) = await check_paused_tasks(env)
     await pause(env, container_id)
 

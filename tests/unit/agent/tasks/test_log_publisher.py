@@ -50,7 +50,7 @@ class PublisherHarness:
 @asynccontextmanager
 async def running_publisher() -> AsyncIterator[PublisherHarness]:
     harness = PublisherHarness()
-    subscriptions = harness.manager.listen_orders("s1")
+    subscriptions = harness.manager.listen_for_requests("s1")
     task = asyncio.ensure_future(harness.publisher.run(harness.manager, "s1", subscriptions))
     try:
         yield harness

@@ -103,7 +103,7 @@ def test_routes_get_environments_only_from_their_dependencies():
 
 
 def test_routes_reach_no_store_of_the_node_through_their_environment():
-    unscoped = {"unfiltered", "volumes", "networks", "containers", "live", "partitions"}
+    unscoped = {"unfiltered", "volumes", "networks", "containers", "tracker", "partitions"}
 
     uses = [
         f"{path.name}:{node.lineno}"

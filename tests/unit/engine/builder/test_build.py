@@ -46,7 +46,7 @@ class BuildHarness:
             access=UNRESTRICTED,
             clock=FakeClock(),
             settings=LiveSettings(Settings()),
-            live=SimpleNamespace(spawn=lambda coroutine, name: coroutine.close()),
+            tracker=SimpleNamespace(spawn=lambda coroutine, name: coroutine.close()),
             images=SimpleNamespace(platform=MACHINE),
             cache=LayerCache(records, self.images),
             running_steps=RunningSteps(1),

@@ -82,7 +82,7 @@ async def test_attach_before_start_gets_the_first_byte(harness: ContainerHarness
     harness.add(Status.CREATED, INTERACTIVE)
     client, stream = FakeClient(), FakeMonitorStream()
     serving = await start_attach(harness, ALL, client)
-    (attacher,) = harness.live.get_or_create(CONTAINER_ID).attachers
+    (attacher,) = harness.tracker.get_or_create(CONTAINER_ID).attachers
 
     async def open_stream() -> FakeMonitorStream:
         return stream
@@ -94,14 +94,14 @@ async def test_attach_before_start_gets_the_first_byte(harness: ContainerHarness
     await serving
 
     assert client.received == b"hello"
-    assert harness.live.get_or_create(CONTAINER_ID).attachers == []
+    assert harness.tracker.get_or_create(CONTAINER_ID).attachers == []
 
 
 async def test_attach_during_a_start_is_connected(harness: ContainerHarness) -> None:
     """The start has already connected its attachers, but still holds the lock."""
     harness.add(Status.CREATED, INTERACTIVE)
     client = FakeClient()
-    async with harness.live.get_or_create(CONTAINER_ID).lock:
+    async with harness.tracker.get_or_create(CONTAINER_ID).lock:
         serving = await start_attach(harness, ALL, client)
         harness.add(Status.RUNNING, INTERACTIVE)
     for _ in range(5):
@@ -128,10 +128,10 @@ async def test_waiting_attach_ends_on_disconnect_or_removal(
     if how == "client":
         client.disconnect()
     else:
-        harness.live.get_or_create(CONTAINER_ID).removed.notify(0)
+        harness.tracker.get_or_create(CONTAINER_ID).removed.notify(0)
     await asyncio.wait_for(serving, 5)
 
-    assert harness.live.get_or_create(CONTAINER_ID).attachers == []
+    assert harness.tracker.get_or_create(CONTAINER_ID).attachers == []
 
 
 async def test_cancelled_attach_closes_an_unclaimed_stream(harness: ContainerHarness) -> None:
@@ -139,7 +139,7 @@ async def test_cancelled_attach_closes_an_unclaimed_stream(harness: ContainerHar
     harness.add(Status.CREATED)
     stream = FakeMonitorStream()
     serving = await start_attach(harness, ALL, FakeClient())
-    (attacher,) = harness.live.get_or_create(CONTAINER_ID).attachers
+    (attacher,) = harness.tracker.get_or_create(CONTAINER_ID).attachers
 
     async def open_stream() -> FakeMonitorStream:
         return stream

@@ -29,7 +29,7 @@ async def test_invalid_exec_request_creates_no_instance(
     with pytest.raises(InvalidArgument):
         await exec_create(harness.env, "web", request_)
 
-    assert harness.live.get_or_create(CONTAINER_ID).execs == {}
+    assert harness.tracker.get_or_create(CONTAINER_ID).execs == {}
 
 
 @pytest.mark.parametrize("status", [Status.CREATED, Status.EXITED, Status.DEAD])

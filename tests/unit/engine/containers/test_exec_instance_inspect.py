@@ -32,7 +32,7 @@ async def test_removing_a_container_removes_its_execs(harness: ContainerHarness)
     await exec_start(harness.env, exec_id, DETACHED)
 
     harness.store.hide(CONTAINER_ID)
-    harness.live.forget(CONTAINER_ID)
+    harness.tracker.forget(CONTAINER_ID)
     harness.monitor.exit(harness.monitor.execs[0].directory, 137)
     await run_ready_tasks()
 

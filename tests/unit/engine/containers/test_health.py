@@ -127,7 +127,7 @@ async def test_probing_stops_when_the_container_exits(harness: ContainerHarness)
     await pass_time(harness, 10)
 
     assert harness.monitor.execs == []
-    watch = harness.live.get_or_create(CONTAINER_ID).health_task
+    watch = harness.tracker.get_or_create(CONTAINER_ID).health_task
     assert watch is not None
     assert watch.done()
 

@@ -100,7 +100,7 @@ class Node:
         await self.update(NetworkUpdate(network_id="net1", **fields))
 
     async def start_client(self):
-        self.env.state.preallocated.add("client")
+        self.env.state.preallocated_ids.add("client")
         settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.1.7"))
         request = SandboxRequest(
             container_id="client", container_name="c", hostname="c", endpoints={"net1": settings}

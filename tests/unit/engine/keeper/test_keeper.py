@@ -9,7 +9,7 @@ import pytest
 
 from engine.keeper.host_watch import HostWatch
 from engine.keeper.keeper import Keeper, StateKind
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.errors import Internal
 from tests.fakes.clock import FakeClock
 
@@ -29,7 +29,7 @@ class Host:
         self.has_table = False
         self.keeper.notify(StateKind.TABLES)
 
-    async def repair(self) -> Repairs:
+    async def repair(self) -> RepairResult:
         self.checks += 1
         if self.error is not None:
             raise self.error
@@ -37,7 +37,7 @@ class Host:
         self.has_table = True
         if self.is_fighting:
             self.delete_table()
-        return Repairs(restored)
+        return RepairResult(restored)
 
     async def pass_time(self, seconds: float) -> None:
         for _ in range(round(seconds / 0.05)):

@@ -14,7 +14,7 @@ from engine.networks.env import NetworksEnv
 from engine.networks.open_sandbox import open_sandbox
 from engine.networks.restore import restore
 from engine.networks.sandbox import SandboxRequest
-from engine.ports.network import Repairs
+from engine.ports.network import RepairResult
 from skep.api.types.networks import EndpointSettings, PortBinding
 from tests.fakes.node import Daemon, Machine
 
@@ -73,7 +73,7 @@ async def test_port_is_reported_until_it_is_reserved(env: NetworksEnv) -> None:
 
     env.reservations.foreign.clear()
 
-    assert await env.pending_repairs.retry(env.store) == Repairs([NAME], {})
+    assert await env.pending_repairs.retry(env.store) == RepairResult([NAME], {})
     assert env.reservations.own == {PORT}
 
 
@@ -82,7 +82,7 @@ async def test_restart_of_the_container_ends_the_repair(env: NetworksEnv) -> Non
     await close_sandbox(env, "web")
     await open_sandbox(env, REQUEST)
 
-    assert await env.pending_repairs.retry(env.store) == Repairs([], {})
+    assert await env.pending_repairs.retry(env.store) == RepairResult([], {})
 
 
 async def test_container_that_stops_during_a_retry_keeps_no_port(env: NetworksEnv) -> None:

@@ -32,7 +32,7 @@ async def env() -> AsyncIterator[OverlayEnv]:
     await daemon.boot()
     overlay = daemon.overlay
     await put_overlay(overlay, shop("10.0.7.0/24"))
-    overlay.state.preallocated.add("box")
+    overlay.state.preallocated_ids.add("box")
     yield overlay
     await daemon.kill()
 

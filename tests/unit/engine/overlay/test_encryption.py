@@ -43,7 +43,7 @@ async def node() -> AsyncIterator[tuple[OverlayEnv, FakeEncryption]]:
 
 async def start(env: OverlayEnv) -> None:
     """Open a sandbox on the network."""
-    env.state.preallocated.add("box")
+    env.state.preallocated_ids.add("box")
     settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     request = SandboxRequest(
         container_id="box", container_name="box", hostname="box", endpoints={"shop": settings}

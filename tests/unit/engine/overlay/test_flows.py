@@ -30,7 +30,7 @@ async def env() -> AsyncIterator[OverlayEnv]:
     await daemon.boot()
     overlay = daemon.overlay
     await put_overlay(overlay, SHOP)
-    overlay.state.preallocated.add("box")
+    overlay.state.preallocated_ids.add("box")
     settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     await open_sandbox(
         overlay.networks,

@@ -20,7 +20,7 @@ async def test_network_dropped_while_last_container_closes_leaves_no_namespace()
     daemon = Daemon(Machine())
     await daemon.boot()
     env = daemon.env.networks
-    daemon.overlay.state.preallocated.add("box")
+    daemon.overlay.state.preallocated_ids.add("box")
     await put_overlay(daemon.overlay, SHOP)
     settings = EndpointSettings(IPAMConfig=EndpointIPAMConfig(IPv4Address="10.0.7.2"))
     await open_sandbox(

@@ -85,7 +85,7 @@ def test_server_that_keeps_exiting_starts_ever_later():
         if server.may_start(now_s):
             server.start(0, {})
             start_times_s.append(now_s)
-    server.dismiss()
+    server.stop_for_takeover()
 
     assert (start_times_s, server.may_start(now_s)) == ([0, 1, 3, 6, 11, 20, 37], True)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.core.containers.stats import Sample, parse_net_dev, parse_sample
+from engine.core.containers.stats import StatsSample, parse_net_dev, parse_sample
 from skep.api.types.stats import BlkioStatEntry, CpuUsage, NetworkStats, PidsStats, ThrottlingData
 
 DATA = Path(__file__).parents[4] / "data"
@@ -23,7 +23,7 @@ intr 1
 """
 
 
-def sample(version: int, host_memory_bytes: int = HOST_MEMORY_BYTES) -> Sample:
+def sample(version: int, host_memory_bytes: int = HOST_MEMORY_BYTES) -> StatsSample:
     """Parse the sample files of a cgroup version."""
     directory = DATA / f"cgroup_v{version}"
     return parse_sample(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from engine.core.images.image_removal import ContainerUse, is_single_reference, plan_removal
+from engine.core.images.image_removal import DependentContainer, is_single_reference, plan_removal
 from skep.api.errors import Conflict
 from skep.api.references import parse_normalized
 
@@ -12,7 +12,7 @@ DIGEST = f"sha256:{'a' * 64}"
 
 
 def _removal(
-    ref: str, names: list[str], *uses: ContainerUse, force: bool = False
+    ref: str, names: list[str], *uses: DependentContainer, force: bool = False
 ) -> tuple[list[str], bool]:
     by_id = ref.startswith("sha256:")
     plan = plan_removal(
@@ -33,7 +33,7 @@ def test_removing_the_last_tag_deletes_the_image() -> None:
 
 
 def test_forced_untag_keeps_the_image_of_a_running_container() -> None:
-    running = ContainerUse("c" * 64, running=True)
+    running = DependentContainer("c" * 64, running=True)
 
     assert _removal("a:1", ["a:1", "b:1"], running) == (["a:1"], False)
     assert _removal("a:1", ["a:1"], running, force=True) == (["a:1"], False)

@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.core.overlay.esp import (
-    Associations,
-    AssociationsChange,
+    XfrmConfig,
+    XfrmConfigChange,
     derive_associations,
     diff_associations,
     encryption_filter_script,
@@ -19,21 +19,21 @@ A, B, C = "198.51.100.1", "198.51.100.2", "198.51.100.3"
 KEYS = [OverlayKey(clock, bytes([clock]) * 32) for clock in range(1, 9)]
 
 
-def node(own: str, *peers: str, keys: list[OverlayKey] | None = None) -> Associations:
+def node(own: str, *peers: str, keys: list[OverlayKey] | None = None) -> XfrmConfig:
     """Return a node's associations with its peers."""
     return derive_associations(
         [(own, peer, 4789) for peer in peers], KEYS[:3] if keys is None else keys
     )
 
 
-def can_decrypt(receiver: Associations, sender: Associations, source: str, target: str) -> bool:
+def can_decrypt(receiver: XfrmConfig, sender: XfrmConfig, source: str, target: str) -> bool:
     """Return whether the receiver has the state that the sender uses."""
     spi = sender.policies[source, target, 4789]
     key = source, target, spi
     return receiver.states.get(key) == sender.states[key]
 
 
-def apply_change(present: Associations, change: AssociationsChange) -> Associations:
+def apply_change(present: XfrmConfig, change: XfrmConfigChange) -> XfrmConfig:
     """Return the associations after a change."""
     states, policies = dict(present.states), dict(present.policies)
     states.update(change.states)
@@ -42,7 +42,7 @@ def apply_change(present: Associations, change: AssociationsChange) -> Associati
         del policies[path]
     for key in change.removed_states:
         del states[key]
-    return Associations(states, policies)
+    return XfrmConfig(states, policies)
 
 
 def test_two_nodes_derive_matching_associations() -> None:
@@ -82,8 +82,8 @@ def test_node_sends_with_second_newest_key_and_receives_with_all() -> None:
 
 
 def test_no_associations_without_keys_to_self_or_across_families() -> None:
-    assert node(A, B, keys=[]) == Associations()
-    assert node(A, A, "2001:db8::2") == Associations()
+    assert node(A, B, keys=[]) == XfrmConfig()
+    assert node(A, A, "2001:db8::2") == XfrmConfig()
 
 
 @given(
@@ -92,7 +92,7 @@ def test_no_associations_without_keys_to_self_or_across_families() -> None:
     )
 )
 def test_difference_converges_from_any_state(steps: list[tuple[set[str], int]]) -> None:
-    kernel = Associations()
+    kernel = XfrmConfig()
 
     for peers, first in steps:
         desired = node(A, *peers, keys=KEYS[first : first + 3])
@@ -129,7 +129,7 @@ def test_keys_do_not_appear_in_repr() -> None:
     for text in (
         repr(secret),
         repr(associations),
-        repr(diff_associations(Associations(), associations)),
+        repr(diff_associations(XfrmConfig(), associations)),
     ):
         assert "s3cret" not in text
         assert repr(next(iter(associations.states.values())))[2:-1] not in text

@@ -39,7 +39,7 @@ def test_a_disk_that_is_nearly_full_is_named() -> None:
 
 @pytest.mark.parametrize(("path", "is_same"), [("/data", True), ("/data/swarm", False)])
 def test_full_disk_is_named_once(path: str, is_same: bool) -> None:
-    full = describe_space(path, SpaceLevel.FULL, [DiskPurpose.DATA], None, lacks_inodes=False)
+    full = describe_space(path, SpaceLevel.FULL, [DiskPurpose.DATA], None, is_low_on_inodes=False)
     finding = Finding(
         Level=FindingLevel.ERROR,
         Reason=full.reason,
