@@ -36,10 +36,10 @@ from engine.builder.wiring import create_build_env
 from engine.containers.cgroups import get_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
-from engine.containers.live import ContainerTracker
 from engine.containers.restore import restore as restore_containers
 from engine.containers.restore import shutdown as shut_down_containers
 from engine.containers.store import ContainerStore
+from engine.containers.tracker import ContainerTracker
 from engine.docker_files import setup as docker_files
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv

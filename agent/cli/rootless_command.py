@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from agent.cli.user_input import confirm
-from agent.core.claim import DATA_ROOT_MARKER, LOCK_FILE
+from agent.core.root_claim import DATA_ROOT_MARKER, LOCK_FILE
 from agent.own_program import build_command
 from agent.rootless.config import ConfigSource, locate_config, read_rootless_config
 from agent.rootless.core.options import HEADER, UNIT_NAME, render_user_unit

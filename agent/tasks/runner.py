@@ -12,7 +12,7 @@ from typing import Protocol
 import structlog
 from msgspec.structs import replace
 
-from agent.core.step import (
+from agent.core.task_step import (
     ControllerCall,
     TaskStep,
     get_failure_state,

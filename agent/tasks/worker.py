@@ -16,7 +16,7 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.assignments import Assignments, AssignmentsMessage, RunningTask
-from agent.core.step import is_terminal
+from agent.core.task_step import is_terminal
 from agent.core.task_to_container import (
     TaskContainer,
     TemplateNodeInfo,

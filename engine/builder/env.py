@@ -20,7 +20,7 @@ from engine.builder.solver.running_steps import RunningSteps
 from engine.builder.sources.provider import SourceProvider
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import host_gateway
-from engine.containers.live import ContainerTracker
+from engine.containers.tracker import ContainerTracker
 from engine.containers.user_namespace import get_export_id_maps
 from engine.core.runtime.id_maps import IdMaps
 from engine.events.bus import EventBus

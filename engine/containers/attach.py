@@ -12,7 +12,6 @@ from msgspec import Struct
 
 from engine.containers.env import ContainersEnv
 from engine.containers.events import publish_event
-from engine.containers.live import OpenStream, TrackedContainer
 from engine.containers.logs import check_readable, open_log
 from engine.containers.record import ContainerRecord
 from engine.containers.stdio import (
@@ -22,6 +21,7 @@ from engine.containers.stdio import (
     copy_streams,
     read_output,
 )
+from engine.containers.tracker import OpenStream, TrackedContainer
 from engine.core.containers.container_state import Status
 from engine.core.containers.detach_keys import parse_detach_keys
 from engine.core.logs.log_renderer import LogQuery

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from engine.containers.live import ContainerTracker
 from engine.containers.record import ContainerRecord
 from engine.containers.scopes import NodeScopes
 from engine.containers.store import ContainerStore
+from engine.containers.tracker import ContainerTracker
 from engine.events.bus import EventBus
 from engine.images.env import ImagesEnv
 from engine.networks.env import NetworksEnv

@@ -15,7 +15,6 @@ from engine.containers.cgroups import with_cgroup_driver
 from engine.containers.env import ContainersEnv
 from engine.containers.etc_files import write_etc_files
 from engine.containers.events import publish_event
-from engine.containers.live import TrackedContainer
 from engine.containers.mounts import get_mount_label, prepare_mounts
 from engine.containers.oci_spec import (
     MountedRootfs,
@@ -27,6 +26,7 @@ from engine.containers.record import ContainerRecord
 from engine.containers.sandbox import build_placeholder_endpoints, open_network
 from engine.containers.secret_env import list_secret_names
 from engine.containers.teardown import get_runtime, teardown
+from engine.containers.tracker import TrackedContainer
 from engine.core.containers.container_state import LifecycleEvent, apply_event
 from engine.core.containers.health import HealthState, build_probe
 from engine.core.runtime.runtime_errors import RuntimeFailed

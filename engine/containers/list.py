@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
 from engine.containers.inspect import measure_sizes, render_endpoints
-from engine.containers.live import CachedSummary
 from engine.containers.record import ContainerRecord
 from engine.containers.render import effective_network_mode, render_mount_points, render_ports
+from engine.containers.tracker import CachedSummary
 from engine.core.containers.container_filters import (
     ContainerFilters,
     FilterAttributes,

@@ -15,12 +15,12 @@ from engine.containers.events import publish_event
 from engine.containers.health import watch_health
 from engine.containers.inspect import render_container
 from engine.containers.launch import launch
-from engine.containers.live import RETENTION_S, RecentExit, TrackedContainer
 from engine.containers.log_delivery import start_delivery
 from engine.containers.log_rotation import rotate_in_background
 from engine.containers.record import ContainerRecord
 from engine.containers.removal import auto_remove
 from engine.containers.teardown import get_runtime, teardown
+from engine.containers.tracker import RETENTION_S, RecentExit, TrackedContainer
 from engine.core.containers.container_state import LifecycleEvent, Status, apply_event
 from engine.core.containers.health import health_after_exit
 from engine.core.containers.restart import back_off_s, resets_back_off, should_restart

@@ -10,9 +10,9 @@ from typing import cast
 from msgspec.structs import replace
 
 from engine.containers.env import ContainersEnv
-from engine.containers.live import ContainerTracker
 from engine.containers.record import ContainerRecord
 from engine.containers.store import ContainerStore
+from engine.containers.tracker import ContainerTracker
 from engine.core.containers.container_state import LifecycleState, Status
 from engine.core.runtime.kernel_features import KernelFeatures
 from engine.networks.drivers import Drivers

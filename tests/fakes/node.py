@@ -11,8 +11,8 @@ from typing import Any, NoReturn, cast
 
 from engine.containers.env import ContainersEnv
 from engine.containers.in_use import create_image_ref_lister
-from engine.containers.live import ContainerTracker
 from engine.containers.store import ContainerStore
+from engine.containers.tracker import ContainerTracker
 from engine.core.runtime.cdi import CdiSpec
 from engine.core.runtime.kernel_features import Device, KernelFeatures
 from engine.core.runtime.runtime_errors import RuntimeFailed

@@ -3,7 +3,7 @@
 <data root>/layers/<chain hex>/
     diff              the layer's files
     link              the layer's short name, which the code calls its link, as overlay2 does
-    unlisted          its implicit directories; see unlisted.py
+    unlisted          its implicit directories; see implicit_directories.py
 <data root>/layers/l/<short name>
                       a symlink to the layer's `diff`, which keeps the `lowerdir` option short
 <data root>/roots/<container id>/
@@ -38,8 +38,8 @@ import structlog
 from engine.adapters.filesystems import set_topdir_flag
 from engine.adapters.images import rootfs_directory
 from engine.adapters.images.disk_usage import measure_writable_layer
+from engine.adapters.images.implicit_directories import has_inherited_attributes, inherit_attributes
 from engine.adapters.images.rootfs_directory import allow_traversal, stage_rootfs
-from engine.adapters.images.unlisted import has_inherited_attributes, inherit_attributes
 from engine.adapters.images.unpack_process import UnpackPool
 from engine.adapters.mounts import detach, unshare_mounts, unshare_working_directory
 from engine.adapters.own_thread import run_in_new_thread
@@ -258,7 +258,7 @@ class OverlaySnapshotter:
             return await run_to_completion(loop.run_in_executor(self._executor, work, *args))
 
     async def _inherit_attributes(self, links: Sequence[str]) -> None:
-        """Set the attributes of implicit directories (see unlisted.py); `links` are top first."""
+        """Set the attributes of implicit directories; `links` are top first."""
         if not self._links_awaiting_attributes.isdisjoint(links):
             with _translate_errors():
                 await run_in_new_thread(partial(self._inherit_attributes_blocking, links))

@@ -6,12 +6,7 @@ from itertools import product
 
 import pytest
 
-from agent.core.step import (
-    ControllerCall,
-    get_failure_state,
-    is_terminal,
-    next_step,
-)
+from agent.core.task_step import ControllerCall, get_failure_state, is_terminal, next_step
 from skep.api.types.tasks import TaskState
 
 HAPPY_PATH = [
