@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import AsyncExitStack
 
-import structlog
-
 from engine.adapters.network.dns_server import DnsServers
 from engine.adapters.network.host_ports import BoundPorts
 from engine.adapters.network.host_ruleset import HostRuleset
@@ -46,8 +44,6 @@ from engine.settings import LiveSettings
 from engine.standby.standby import Standby
 from skep.process.clock import SystemClock
 from skep.process.tasks import cancel
-
-log = structlog.get_logger(__name__)
 
 _GATEWAY_DIRECTORY = "gateway"
 

@@ -1,30 +1,36 @@
 """Reverse proxy that forwards swarm API requests to the local manager.
 
-Requests and responses pass through unchanged, except that the daemon pins the service images of
-old clients (see `image_pinning`), and delays the response to a role change until it completes.
+Requests and responses pass through unchanged, with two exceptions. The daemon pins a service's
+image by digest for clients before API 1.30; later clients do it themselves. It also delays the
+response to a role change until the change completes.
 """
 
 from __future__ import annotations
 
+import dataclasses
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import replace
 from functools import lru_cache
 from urllib.parse import quote
 
+import msgspec
+import structlog
 from msgspec import Struct
+from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from agent.core.swarm_status import SwarmStatus, get_manager_unavailable_error
 from agent.ports.manager import Header, LocalManagerClient, ManagerRequest, ResponseStream
-from agent.routes.image_pinning import DigestResolver, needs_pinning, pin_image, with_warnings
 from skep.api.access.route_index import get_prefix
 from skep.api.access.table import OPERATIONS, find_operation
+from skep.api.errors import SkepError
 from skep.api.http.bodies import (
     BufferedResponse,
     StreamResponse,
+    build_json_decoder,
     cancel_on_disconnect,
     get_header,
     read_body,
@@ -32,8 +38,19 @@ from skep.api.http.bodies import (
 from skep.api.http.hijack import Duplex, UpgradeResponse
 from skep.api.http.principals import build_principal_headers, get_principal
 from skep.api.http.splice import splice
+from skep.api.references import parse_normalized
 from skep.api.types.nodes import ROLE_CHANGE_HEADER
+from skep.api.types.services import ServiceSpec
 from skep.api.versions import format_version, get_api_version
+
+log = structlog.get_logger(__name__)
+
+DigestResolver = Callable[[str, str], Awaitable[str]]
+"""Queries the registry for an image's digest, with an X-Registry-Auth header. Errors: SkepError."""
+
+_CLIENTS_PIN_SINCE = (1, 30)
+_SERVICE_WRITE = re.compile(r"/services/(?:create|[^/]+/update)")
+_decode_spec = build_json_decoder(ServiceSpec)
 
 _PREFIXES = frozenset(get_prefix(row.path) for row in OPERATIONS if row.is_forwarded)
 _METHODS = frozenset({"GET", "POST", "PUT", "DELETE"})
@@ -48,6 +65,45 @@ _NOT_PINNED_WARNING = (
     "with access control, the daemon does not record an image's digest: use API 1.30 or later"
 )
 _SAFE_PATH_CHARACTERS = "/:@!$&'*+(),;=~"
+
+
+def needs_pinning(method: str, path: str, version: tuple[int, int]) -> bool:
+    """Return whether a request stores a service's spec, and expects the daemon to pin its image."""
+    is_legacy_client = version < _CLIENTS_PIN_SINCE
+    return is_legacy_client and method == "POST" and _SERVICE_WRITE.fullmatch(path) is not None
+
+
+async def pin_image(body: bytes, auth: str, find_digest: DigestResolver) -> tuple[bytes, list[str]]:
+    """Return the spec with its image pinned by digest, and warnings.
+
+    If the registry cannot be queried, the spec is returned unchanged, with a warning.
+    """
+    try:
+        spec: ServiceSpec = _decode_spec(body)
+    except SkepError:
+        return body, []  # the manager rejects the invalid spec
+    container = spec.TaskTemplate.ContainerSpec
+    if container is None or not container.Image or "@" in container.Image:
+        return body, []
+    try:
+        reference = parse_normalized(container.Image).with_default_tag()
+        pinned_reference = reference.with_digest(await find_digest(container.Image, auth))
+    except SkepError as error:
+        log.warning("service.image_not_pinned", image=container.Image, error=error.message)
+        return body, [
+            f"image {container.Image} could not be accessed on a registry to record its digest: "
+            "nodes may run different versions of it"
+        ]
+    template = replace(
+        spec.TaskTemplate, ContainerSpec=replace(container, Image=pinned_reference.familiar)
+    )
+    return msgspec.json.encode(replace(spec, TaskTemplate=template)), []
+
+
+def with_warnings(response_body: bytes, warnings: list[str]) -> bytes:
+    """Add warnings to the response to a service's creation or update."""
+    fields = msgspec.json.decode(response_body)
+    return msgspec.json.encode({**fields, "Warnings": [*warnings, *(fields.get("Warnings") or ())]})
 
 
 class ManagerProxyEnv(Struct, frozen=True):
@@ -104,7 +160,7 @@ async def relay_to_manager(
         raise error
     manager_request, warnings = await _build_request(env, request)
     if may_hijack:
-        manager_request = replace(manager_request, wants_upgrade=True)
+        manager_request = dataclasses.replace(manager_request, wants_upgrade=True)
     async with AsyncExitStack() as stack:
         # If the client disconnects before the response starts, stop waiting.
         response = await cancel_on_disconnect(

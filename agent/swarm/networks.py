@@ -29,7 +29,7 @@ from engine.networks.inspect import inspect, list_networks
 from engine.networks.record import LOCAL, SWARM, NetworkRecord
 from engine.networks.remove import prune, remove
 from engine.overlay.env import OverlayEnv
-from engine.overlay.inspect import describe_services
+from engine.overlay.state import describe_services
 from skep.api.access.principal import Principal
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.compatibility import NEWEST_LEVEL, CompatibilityLevel

@@ -12,6 +12,8 @@ columns, because the database is read once at startup, and all queries are serve
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import os
 import sqlite3
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -34,7 +36,6 @@ from sqlalchemy import (
 from sqlalchemy.dialects.sqlite import insert
 from sqlalchemy.exc import OperationalError, SQLAlchemyError
 
-from engine.adapters.disk_reserve import DiskReserve
 from engine.adapters.filesystems import sync_filesystems
 from engine.ports.records import SYNCED_KINDS, RecordChange, RecordKind
 from skep.api.errors import Internal
@@ -48,6 +49,9 @@ from skep.process.sqlite import (
 )
 
 log = structlog.get_logger(__name__)
+
+_RESERVE_BYTES = 1 << 20
+_MIN_FREE_FACTOR = 8  # allocate only if the free space is at least this many times the reserve
 
 METADATA = MetaData()
 
@@ -74,6 +78,46 @@ _UPSERT = _INSERT.on_conflict_do_update(
 _DELETE = delete(RECORDS).where(
     RECORDS.c.kind == bindparam("kind"), RECORDS.c.key == bindparam("key")
 )
+
+
+class DiskReserve:
+    """A preallocated 1 MiB file, so that objects can still be removed when the disk is full.
+
+    A removal must be written to the database first, which itself needs space. The reserve is
+    released when a write fails with a full disk, and allocated again once enough space is free.
+    Not thread-safe.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._is_allocated = False
+
+    def allocate(self) -> None:
+        """Allocate the reserve, if it is missing and the disk has enough space; never raises."""
+        if self._is_allocated:
+            return
+        with contextlib.suppress(OSError):
+            disk = os.statvfs(self._path.parent)
+            if (
+                disk.f_bavail * disk.f_frsize < _RESERVE_BYTES * _MIN_FREE_FACTOR
+                and not self._path.exists()
+            ):
+                return
+            fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            try:
+                os.posix_fallocate(fd, 0, _RESERVE_BYTES)
+            finally:
+                os.close(fd)
+            self._is_allocated = True
+
+    def release(self) -> bool:
+        """Delete the reserve file, even if an earlier process created it; False if none exists."""
+        self._is_allocated = False
+        try:
+            self._path.unlink()
+        except OSError:
+            return False
+        return True
 
 
 def _create_records(connection: Connection) -> None:

@@ -27,6 +27,7 @@ from engine.networks.sandbox import SYSTEM_SANDBOXES
 from engine.ports.cluster import Attachments, NoAttachments
 from engine.ports.gateway import NodeGateway
 from skep.api.types.gateway import HttpRoute
+from skep.api.types.networks import NetworkTaskInfo, ServiceInfo
 from skep.api.types.node_health import BrokenPath
 from skep.api.types.overlay import Member, OverlayKey, OverlayService, canary_side_id
 from skep.process.notifier import Notifier
@@ -239,3 +240,32 @@ class OverlayState:
     def lock(self, network_id: str) -> asyncio.Lock:
         """Return the lock that serializes changes to a network's kernel state."""
         return self._locks.setdefault(network_id, asyncio.Lock())
+
+
+def describe_services(state: OverlayState, network_id: str) -> dict[str, ServiceInfo]:
+    """Return a network's services by name, each with the tasks that may receive its traffic."""
+    net_state = state.find(network_id)
+    if net_state is None:
+        return {}
+    members = net_state.members
+    return {
+        service.names[0]: ServiceInfo(
+            VIP=next(iter(service.addresses), ""),
+            Ports=[
+                f"Target: {port.TargetPort}, Publish: {port.PublishedPort}"
+                for port in state.published.get(service.id, service).ports
+            ],
+            Tasks=[_describe_task(members[key]) for key in service.targets if key in members],
+        )
+        for service in net_state.services.values()
+        if service.names
+    }
+
+
+def _describe_task(member: Member) -> NetworkTaskInfo:
+    return NetworkTaskInfo(
+        Name=next(iter(member.names), member.id),
+        EndpointID=member.id,
+        EndpointIP=next(iter(member.addresses), ""),
+        Info={"Host IP": member.node_address},
+    )

@@ -6,8 +6,6 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-import structlog
-
 from manager.raft.applier import Applier
 from manager.raft.core.messages import Message, MessageKind, SnapshotMeta
 from manager.raft.core.raft import Raft
@@ -16,9 +14,6 @@ from manager.raft.storage.interface import RaftStorage, StoredSnapshot
 from manager.raft.transport.interface import MemberRemoved, RaftTransport, WrongMember
 from skep.api.errors import Conflict, Forbidden, InvalidArgument
 from skep.process.clock import Clock
-
-log = structlog.get_logger(__name__)
-
 
 _LEADER_AND_CANDIDATE_KINDS = frozenset(
     {MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.VOTE, MessageKind.PRE_VOTE}

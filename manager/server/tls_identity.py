@@ -1,17 +1,18 @@
-"""Hot reloading of the manager's TLS certificate, trusted roots and join tokens."""
+"""The gRPC server's TLS configuration; hot reloading of its certificate, roots and join tokens."""
 
 from __future__ import annotations
 
 import asyncio
+import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 
 import structlog
 
 from manager.ca.core.signer import trusted_roots
 from manager.ca.core.tokens import list_join_tokens
 from manager.server.rpc_auth import AuthInterceptor
-from manager.server.tls import ServerTLS
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
@@ -23,7 +24,7 @@ from skep.api.types.nodes import NodeRole
 from skep.pki.certificates import MANAGER_NAME, Identity, load_chain
 from skep.pki.channels import Credentials
 from skep.pki.join import derive_join_ca
-from skep.pki.ssl_context import build_client_context
+from skep.pki.ssl_context import build_client_context, create_cluster_context, load_credentials
 from skep.pki.tokens import parse_join_token
 from skep.pki.trust import TrustStore
 from skep.transport.channel import Channel
@@ -32,6 +33,38 @@ from skep.transport.listener import URGENT_PROTOCOL
 log = structlog.get_logger(__name__)
 
 _POLL_INTERVAL_S = 1.0
+
+
+class ServerTLS:
+    """The gRPC server's certificate and trusted roots. Clients must present a trusted certificate.
+
+    Established connections stay open, and `rpc_auth.py` checks their calls against the current
+    roots.
+    """
+
+    def __init__(self, credentials: Credentials, trust: TrustStore) -> None:
+        self._context = _build_context(credentials, trust)
+
+    def get_context(self) -> ssl.SSLContext:
+        """Return the configuration for a new connection."""
+        return self._context
+
+    def update(self, credentials: Credentials, trust: TrustStore) -> None:
+        """Use this certificate and these roots from the next handshake on."""
+        self._context = _build_context(credentials, trust)
+
+
+def _build_context(credentials: Credentials, trust: TrustStore) -> ssl.SSLContext:
+    """Build the configuration. The served chain includes the root certificates.
+
+    A joining node looks in the chain for the root whose digest is in its join token.
+    """
+    context = create_cluster_context(is_server=True)
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.num_tickets = 0  # a resumed session would skip certificate verification
+    context.load_verify_locations(cadata=trust.bundle().decode())
+    load_credentials(context, replace(credentials, chain=credentials.chain + trust.roots_pem()))
+    return context
 
 
 class TlsState:

@@ -6,12 +6,15 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext, suppress
 from pathlib import Path
+from typing import Annotated
 
 import structlog
+from fastapi import APIRouter, FastAPI
 
 from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
-from manager.server.locked import create_locked_api
+from manager.routing.dependencies import body
+from manager.server.app import create_app
 from manager.state.core.errors import LaggedBehind
 from manager.state.core.tables import CLUSTERS
 from manager.state.core.watch import WatchFilter
@@ -19,7 +22,9 @@ from manager.state.replicated_store import ReplicatedStore
 from manager.unlock.auto_unlock import AutoUnlock
 from skep.api.access.control import AccessControl
 from skep.api.errors import Overloaded, SkepError
-from skep.api.swarm_errors import NoLeader, SwarmNotLocked
+from skep.api.http.bodies import EmptyResponse, JsonResponse
+from skep.api.swarm_errors import ManagerNotReady, NoLeader, SwarmLocked, SwarmNotLocked
+from skep.api.types.swarm import SwarmUnlockRequest
 from skep.pki.keyring import kek_digest
 from skep.pki.tokens import parse_unlock_key
 from skep.process.clock import Clock
@@ -27,6 +32,10 @@ from skep.process.notifier import Notifier
 from skep.process.tasks import finish_in_thread, wait_first
 
 log = structlog.get_logger(__name__)
+
+Unlock = Callable[[str], Awaitable[None]]
+
+_METHODS = ["GET", "HEAD", "POST", "PUT", "DELETE"]
 
 # How long to wait for a client to fetch a new unlock key before using it anyway.
 _KEY_FETCH_TIMEOUT_S = 30.0
@@ -36,6 +45,30 @@ _ADOPTION_TIMEOUT_S = 10.0
 _SERVING_TIMEOUT_S = 30.0
 _RETRY_INTERVAL_S = 0.5
 _KEY_FILE_POLL_INTERVAL_S = 1.0
+
+
+def create_locked_api(
+    unlock: Unlock, is_unlocked: Callable[[], bool], access: AccessControl
+) -> FastAPI:
+    """Return an application that accepts the unlock key and refuses everything else."""
+    router = APIRouter()
+
+    @router.post("/swarm/unlock")
+    async def post_unlock(
+        unlock_request: Annotated[SwarmUnlockRequest, body(SwarmUnlockRequest)],
+    ) -> EmptyResponse:
+        await unlock(unlock_request.UnlockKey)
+        return EmptyResponse(200)
+
+    @router.get("/health/live")
+    async def live() -> JsonResponse:
+        return JsonResponse({"status": "live"})
+
+    @router.api_route("/{rest:path}", methods=_METHODS)
+    async def refuse() -> JsonResponse:
+        raise ManagerNotReady if is_unlocked() else SwarmLocked
+
+    return create_app([router], access)
 
 
 class Unlocker:

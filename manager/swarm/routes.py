@@ -89,7 +89,7 @@ async def get_info(env: Env, manager: Manager) -> JsonResponse:
 
 @router.post("/swarm/unlock")
 async def post_unlock() -> EmptyResponse:
-    """Reject the request: a locked manager serves server/locked.py instead of these routes."""
+    """Reject the request: a locked manager serves the routes in startup/autolock.py instead."""
     raise SwarmNotLocked
 
 

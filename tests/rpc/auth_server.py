@@ -12,7 +12,7 @@ import grpc.aio
 
 from manager.caller import caller
 from manager.server.rpc_auth import AuthInterceptor
-from manager.server.tls import ServerTLS
+from manager.server.tls_identity import ServerTLS
 from protos.errors import translate_rpc_errors
 from skep.api.cluster_errors import NoSuchNode
 from skep.pki.certificates import CertificateRole, Identity, to_der

@@ -23,7 +23,7 @@ from manager.ca.leader_client import GrpcLeaderCA
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.ca.rpc import CAService
 from manager.server.rpc_auth import AuthInterceptor
-from manager.server.tls import ServerTLS
+from manager.server.tls_identity import ServerTLS
 from manager.state.core.tables import CLUSTERS, NODES
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter

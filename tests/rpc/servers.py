@@ -9,7 +9,7 @@ import grpc
 import grpc.aio
 
 from manager.server.rpc_auth import AuthInterceptor, NodeLookup
-from manager.server.tls import ServerTLS
+from manager.server.tls_identity import ServerTLS
 from skep.pki.certificates import CertificateRole, Identity, load_chain
 from skep.pki.channels import Credentials
 from skep.pki.trust import TrustStore

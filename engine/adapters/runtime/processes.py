@@ -10,13 +10,9 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-import structlog
-
 from engine.core.containers.process_table import DEFAULT_TITLES
 from skep.api.errors import Expired, InvalidArgument
 from skep.process.commands import run_command
-
-log = structlog.get_logger(__name__)
 
 _PS_TIMEOUT_S = 10.0
 _PROC = Path("/proc")

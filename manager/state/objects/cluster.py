@@ -10,8 +10,6 @@ from skep.api.types.nodes import NodeRole
 from skep.api.types.swarm import SwarmSpec
 from skep.api.types.trust import TrustPolicy
 
-CLUSTER_NAME = "default"
-
 
 class RootRotation(Struct, frozen=True, kw_only=True):
     """The new root CA during a root rotation, in PEM. `key` is "" with an external CA."""

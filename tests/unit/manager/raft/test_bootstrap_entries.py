@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from manager.raft.core.bootstrap import build_bootstrap_entries
+from manager.raft.bootstrap import build_bootstrap_entries
 from manager.raft.core.messages import (
     ConfChange,
     ConfChangeKind,
