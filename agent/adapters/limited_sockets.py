@@ -19,7 +19,7 @@ from engine.core.runtime.docker_paths import LIMITED_SOCKET_SUFFIX
 from skep.api.access.principal import Principal
 from skep.api.errors import Internal
 from skep.api.http.app import build_default_headers
-from skep.api.http.limited_socket_server import LimitedServer
+from skep.api.http.limited_socket_server import LimitedSocketServer
 from skep.process.tasks import finish_in_thread
 from skep.process.version import installed_version
 
@@ -32,7 +32,7 @@ class LimitedSockets:
     def __init__(self, directory: Path, app: ASGIApp) -> None:
         self._directory = directory
         self._app = app
-        self._servers: dict[str, LimitedServer] = {}
+        self._servers: dict[str, LimitedSocketServer] = {}
 
     async def open(self, task_id: str, principal: Principal) -> str:
         """Serve a task's socket."""
@@ -43,7 +43,7 @@ class LimitedSockets:
                     sock = on_failure.enter_context(socket.socket(socket.AF_UNIX))
                     await finish_in_thread(lambda: _bind(sock, path))
                     headers = build_default_headers(installed_version())
-                    server = LimitedServer(self._app, sock, headers, principal)
+                    server = LimitedSocketServer(self._app, sock, headers, principal)
                     await server.start()
                 except OSError as error:
                     raise Internal(f"cannot create the task's socket: {error.strerror}") from error

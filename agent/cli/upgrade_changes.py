@@ -120,7 +120,7 @@ def check_behavior_changes(info: CompatibilityInfo) -> Iterator[UpgradeFinding]:
         # 0.3.0 is the only release that has behaviour changes but no compatibility levels.
         and (info.supports_levels or change.level is CompatibilityLevel.V0_3)
     ]
-    deferred = [change for change in newer_changes if change.is_kept and info.supports_levels]
+    deferred = [change for change in newer_changes if change.is_gated and info.supports_levels]
     if deferred:
         yield UpgradeFinding(
             f"The compatibility level is {info.level}. These changes wait for "

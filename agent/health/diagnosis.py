@@ -46,14 +46,14 @@ class DiagnosisEnv:
     session_error: str
 
 
-async def diagnose(env: DiagnosisEnv, *, probes_paths: bool) -> list[NodeProblem]:
+async def diagnose(env: DiagnosisEnv, *, should_probe_paths: bool) -> list[NodeProblem]:
     """Return the node's problems, including any manager that it cannot connect to.
 
-    If `probes_paths` is set, the network paths to other nodes are probed first.
+    If `should_probe_paths` is set, the network paths to other nodes are probed first.
     """
     async with asyncio.TaskGroup() as group:
         checks = [group.create_task(_check_manager(env, a)) for a in env.manager_addresses]
-        report = await env.health.probe() if probes_paths else env.health.build_report()
+        report = await env.health.probe() if should_probe_paths else env.health.build_report()
     problems = [problem for check in checks for problem in check.result()]
     if env.session_error:
         message = f"it has no session with the leader, and gets no changes: {env.session_error}"

@@ -43,7 +43,7 @@ async def get_node_health(request: Request, query: Query) -> JsonResponse:
     if (node := env.membership.node) is None:
         return JsonResponse(NodeDiagnosis([]))
     problems, manager_problems = await asyncio.gather(
-        node.diagnose(probes_paths=query.boolean("probe")), _check_local_manager(env)
+        node.diagnose(should_probe_paths=query.boolean("probe")), _check_local_manager(env)
     )
     findings = [
         Finding(

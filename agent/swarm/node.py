@@ -188,7 +188,7 @@ class SwarmNode:
         """The address of this node's VXLAN tunnel endpoint."""
         return self.state.data_path or split_host_port(self.state.advertise, 0)[0]
 
-    async def diagnose(self, *, probes_paths: bool) -> list[NodeProblem]:
+    async def diagnose(self, *, should_probe_paths: bool) -> list[NodeProblem]:
         """Return the problems detected on this node, even if no manager is reachable."""
         is_disconnected = self._has_session and not self._env.overlays.is_connected
         env = DiagnosisEnv(
@@ -203,7 +203,7 @@ class SwarmNode:
             check_port=self._env.dispatchers.check_port,
             session_error=self._session_error if is_disconnected or not self._has_session else "",
         )
-        return await diagnose(env, probes_paths=probes_paths)
+        return await diagnose(env, should_probe_paths=should_probe_paths)
 
     def is_own_manager(self, address: str) -> bool:
         """Return whether an address belongs to this node's own manager."""

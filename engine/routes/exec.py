@@ -76,7 +76,7 @@ def _annotate_exit(scope: Scope, env: ContainersEnv, exec_id: str) -> None:
     with suppress(NoSuchExec):
         state = get_instance(env, exec_id).state
         if state.exit_code is None and (audit_annotations := get_annotations(scope)) is not None:
-            audit_annotations.exchange.is_cut = True
+            audit_annotations.exchange.is_truncated = True
         elif state.exit_code is not None:
             error = "" if state.pid else "the command could not be started"
             annotate(scope, error=error, exit_code=state.exit_code)

@@ -171,7 +171,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, access: AccessRequ
     operation, principal = access.operation, access.principal
     if (
         operation.method == "GET"
-        or operation.reach is AccessLevel.PUBLIC
+        or operation.level is AccessLevel.PUBLIC
         or operation.name == "Logout"
     ):
         return env
@@ -204,7 +204,7 @@ def _is_stack_scoped(operation: Operation) -> bool:
 
     Others, such as logins and grant changes, are authorized by their own routes.
     """
-    is_open = operation.reach in (AccessLevel.PUBLIC, AccessLevel.SELF)
+    is_open = operation.level in (AccessLevel.PUBLIC, AccessLevel.SELF)
     return not is_open and operation.resource not in ("access", "audit")
 
 

@@ -13,7 +13,7 @@ import structlog
 from manager.autoscale.core.autoscaler import Autoscaler, Evaluation
 from manager.autoscale.core.count import can_store_decisions, with_decision
 from manager.autoscale.core.reading import Reading
-from manager.autoscale.core.request_rates import Gateways, RequestMeter, find_gateways
+from manager.autoscale.core.request_rates import GatewayNodes, RequestMeter, find_gateways
 from manager.autoscale.core.resources import (
     build_resource_reading,
     collect_usage,
@@ -149,7 +149,7 @@ class AutoscaleLoop:
         view: View,
         service_id: str,
         state: _ServiceState,
-        get_gateways: Callable[[], Gateways],
+        get_gateways: Callable[[], GatewayNodes],
     ) -> Iterator[Callable[[Transaction], None]]:
         """Evaluate a service, and yield a store update if its replica count must change."""
         service = view.services.get(service_id)
@@ -178,7 +178,7 @@ class AutoscaleLoop:
         view: View,
         service: Service,
         state: _ServiceState,
-        get_gateways: Callable[[], Gateways],
+        get_gateways: Callable[[], GatewayNodes],
     ) -> Iterator[Reading]:
         policy, now_s = state.policy, self._clock.now_s()
         if state.requests is not None:

@@ -14,7 +14,7 @@ from manager.ca.issue import (
 )
 from manager.caller import caller
 from manager.raft.leadership import Leadership
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.refs import get_cluster
 from protos.skep.v1.ca_pb2 import (
     AdoptUnlockKeyRequest,
@@ -75,7 +75,7 @@ class CAService:
         """Return the caller's source address, and this manager's direct addresses."""
         response = GetSourceAddressResponse(source=context.connection.peer_host)
         view = self._env.store.view()
-        if is_withheld(view, JOINS_BEHIND_NAT):
+        if is_change_disabled(view, JOINS_BEHIND_NAT):
             return response  # omit the direct addresses, which disables the caller's NAT check
         node = view.nodes.get(self._env.node_id)
         if node is not None and node.manager is not None and has_engine(node.description):

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from manager.dispatcher.core.reachability import (
-    Absence,
+    AbsenceEvidence,
     has_nodes_without_probes,
     is_node_reachable,
 )
@@ -46,7 +46,7 @@ class AbsentNodes:
         self._is_host_up = is_host_up
         self._now_s = now_s
         self._on_host_up = on_host_up
-        self._absences: dict[str, Absence] = {}
+        self._absences: dict[str, AbsenceEvidence] = {}
         self._last_probe_s: dict[str, float] = {}
         self._probing_ids: set[str] = set()
         self._has_nodes_without_probes = False
@@ -61,7 +61,7 @@ class AbsentNodes:
             self._next_version_check_s = now_s + _VERSION_CHECK_INTERVAL_S
             self._has_nodes_without_probes = has_nodes_without_probes(self._store.view())
         for node_id, since_s in absent_since_s.items():
-            self._absences.setdefault(node_id, Absence(since_s))
+            self._absences.setdefault(node_id, AbsenceEvidence(since_s))
             self._last_probe_s.setdefault(node_id, now_s - _PROBE_INTERVAL_S)
         due_ids = [
             node_id
@@ -93,7 +93,7 @@ class AbsentNodes:
             if absence.is_withdrawal_due(now_s, has_older_nodes=self._has_nodes_without_probes)
         ]
 
-    async def _probe(self, node_id: str, absence: Absence) -> None:
+    async def _probe(self, node_id: str, absence: AbsenceEvidence) -> None:
         node = self._store.view().nodes.get(node_id)
         try:
             is_host_up = node is not None and await self._is_host_up(node.status.Addr)

@@ -24,7 +24,7 @@ _IDS_PER_ITEM = 50
 _IDS_PER_MESSAGE = _IDS_PER_ITEM * _ITEMS_PER_MESSAGE
 
 
-class _Part:
+class _UpdateChunk:
     """A piece of a network update that fits into one message."""
 
     def __init__(self, change: NetworkUpdate) -> None:
@@ -40,7 +40,7 @@ class _Part:
 
 # Cache of parts, keyed by `id(update)`. An entry is deleted when its update is garbage-collected;
 # the parts are copies, so they do not keep the update alive.
-_parts_by_update: dict[int, list[_Part]] = {}
+_parts_by_update: dict[int, list[_UpdateChunk]] = {}
 
 
 def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
@@ -64,17 +64,19 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
         yield message
 
 
-def _get_parts(change: NetworkUpdate) -> list[_Part]:
+def _get_parts(change: NetworkUpdate) -> list[_UpdateChunk]:
     if id(change) not in _parts_by_update:
         parts = chain.from_iterable(map(_split_by_certificates, _split_by_members(change)))
-        _parts_by_update[id(change)] = [*map(_Part, chain.from_iterable(map(_split_by_ids, parts)))]
+        _parts_by_update[id(change)] = [
+            *map(_UpdateChunk, chain.from_iterable(map(_split_by_ids, parts)))
+        ]
         weakref.finalize(change, _parts_by_update.pop, id(change))
     return _parts_by_update[id(change)]
 
 
-def _group_parts(parts: Iterable[_Part]) -> Iterator[list[_Part]]:
+def _group_parts(parts: Iterable[_UpdateChunk]) -> Iterator[list[_UpdateChunk]]:
     """Group parts into one batch per message. Without parts, yield a single empty batch."""
-    batch: list[_Part] = []
+    batch: list[_UpdateChunk] = []
     item_count = 0
     for part in parts:
         if batch and item_count + part.item_count > _ITEMS_PER_MESSAGE:

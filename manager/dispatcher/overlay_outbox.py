@@ -21,7 +21,7 @@ _MAX_UNCONFIRMED: Final = 16
 _NO_TASKS: Final[frozenset[str]] = frozenset()
 
 
-class OpenRounds:
+class RoundRefCounts:
     """Reference counts of the open rounds. A round closes, or is confirmed, at a count of zero."""
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class OutboxEnv:
 
     get_view: Callable[[], View]
     networks: OverlayNetworks
-    rounds: OpenRounds
+    rounds: RoundRefCounts
     on_closed: Callable[[Outbox], None]
 
 

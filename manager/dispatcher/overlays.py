@@ -32,7 +32,7 @@ from manager.dispatcher.core.overlays import (
     find_dirty_for_service,
     find_dirty_for_task,
 )
-from manager.dispatcher.overlay_outbox import OpenRounds, Outbox, OutboxEnv
+from manager.dispatcher.overlay_outbox import Outbox, OutboxEnv, RoundRefCounts
 from manager.gateway.core.certificates import find_affected_services
 from manager.gateway.drain import DrainTracker
 from manager.loops.controller import NEVER, run_controller
@@ -97,7 +97,7 @@ class OverlayLoop:
         self._is_reading_events = False
         self._events_read = Notifier()
         self._outboxes: dict[str, Outbox] = {}
-        self._open_rounds = OpenRounds()
+        self._open_rounds = RoundRefCounts()
         self._outbox_env = OutboxEnv(
             store.view, self._networks, self._open_rounds, self._on_stream_closed
         )

@@ -7,7 +7,7 @@ from typing import Final, Never
 
 import structlog
 
-from manager.health.core.partitions import CutOffTracker, find_cut_off
+from manager.health.core.partitions import PartitionTracker, find_partitioned_nodes
 from manager.health.core.reports import HealthReports
 from manager.state.replicated_store import ReplicatedStore
 from skep.process.clock import Clock
@@ -19,8 +19,8 @@ _DELAY_PER_ITEM_S: Final = 50e-6  # about 25 times the cost of checking one path
 _MAX_INLINE_ITEMS: Final = 2000
 
 
-async def track_cut_off_nodes(
-    store: ReplicatedStore, clock: Clock, reports: HealthReports, tracker: CutOffTracker
+async def track_partitioned_nodes(
+    store: ReplicatedStore, clock: Clock, reports: HealthReports, tracker: PartitionTracker
 ) -> Never:
     """Update the tracker while any path is broken; otherwise wait for a report."""
     changed = asyncio.Event()
@@ -36,12 +36,12 @@ async def track_cut_off_nodes(
             path_count = sum(len(report.broken_paths) for report in latest.values())
             item_count = path_count and path_count + len(view.nodes)
             if item_count > _MAX_INLINE_ITEMS:
-                cut_off_nodes = await asyncio.to_thread(find_cut_off, view, latest)
+                partitioned_nodes = await asyncio.to_thread(find_partitioned_nodes, view, latest)
             else:
-                cut_off_nodes = find_cut_off(view, latest)
+                partitioned_nodes = find_partitioned_nodes(view, latest)
             del view  # it would keep an old version of the store in memory
             before = tracker.confirmed
-            tracker.update(cut_off_nodes, clock.now_s())
+            tracker.update(partitioned_nodes, clock.now_s())
             if (after := tracker.confirmed) != before:
                 node_ids = sorted(after.node_ids | after.encrypted_node_ids)
                 log.warning("nodes.cut_off", count=len(node_ids), node_ids=node_ids[:10])

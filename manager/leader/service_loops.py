@@ -8,9 +8,9 @@ from typing import Any
 
 from manager.access.logins.operations import remove_expired_credentials
 from manager.allocator.loop import AllocateLoop
-from manager.health.core.partitions import CutOffTracker
+from manager.health.core.partitions import PartitionTracker
 from manager.health.core.reports import HealthReports
-from manager.health.loop import track_cut_off_nodes
+from manager.health.loop import track_partitioned_nodes
 from manager.leader.run_loops import Loop
 from manager.loops.controller import run_on_demand, wait_for_object
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
@@ -68,11 +68,11 @@ def create_service_loops(
 
     reports, connections = collector.reports, collector.connections
     results, now_ns = collector.check_results, store.now_ns
-    tracker = CutOffTracker()
+    tracker = PartitionTracker()
     return {
-        "cut-off nodes": partial(track_cut_off_nodes, store, clock, health, tracker),
+        "cut-off nodes": partial(track_partitioned_nodes, store, clock, health, tracker),
         "orchestrate": OrchestrateLoop(
-            store, clock, now_ns, get_cut_off=lambda: tracker.suspected
+            store, clock, now_ns, get_partitioned_nodes=lambda: tracker.suspected
         ).run,
         "allocate": AllocateLoop(store, clock).run,
         "schedule": ScheduleLoop(store, clock, now_ns, CLAIM_HOOKS, lambda: tracker.confirmed).run,

@@ -36,7 +36,7 @@ from manager.orchestrator.service_views import (
     may_omit_slots,
 )
 from manager.orchestrator.task_triggers import TaskTriggers
-from manager.scheduler.core.partitions import CutOffNodes
+from manager.scheduler.core.partitions import PartitionedNodes
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action as StoreAction
 from manager.state.core.query import View
@@ -79,9 +79,9 @@ class OrchestrateLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         new_id: Callable[[], str] = new_object_id,
-        get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
+        get_partitioned_nodes: Callable[[], PartitionedNodes] = PartitionedNodes,
     ) -> None:
-        self._get_cut_off = get_cut_off
+        self._get_partitioned_nodes = get_partitioned_nodes
         self._store = store
         self._clock = clock
         self._now_ns = now_ns
@@ -230,8 +230,8 @@ class OrchestrateLoop:
         if stored is None and not view.tasks and view.omitted is None:
             return []
         now_ns = self._now_ns()
-        if cut_off := self._get_cut_off():
-            view = replace(view, cut_off=cut_off)
+        if partitioned_nodes := self._get_partitioned_nodes():
+            view = replace(view, partitioned_nodes=partitioned_nodes)
         plan = reconcile(view, now_ns, self._new_id)
         now_s = self._clock.now_s()
         self._queue.cool_down(service_id, started_s, now_s)

@@ -29,7 +29,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.rollouts import active_rollout, is_latest_update, stable_service
 from manager.state.queries.scopes import find_scope
@@ -77,7 +77,7 @@ def build_service_view(
         history_limit=get_history_limit(view),
         should_rebalance=is_rebalanced,
         unmet_dependencies=wait.reason,
-        awaits_node=wait.is_for_node,
+        waits_for_down_node=wait.is_for_node,
         held_versions=frozenset(held_versions),
         started_release=find_unrecorded_release(view, service) if has_dependencies else "",
         rollout=rollout,
@@ -86,10 +86,10 @@ def build_service_view(
         blocked_update=explain_blocked_update(view, service) if may_be_blocked else "",
         may_store_reloads=view.schema >= FIELDS[Task]["reload"],
         may_store_crashes=view.schema >= FIELDS[Task]["crashes"],
-        drains_stop_first=is_withheld(view, DRAIN_ORDER),
+        drains_stop_first=is_change_disabled(view, DRAIN_ORDER),
         may_hand_over=view.schema >= FIELDS[Task]["replaced_task_id"],
         has_new_defaults=uses_new_defaults,
-        overlaps_by_default=uses_safe_updates and starts_first_by_default(view, service),
+        defaults_to_start_first=uses_safe_updates and starts_first_by_default(view, service),
         waits_for_ports=uses_safe_updates and any(port.Protocol in ("", "tcp") for port in ports),
         pinned_task_ids=frozenset(task.id for task in tasks if _is_pinned(view, task)),
         has_claims=has_claims(view, service),

@@ -13,7 +13,7 @@ from manager.outbound.credentials import NO_CREDENTIALS, HttpCredentials
 from skep.api.outbound.core.senders import OutboundResponse
 from skep.api.outbound.session import (
     OutboundSession,
-    ProxyUse,
+    ProxyPolicy,
     describe_failure,
     exact_url,
     list_network_errors,
@@ -40,7 +40,7 @@ async def request(
     *,
     form: Mapping[str, str] | None = None,
     credentials: HttpCredentials = NO_CREDENTIALS,
-    proxy_use: ProxyUse = ProxyUse.IF_NEEDED,
+    proxy_use: ProxyPolicy = ProxyPolicy.IF_NEEDED,
 ) -> OutboundResponse:
     """Send a request with `payload` as JSON, or with `form`.
 

@@ -43,11 +43,11 @@ class Leadership(Protocol):
         ...
 
     @property
-    def election_extension_s(self) -> float:
+    def extra_election_timeout_s(self) -> float:
         """Extra time, beyond the default, that may pass before an election starts."""
         ...
 
-    def count_slowly_received_bytes(self) -> int:
+    def count_slow_link_bytes(self) -> int:
         """Return a byte counter that increases while entries are arriving over a slow link."""
         ...
 

@@ -240,7 +240,7 @@ class RaftNode:
         return self.inbound.address(self._leadership.state.leader)
 
     @property
-    def election_extension_s(self) -> float:
+    def extra_election_timeout_s(self) -> float:
         """Extra time, beyond the default, that may pass before an election starts."""
         return self._timing.extension_s
 
@@ -249,7 +249,7 @@ class RaftNode:
         """The time between a leader's heartbeats. Any thread may read it."""
         return self._timing.heartbeat_ticks * self._settings.tick_s
 
-    def count_slowly_received_bytes(self) -> int:
+    def count_slow_link_bytes(self) -> int:
         """Return a byte counter that increases while entries or a snapshot arrive slowly."""
         return self.inbound.slowly_received_bytes
 

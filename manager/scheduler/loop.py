@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from manager.inventory.core.locations import list_data_nodes
 from manager.loops.controller import NEVER, run_controller
 from manager.scheduler.core.constraint import is_met
-from manager.scheduler.core.partitions import CutOffNodes
+from manager.scheduler.core.partitions import PartitionedNodes
 from manager.scheduler.core.place import (
     ASSIGNED_MESSAGE,
     CONFIRMED_MESSAGE,
@@ -87,10 +87,10 @@ class ScheduleLoop:
         clock: Clock,
         now_ns: Callable[[], int],
         claims: ClaimHooks,
-        get_cut_off: Callable[[], CutOffNodes] = CutOffNodes,
+        get_partitioned_nodes: Callable[[], PartitionedNodes] = PartitionedNodes,
     ) -> None:
         self._claims = claims
-        self._get_cut_off = get_cut_off
+        self._get_partitioned_nodes = get_partitioned_nodes
         self._store = store
         self._clock = clock
         self._logged_errors: dict[str, str] = {}
@@ -146,7 +146,7 @@ class ScheduleLoop:
             return 0.0
         if self._may_have_stale_pins:
             self._refresh_pins()
-        self._scheduler.set_cut_off(cut_off := self._get_cut_off())
+        self._scheduler.set_partitioned_nodes(partitioned_nodes := self._get_partitioned_nodes())
         if decisions := self._take_decisions() or self._start_round():
             await self._commit(decisions)
             return 0.0
@@ -154,7 +154,7 @@ class ScheduleLoop:
             return 0.0
         if self._scheduler.has_work:
             return self._next_retry_s - self._clock.now_s()
-        return _PARTITION_POLL_INTERVAL_S if cut_off else NEVER
+        return _PARTITION_POLL_INTERVAL_S if partitioned_nodes else NEVER
 
     def _load_objects(self, unread: Iterator[Node | Task]) -> None:
         """Load nodes and tasks for one time slice, re-reading each in case it has changed."""

@@ -147,7 +147,7 @@ class LeaderProxy:
     async def _serve_on_leader(self, scope: Scope, receive: Receive, send: Send) -> None:
         body = await read_body(Request(scope, receive))
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + LEADER_WAIT_S + self._leadership.election_extension_s
+        deadline = loop.time() + LEADER_WAIT_S + self._leadership.extra_election_timeout_s
         while True:
             try:
                 await self._try_on_leader(scope, body, receive, send)
@@ -194,7 +194,7 @@ class LeaderProxy:
         deadline = asyncio.timeout(_MAX_FORWARD_S)
         stall_timeout = timeout_without_progress(
             _FORWARD_TIMEOUT_S + len(request.body) / _MIN_FORWARD_BYTES_PER_S,
-            self._leadership.count_slowly_received_bytes,
+            self._leadership.count_slow_link_bytes,
         )
         watcher = asyncio.create_task(expire_with_leadership())
         try:

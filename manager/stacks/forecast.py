@@ -134,7 +134,7 @@ def _explain_downtime(
     is_rollback = status is not None and status.State == UpdateState.ROLLBACK_STARTED
     is_start_first_default = starts_first_by_default(tx, service)
     policy = get_service_policy(
-        service, is_rollback=is_rollback, overlaps_by_default=is_start_first_default
+        service, is_rollback=is_rollback, defaults_to_start_first=is_start_first_default
     )
     if not _replaces_all_at_once(tx, service, forecast, policy):
         return None

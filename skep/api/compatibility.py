@@ -1,7 +1,7 @@
 """Compatibility levels, and the table of changes between releases that can affect scripts.
 
 An upgraded cluster stays at the level of its previous release until an operator changes the level.
-A gated change (`is_kept`) applies only at or above the level that introduced it. The code,
+A gated change applies only at or above the level that introduced it. The code,
 `skep upgrade --check` and docs/compatibility-levels.md all take the changes from this table.
 """
 
@@ -35,14 +35,14 @@ class BehaviorChange(Struct, frozen=True):
 
     subject, before, after:  the old and new behaviour. `subject` followed by either `before` or
         `after` forms a sentence.
-    is_kept:  whether older levels keep the old behaviour. If False, the change always applies.
+    is_gated:  whether older levels keep the old behaviour. If False, the change always applies.
     needs_swarm:  the change does not affect nodes outside a swarm.
     """
 
     subject: str
     before: str
     after: str
-    is_kept: bool = True
+    is_gated: bool = True
     needs_swarm: bool = True
     level: CompatibilityLevel = CompatibilityLevel.V0_3
 
@@ -57,7 +57,7 @@ class BehaviorChange(Struct, frozen=True):
 
     def is_disabled_at(self, level: CompatibilityLevel) -> bool:
         """Return whether a cluster at the given level keeps the old behaviour."""
-        return self.is_kept and self.is_newer_than(level)
+        return self.is_gated and self.is_newer_than(level)
 
 
 def get_level_of_release(version: str) -> CompatibilityLevel:
@@ -67,7 +67,7 @@ def get_level_of_release(version: str) -> CompatibilityLevel:
 
 def _ungated(subject: str, before: str, after: str, *, needs_swarm: bool = True) -> BehaviorChange:
     """Return a change that applies at every compatibility level."""
-    return BehaviorChange(subject, before, after, is_kept=False, needs_swarm=needs_swarm)
+    return BehaviorChange(subject, before, after, is_gated=False, needs_swarm=needs_swarm)
 
 
 ROLLOUT_STATES: Final = BehaviorChange(

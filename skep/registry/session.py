@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 from skep.api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory
 from skep.api.outbound.route import get_proxies
-from skep.api.outbound.session import OutboundSession, ProxyUse, exact_url, list_network_errors
+from skep.api.outbound.session import OutboundSession, ProxyPolicy, exact_url, list_network_errors
 from skep.api.outbound.timeouts import READ_TIMEOUT_S
 from skep.api.url_credentials import redact_credentials
 from skep.process.libraries import import_library
@@ -40,7 +40,7 @@ class RegistrySession:
     """Sends individual HTTP requests."""
 
     def __init__(self) -> None:
-        self._session = OutboundSession(ProxyUse.ALWAYS, is_transfer=True)
+        self._session = OutboundSession(ProxyPolicy.ALWAYS, is_transfer=True)
         self._certificates = CertsDirectory(CERTS_DIRECTORIES)
         self._addresses: TtlCache[str, list[str]] = TtlCache(_ADDRESSES_TTL_S)
 

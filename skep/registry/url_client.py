@@ -15,7 +15,7 @@ from yarl import URL
 from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.outbound.core.senders import OutboundResponse, describe_foreign, is_from_proxy
 from skep.api.outbound.route import get_proxies
-from skep.api.outbound.session import OutboundSession, ProxyUse, exact_url
+from skep.api.outbound.session import OutboundSession, ProxyPolicy, exact_url
 from skep.api.outbound.tls import create_client_context
 from skep.api.url_credentials import redact_credentials
 from skep.process.libraries import import_library
@@ -39,7 +39,7 @@ class UrlClient:
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield the response after all redirects, with its body as the server encoded it."""
         await import_library("aiohttp")  # `translate_errors` needs it
-        session = OutboundSession(ProxyUse.ALWAYS, is_transfer=True)
+        session = OutboundSession(ProxyPolicy.ALWAYS, is_transfer=True)
         async with session, await self._get(session, url, headers, authorization) as response:
             yield response
 

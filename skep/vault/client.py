@@ -13,7 +13,7 @@ import msgspec
 from skep.api.outbound.certs_directory import CERTS_DIRECTORIES, CertsDirectory, UnusableCertificate
 from skep.api.outbound.session import (
     OutboundSession,
-    ProxyUse,
+    ProxyPolicy,
     describe_failure,
     exact_url,
     list_network_errors,
@@ -158,7 +158,7 @@ class VaultClient:
         if self._session is None:
             # Each read may create a lease, so reads are never retried.
             self._session = OutboundSession(
-                ProxyUse.IF_NEEDED, retries_reads=False, max_connections=_MAX_CONNECTIONS
+                ProxyPolicy.IF_NEEDED, retries_reads=False, max_connections=_MAX_CONNECTIONS
             )
         return self._session
 

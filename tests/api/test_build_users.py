@@ -39,7 +39,7 @@ class SharedDaemon(FakeAuditLog):
         self.user = ""
 
     def authorize(self, request: AccessRequest) -> None:
-        request.user, request.granted = self.user, UNRESTRICTED
+        request.user, request.checked_rights = self.user, UNRESTRICTED
 
     async def open_session(self, user: str) -> None:
         """Open the session `s`, whose context is a Dockerfile with the user's name."""

@@ -104,7 +104,7 @@ def proxy(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[EgressPro
     (tmp_path / "ca.pem").write_bytes(CA.chain)
     for name in ("SSL_CERT_FILE", "GIT_SSL_CAINFO", "REQUESTS_CA_BUNDLE"):
         monkeypatch.setenv(name, str(tmp_path / "ca.pem"))
-    monkeypatch.setattr(route, "direct_servers", route.ReachabilityCache())
+    monkeypatch.setattr(route, "reachability_cache", route.ReachabilityCache())
     monkeypatch.setattr("skep.registry.core.retry._BACKOFF_S", (0,))
     http_client._create_ssl_context.cache_clear()
     with run_egress_proxy() as proxy:

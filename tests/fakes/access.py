@@ -53,7 +53,7 @@ class FakeAuditLog:
         self.authorized.append(request)
         if request.operation.name in self.refused:
             raise PermissionDenied(f"{request.principal.name} may not {request.operation.name}")
-        request.granted = UNRESTRICTED
+        request.checked_rights = UNRESTRICTED
 
     def is_enabled(self, principal: Principal, path: str) -> bool:
         return True

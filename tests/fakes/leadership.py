@@ -18,7 +18,7 @@ class FakeLeadership:
         self.is_leader = is_leader
         self.leader_address = leader_address
         self.barriers = 0
-        self.election_extension_s = 0.0
+        self.extra_election_timeout_s = 0.0
         self._changed = asyncio.Event()
 
     def set_leader(self, *, is_leader: bool, leader_address: str | None) -> None:
@@ -27,7 +27,7 @@ class FakeLeadership:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    def count_slowly_received_bytes(self) -> int:
+    def count_slow_link_bytes(self) -> int:
         """Return 0: the links are fast."""
         return 0
 

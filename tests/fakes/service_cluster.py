@@ -13,8 +13,8 @@ from manager.allocator.loop import AllocateLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.core.assign import AssignedObject, AssignmentChange, AssignmentKey
 from manager.dispatcher.loop import DispatchLoop
-from manager.health.core.partitions import CutOffTracker
-from manager.health.loop import track_cut_off_nodes
+from manager.health.core.partitions import PartitionTracker
+from manager.health.loop import track_partitioned_nodes
 from manager.leader.service_loops import record_rollout_series
 from manager.orchestrator.claims.scheduler_hooks import CLAIM_HOOKS
 from manager.orchestrator.constraint_enforcer import ConstraintEnforcerLoop
@@ -176,11 +176,13 @@ class ServiceCluster:
         self.cluster.env = dataclasses.replace(
             self.cluster.env, rollout_collector=lambda: collector
         )
-        self.cut_off = tracker = CutOffTracker()
+        self.cut_off = tracker = PartitionTracker()
         loops = [
             self.dispatch.run,
-            lambda: track_cut_off_nodes(store, clock, self.sessions.health, tracker),
-            OrchestrateLoop(store, clock, store.now_ns, get_cut_off=lambda: tracker.suspected).run,
+            lambda: track_partitioned_nodes(store, clock, self.sessions.health, tracker),
+            OrchestrateLoop(
+                store, clock, store.now_ns, get_partitioned_nodes=lambda: tracker.suspected
+            ).run,
             AllocateLoop(store, clock).run,
             ScheduleLoop(store, clock, store.now_ns, CLAIM_HOOKS, lambda: tracker.confirmed).run,
             ReapLoop(store, clock).run,

@@ -14,7 +14,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from skep.api.access.redaction import HIDDEN
-from skep.api.access.visibility import ADMIN, LOGS, FieldClass, Visibility, classify
+from skep.api.access.visibility import ADMIN, LOGS, FieldVisibility, Visibility, classify
 
 M = TypeVar("M", bound=Message)
 
@@ -35,9 +35,9 @@ def _hide_attributes(attributes: Mapping[str, str], _: object) -> dict[str, str]
     }
 
 
-_ATTRIBUTES: Final = FieldClass(Visibility.LOGS, _hide_attributes)
+_ATTRIBUTES: Final = FieldVisibility(Visibility.LOGS, _hide_attributes)
 
-FIELD_CLASSES: Final[Mapping[str, Mapping[str, FieldClass]]] = {
+FIELD_CLASSES: Final[Mapping[str, Mapping[str, FieldVisibility]]] = {
     "Any": classify("type_url", value=LOGS),
     "BuildHistoryRecord": classify(
         "Ref Frontend Results", FrontendAttrs=_ATTRIBUTES, ExporterResponse=_ATTRIBUTES

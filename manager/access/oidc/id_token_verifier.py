@@ -8,7 +8,7 @@ from manager.access.oidc.key_cache import KeyCache
 from manager.outbound.credentials import HttpCredentials
 from manager.outbound.http_client import HttpRequestFailed, request
 from skep.api.oidc.discovery import ProviderUnavailable
-from skep.api.outbound.session import ProxyUse
+from skep.api.outbound.session import ProxyPolicy
 from skep.api.outbound.timeouts import SHORT_CALL_TIMEOUT_S
 from skep.api.types.providers import Provider
 from skep.process.clock import Clock
@@ -30,7 +30,7 @@ async def _fetch_document(provider: Provider, url: str, access_token: str = "") 
             None,
             SHORT_CALL_TIMEOUT_S,
             credentials=credentials,
-            proxy_use=ProxyUse.ALWAYS,
+            proxy_use=ProxyPolicy.ALWAYS,
         )
     except HttpRequestFailed as error:
         raise ProviderUnavailable(provider.Name, f"{url}: {error}") from error

@@ -20,7 +20,7 @@ _LAG_S: Final = 0.75
 _OPEN_REQUEST_LOAD: Final = 0.001
 
 
-class Gateways(NamedTuple):
+class GatewayNodes(NamedTuple):
     """The ids of nodes with a working gateway, and the names of nodes without one."""
 
     working: frozenset[str]
@@ -39,7 +39,7 @@ class _Increase(NamedTuple):
     requests: int
 
 
-def find_gateways(view: View, reports: Mapping[str, GatewayReport]) -> Gateways:
+def find_gateways(view: View, reports: Mapping[str, GatewayReport]) -> GatewayNodes:
     """Return the gateways that should count requests. `reports` has each node's latest report."""
     working, missing = set(), []
     for node in view.nodes:
@@ -48,7 +48,7 @@ def find_gateways(view: View, reports: Mapping[str, GatewayReport]) -> Gateways:
                 working.add(node.id)
             else:
                 missing.append(node.display_name)
-    return Gateways(frozenset(working), tuple(missing))
+    return GatewayNodes(frozenset(working), tuple(missing))
 
 
 class RequestMeter:
@@ -74,7 +74,7 @@ class RequestMeter:
         """Return whether a request arrived recently, or was open at a node's last report."""
         return bool(self._increases) or any(total.requests.open for total in self._totals.values())
 
-    def read(self, target: float, gateways: Gateways, now_s: float) -> Reading:
+    def read(self, target: float, gateways: GatewayNodes, now_s: float) -> Reading:
         """Return the mean rate of the last `WINDOW_S` seconds."""
         self._expire(now_s)
         self._totals = {

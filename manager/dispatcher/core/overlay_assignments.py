@@ -17,7 +17,7 @@ from skep.api.types.overlay import Member, NetworkUpdate, OverlayKey
 
 
 @dataclass(slots=True)
-class _Position:
+class _FeedPosition:
     """A node's read position in a network's feeds. A version is None until that feed is read.
 
     own_members: the node's own sandbox and gateway, sent separately until it reads the node feed.
@@ -47,7 +47,7 @@ class OverlayAssignments:
     def __init__(self, node_id: str, *, supports_target_deltas: bool = True) -> None:
         self._node_id = node_id
         self._supports_target_deltas = supports_target_deltas
-        self._positions: dict[str, _Position] = {}
+        self._positions: dict[str, _FeedPosition] = {}
         self._keys: tuple[OverlayKey, ...] | None = None
 
     def compute_updates(self, networks: OverlayNetworks) -> list[NetworkUpdate]:
@@ -64,7 +64,7 @@ class OverlayAssignments:
         for network_id, reads_node_members in subscriptions.items():
             feeds, position = networks.feeds[network_id], self._positions.get(network_id)
             if position is None or not position.can_continue(feeds):
-                position = self._positions[network_id] = _Position(feeds)
+                position = self._positions[network_id] = _FeedPosition(feeds)
             updates += filter(None, self._advance(position, reads_node_members=reads_node_members))
         return updates
 
@@ -81,7 +81,9 @@ class OverlayAssignments:
         self._keys = keys
         return keys
 
-    def _advance(self, position: _Position, *, reads_node_members: bool) -> Iterator[NetworkUpdate]:
+    def _advance(
+        self, position: _FeedPosition, *, reads_node_members: bool
+    ) -> Iterator[NetworkUpdate]:
         tasks, nodes = position.feeds.tasks, position.feeds.nodes
         yield tasks.read(
             position.tasks_version, supports_target_deltas=self._supports_target_deltas

@@ -30,7 +30,7 @@ _MIN_FAILURE_REPORTS: Final = 3
 _FIRST_PROBING_VERSION: Final = 3
 
 
-class Absence:
+class AbsenceEvidence:
     """The evidence about one node since its session was lost.
 
     is_reachable:  the latest probe result; None until the first probe.

@@ -7,7 +7,7 @@ from msgspec import Struct
 from manager.orchestrator.core.immediate import has_rollback_status, is_immediate
 from manager.state.core.query import View
 from manager.state.objects.service import Service
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.stacks import has_new_defaults
 from skep.api.compatibility import TRAEFIK_DELAY
 from skep.api.labels.http import http_settings
@@ -51,7 +51,7 @@ def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     if is_rolled_back and is_immediate(service):
         timeout_ns = 0 if settings is None else min(settings.drain_ns, _IMMEDIATE_DRAIN_NS)
         return DrainPolicy(timeout_s=timeout_ns / SECOND_NS, waits_for_streams=False)
-    has_default = not is_withheld(view, TRAEFIK_DELAY)
+    has_default = not is_change_disabled(view, TRAEFIK_DELAY)
     delay_ns = 0 if service.is_removed else get_stop_delay_ns(service.spec, has_default=has_default)
     return DrainPolicy(
         delay_s=0 if delay_ns and _is_outage(view, service) else delay_ns / SECOND_NS,

@@ -13,7 +13,7 @@ from manager.rollouts.core.traffic import build_split, effective_share
 from manager.state.core.query import View
 from manager.state.objects.network import Network
 from manager.state.objects.service import Service
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.rollouts import active_rollout
 from skep.api.compatibility import HTTP_RETRIES
 from skep.api.labels.autoscale import get_policy
@@ -41,7 +41,7 @@ def build_route(
     policy = get_policy(service.spec)
     repeats_requests = settings.repeats_requests
     if repeats_requests is None:
-        repeats_requests = not is_withheld(view, HTTP_RETRIES)
+        repeats_requests = not is_change_disabled(view, HTTP_RETRIES)
     route = HttpRoute(
         port=settings.port,
         protocol=settings.protocol,

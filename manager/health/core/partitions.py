@@ -1,4 +1,4 @@
-"""Decide which nodes are *cut off* (partitioned from peers), for scheduling and service updates."""
+"""Decide which nodes are partitioned from their peers, for scheduling and service updates."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from manager.allocator.core.network_keys import is_encrypted
 from manager.health.core.graph import blame_nodes, build_links
-from manager.scheduler.core.partitions import NO_CUT_OFF_NODES, CutOffNodes
+from manager.scheduler.core.partitions import NO_PARTITIONED_NODES, PartitionedNodes
 from manager.state.core.query import View
 from skep.api.types.node_health import BrokenPath, HealthReport
 from skep.api.types.nodes import NodeState
@@ -19,10 +19,10 @@ CLEAR_DELAY_S: Final = 5.0
 """Delay before a node stops counting as cut off, so that a new session can resend its report."""
 
 
-def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes:
+def find_partitioned_nodes(view: View, reports: Mapping[str, HealthReport]) -> PartitionedNodes:
     """Return the ready nodes that are blamed for paths with total packet loss."""
     if not any(report.broken_paths for report in reports.values()):
-        return NO_CUT_OFF_NODES
+        return NO_PARTITIONED_NODES
     ready_ids = {node.id for node in view.nodes.scan() if node.status.State == NodeState.READY}
     reports = {node_id: reports[node_id] for node_id in reports.keys() & ready_ids}
 
@@ -32,16 +32,16 @@ def find_cut_off(view: View, reports: Mapping[str, HealthReport]) -> CutOffNodes
     unencrypted_links = build_links(reports, lambda path: is_closed(path) and not path.is_encrypted)
     node_ids = frozenset(blame_nodes(view, unencrypted_links, len(ready_ids)))
     if not any(path.is_encrypted for report in reports.values() for path in report.broken_paths):
-        return CutOffNodes(node_ids=node_ids)
+        return PartitionedNodes(node_ids=node_ids)
     links = build_links(reports, is_closed)
-    return CutOffNodes(
+    return PartitionedNodes(
         node_ids=node_ids,
         encrypted_node_ids=frozenset(blame_nodes(view, links, len(ready_ids))),
         encrypted_network_ids=frozenset(n.id for n in view.networks.scan() if is_encrypted(n)),
     )
 
 
-class CutOffTracker:
+class PartitionTracker:
     """Tracks which nodes are cut off, both currently and with hysteresis.
 
     suspected:  the nodes that are cut off now. An update does not complete on them.
@@ -50,10 +50,10 @@ class CutOffTracker:
     """
 
     def __init__(self) -> None:
-        self.suspected = self.confirmed = NO_CUT_OFF_NODES
+        self.suspected = self.confirmed = NO_PARTITIONED_NODES
         self._unencrypted, self._encrypted = _DebouncedSet(), _DebouncedSet()
 
-    def update(self, current: CutOffNodes, now_s: float) -> None:
+    def update(self, current: PartitionedNodes, now_s: float) -> None:
         """Record the nodes that are cut off at this time."""
         self.suspected = current
         encrypted_ids = self._encrypted.update(current.encrypted_node_ids, now_s)

@@ -61,7 +61,7 @@ async def inspect_cluster(
     observed = Observations(
         has_leader=status.HasQuorum and not is_stale,
         leader_id=next((m.NodeID for m in status.Members if m.IsLeader), ""),
-        cut_off_message=partition_message,
+        partition_message=partition_message,
         voters=[Voter(name, m.IsReachable, m.Address) for name, m in members if m.IsVoter],
         overload_lags_s={name: m.LagSeconds for name, m in members if m.IsOverloaded},
         manager_links=[
@@ -72,7 +72,7 @@ async def inspect_cluster(
         health_reports={} if health is None else dict(health.latest),
         audit_problems=audit_problems if env.rights is UNRESTRICTED else (),
         provider_failures={p.Name: env.id_tokens.get_failure(p) for p in providers},
-        sees_whole_cluster=env.rights is UNRESTRICTED
+        has_cluster_wide_access=env.rights is UNRESTRICTED
         or env.rights.get_stacks("inspect", "cluster") is UNRESTRICTED,
         secret_checks=iter_secret_checks,
         failed_checks=failures,

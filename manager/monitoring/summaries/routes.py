@@ -185,7 +185,7 @@ def _authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, 
     verb, kind = operation.action, operation.resource
     if not rights.allows_anywhere(verb, kind):
         raise MissingRight(rights.user, verb, kind, "in any scope")
-    if operation.reach is AccessLevel.TARGET:
+    if operation.level is AccessLevel.TARGET:
         unfiltered = env.store.view().unfiltered
         owned = find_owner(unfiltered, replace(request, operation=operation, target=ref))
         rights.require(verb, kind, owned.stack, ref)

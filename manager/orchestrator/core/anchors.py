@@ -21,7 +21,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.node_status import (
     is_down_but_serving,
@@ -55,7 +55,7 @@ def describe_awaited_node(view: View | Transaction, service: Service) -> str:
         for node in view.nodes.by(session="lost")
         if may_get_traffic(node) and node.spec.Availability != NodeAvailability.DRAIN
     ]
-    if not nodes or is_withheld(view, ABSENT_DAEMON_UPDATES):
+    if not nodes or is_change_disabled(view, ABSENT_DAEMON_UPDATES):
         return ""
     # Both checks scan tasks, and this runs at every reconciliation, so do the cheaper one first.
     is_service_scan_cheaper = view.tasks.count(service=service.id) <= sum(

@@ -70,15 +70,15 @@ def explain_stranded(draft: ServiceDraft, started_ns: int) -> str:
     The scheduler detects a network partition only once a task is affected, and may have placed all
     new tasks by then. The update is not delayed if the old tasks were on partitioned nodes too.
     """
-    if not draft.view.cut_off or draft.view.omitted is not None:
+    if not draft.view.partitioned_nodes or draft.view.omitted is not None:
         return ""
     runnable = [*filter(draft.is_runnable, draft.tasks)]
-    cut_off_ids = draft.view.cut_off.select(runnable[0]) if runnable else frozenset()
-    if not runnable or any(task.node_id not in cut_off_ids for task in runnable):
+    partitioned_ids = draft.view.partitioned_nodes.select(runnable[0]) if runnable else frozenset()
+    if not runnable or any(task.node_id not in partitioned_ids for task in runnable):
         return ""
     has_left_reachable_node = any(
         task.running_ns
-        and task.node_id not in cut_off_ids
+        and task.node_id not in partitioned_ids
         and task.meta.updated_ns >= started_ns > task.meta.created_ns
         for task in draft.tasks
     )

@@ -60,15 +60,15 @@ def restart_policy(spec: TaskSpec) -> RestartSettings:
 
 
 def update_policy(
-    spec: ServiceSpec, *, is_rollback: bool, overlaps_by_default: bool = False
+    spec: ServiceSpec, *, is_rollback: bool, defaults_to_start_first: bool = False
 ) -> UpdateSettings:
     """Return a service's policy for updates or rollbacks.
 
-    If `overlaps_by_default` is true, the order defaults to start-first instead of stop-first.
+    If `defaults_to_start_first` is true, the order defaults to start-first instead of stop-first.
     """
     configured = spec.RollbackConfig if is_rollback else spec.UpdateConfig
     config = configured or DEFAULT_UPDATE
-    overlaps = overlaps_by_default and not (configured and configured.Order)
+    overlaps = defaults_to_start_first and not (configured and configured.Order)
     return UpdateSettings(
         config.Parallelism,
         config.Delay,
@@ -81,15 +81,15 @@ def update_policy(
 
 
 def get_service_policy(
-    service: Service, *, is_rollback: bool, overlaps_by_default: bool = False
+    service: Service, *, is_rollback: bool, defaults_to_start_first: bool = False
 ) -> UpdateSettings:
     """Return a stored service's policy. An immediate rollback replaces all tasks at once."""
     policy = update_policy(
-        service.spec, is_rollback=is_rollback, overlaps_by_default=overlaps_by_default
+        service.spec, is_rollback=is_rollback, defaults_to_start_first=defaults_to_start_first
     )
     if not is_rollback or not is_immediate(service):
         return policy
-    is_start_first = policy.is_start_first or overlaps_by_default
+    is_start_first = policy.is_start_first or defaults_to_start_first
     return replace(
         policy, parallelism=0, delay_ns=0, is_start_first=is_start_first, may_stop_first=True
     )

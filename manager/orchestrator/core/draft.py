@@ -176,9 +176,9 @@ class ServiceDraft:
 
     def get_update_policy(self, *, is_rollback: bool = False) -> UpdateSettings:
         """Return the service's policy for updates or rollbacks, with its stack's default order."""
-        overlaps = self.view.overlaps_by_default
+        overlaps = self.view.defaults_to_start_first
         return get_service_policy(
-            self.service, is_rollback=is_rollback, overlaps_by_default=overlaps
+            self.service, is_rollback=is_rollback, defaults_to_start_first=overlaps
         )
 
     def initial_state(self, slot: Iterable[Task]) -> TaskState:

@@ -72,10 +72,10 @@ def with_safe_order(state: State, service: Service) -> Service:
 
 def starts_first_by_default(state: State, service: Service) -> bool:
     """Return whether the default order is start-first and the data allows concurrent writers."""
-    return overlaps_by_default(state, service) and not find_exclusive_source(state, service)
+    return defaults_to_start_first(state, service) and not find_exclusive_source(state, service)
 
 
-def overlaps_by_default(view: View | Transaction, service: Service) -> bool:
+def defaults_to_start_first(view: View | Transaction, service: Service) -> bool:
     """Return whether start-first applies when no order is set, or in an immediate rollback."""
     spec = service.spec
     if is_rolling_back_immediately(service):
@@ -208,10 +208,10 @@ def _asks_for_start_first(spec: ServiceSpec) -> bool:
     return any(config.Order == UpdateOrder.START_FIRST for config in configs)
 
 
-def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = False) -> str:
+def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, requires_opt_in: bool = False) -> str:
     """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
 
-    needs_label: the cluster's compatibility level lets tasks overlap only if the service opts in
+    requires_opt_in: the compatibility level lets tasks overlap only if the service opts in
                  with the label `skep.drain.order`.
     """
     if is_stateful(spec):
@@ -221,7 +221,7 @@ def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, needs_label: bool = 
     if (order := DRAIN_ORDER.find(spec.Labels)) is not None:
         return "" if order is UpdateOrder.START_FIRST else f"its label {DRAIN_ORDER} is {order}"
     reason = _explain_default_stop_first(spec, old)
-    return reason or ("the cluster's compatibility level is 0.2.0" if needs_label else "")
+    return reason or ("the cluster's compatibility level is 0.2.0" if requires_opt_in else "")
 
 
 def _explain_default_stop_first(spec: ServiceSpec, old: TaskSpec) -> str:

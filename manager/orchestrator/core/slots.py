@@ -40,16 +40,16 @@ def group_slot_histories(
     view: View | Transaction,
     service: Service,
     node_ids: Collection[str] | None,
-    among: Collection[Task] | None = None,
+    candidates: Collection[Task] | None = None,
 ) -> dict[SlotKey, list[Task]]:
     """Group a service's tasks by slot, oldest first, skipping tasks marked for removal.
 
     Tasks from earlier runs of a job are also skipped. If `node_ids` is not None, only tasks on
-    those nodes are included. If `among` is given, it is used instead of the service's stored tasks.
+    those nodes are included. If given, `candidates` replaces the service's stored tasks.
     """
     iteration = None if service.job is None else service.job.iteration
     histories: dict[SlotKey, list[Task]] = {}
-    tasks = view.tasks.by(service=service.id) if among is None else among
+    tasks = view.tasks.by(service=service.id) if candidates is None else candidates
     for task in sorted(tasks, key=lambda task: task.meta.created_ns):
         is_eligible = node_ids is None or task.node_id in node_ids
         is_kept = task.desired_state < TaskState.REMOVE and task.job_iteration == iteration

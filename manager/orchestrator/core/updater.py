@@ -207,7 +207,7 @@ def _cancel_on_order_change(draft: ServiceDraft) -> None:
 
 def _cancel_starting_replacements(draft: ServiceDraft) -> None:
     """Cancel starting replacements while the update waits for a down node to reconnect."""
-    if not draft.view.awaits_node:
+    if not draft.view.waits_for_down_node:
         return
     for slot in _classify_slots(draft).values():
         for task in slot.clean if _has_healthy_old_task(slot) else ():

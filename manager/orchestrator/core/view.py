@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from msgspec import Struct, field
 
 from manager.orchestrator.core.omitted_slots import OmittedSlots
-from manager.scheduler.core.partitions import NO_CUT_OFF_NODES, CutOffNodes
+from manager.scheduler.core.partitions import NO_PARTITIONED_NODES, PartitionedNodes
 from manager.state.objects.node import Node
 from manager.state.objects.rollout import Rollout
 from manager.state.objects.service import Service
@@ -25,7 +25,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit:       ended tasks kept per slot; a negative number keeps all.
     should_rebalance:    running tasks may be moved to balance the load.
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
-    awaits_node:         the unmet dependency is a node whose daemon is down (anchors.py).
+    waits_for_down_node: the unmet dependency is a node whose daemon is down (anchors.py).
     held_versions:       the earlier spec versions whose tasks wait for dependencies too.
     started_release:     the digest of the current task template, if a task has run with it and it
                          has not been added to the service's `started_releases` yet.
@@ -39,11 +39,12 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     may_hand_over:       an old task may run until its replacement can start (handover.py), since
                          all managers support the `replaced_task_id` field.
     has_new_defaults:    the service's stack uses the 0.4.0 defaults.
-    overlaps_by_default: updates are start-first unless the service sets an order.
+    defaults_to_start_first:
+                         updates are start-first unless the service sets an order.
     waits_for_ports:     a replacement counts as running only once it listens on its ports.
     pinned_task_ids:     the pending tasks whose data pins them to a draining node.
     has_claims:          the service has volume claims, which pin its tasks to their nodes.
-    cut_off:             the nodes whose tasks are currently unreachable from other nodes.
+    partitioned_nodes:   the nodes whose tasks are currently unreachable from other nodes.
     anchored_task_ids:   the tasks that must stay on a node whose daemon is down, but whose
                          containers still serve traffic (anchors.py).
     omitted:             the slots whose tasks are not in `tasks`; None if the view has all tasks.
@@ -56,7 +57,7 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     history_limit: int = 5
     should_rebalance: bool = False
     unmet_dependencies: str = ""
-    awaits_node: bool = False
+    waits_for_down_node: bool = False
     held_versions: frozenset[int] = frozenset()
     started_release: str = ""
     rollout: Rollout | None = None
@@ -68,10 +69,10 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     drains_stop_first: bool = False
     may_hand_over: bool = True
     has_new_defaults: bool = False
-    overlaps_by_default: bool = False
+    defaults_to_start_first: bool = False
     waits_for_ports: bool = False
     pinned_task_ids: frozenset[str] = frozenset()
     has_claims: bool = False
-    cut_off: CutOffNodes = NO_CUT_OFF_NODES
+    partitioned_nodes: PartitionedNodes = NO_PARTITIONED_NODES
     anchored_task_ids: frozenset[str] = frozenset()
     omitted: OmittedSlots | None = None

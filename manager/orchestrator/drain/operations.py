@@ -21,7 +21,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import NODES, slot_key
 from manager.state.core.transaction import Transaction
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import get_node_name
 from manager.state.refs import resolve
 from skep.api.compatibility import DRAIN_ORDER
@@ -149,9 +149,9 @@ def _choose_action(
         return DrainAction.WAIT if has_claim else DrainAction.NO_NODE, reason
     if stop.was_replaced:
         return DrainAction.START_FIRST, ""
-    needs_label = is_withheld(view, DRAIN_ORDER)
+    requires_opt_in = is_change_disabled(view, DRAIN_ORDER)
     return DrainAction.STOP_FIRST, explain_stop_first(
-        service.spec, task.spec, needs_label=needs_label
+        service.spec, task.spec, requires_opt_in=requires_opt_in
     )
 
 

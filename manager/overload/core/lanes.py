@@ -43,7 +43,7 @@ def choose_lane(operation: Operation | None) -> Lane:
         return lane
     if operation.transfer is not Transfer.BUFFERED:
         return Lane.STREAM
-    if operation.reach is AccessLevel.PUBLIC:
+    if operation.level is AccessLevel.PUBLIC:
         return Lane.PUBLIC
     is_local_list = operation.action == "list" and Server.MANAGER in operation.server
     return Lane.LIST if is_local_list else Lane.ORDINARY

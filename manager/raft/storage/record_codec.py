@@ -54,7 +54,7 @@ class SnapshotRecord(msgspec.Struct, frozen=True, array_like=True):
     chunk_count: int = msgspec.field(name="pieces")
 
 
-class Sealed(TypedDict):
+class EncryptedColumns(TypedDict):
     """The two columns that every table has: an encrypted payload, and its checksum."""
 
     payload: bytes
@@ -72,7 +72,7 @@ class RecordCodec:
     def __init__(self, cipher: Cipher) -> None:
         self._cipher = cipher
 
-    def seal_state(self, state: StateRecord) -> Sealed:
+    def seal_state(self, state: StateRecord) -> EncryptedColumns:
         """Encrypt the state record; return its payload and checksum."""
         return self._seal(_encoder.encode(state), _STATE_LOCATION)
 
@@ -80,7 +80,7 @@ class RecordCodec:
         """Return the state. Errors: CorruptRecord, DecryptionFailed."""
         return _state_decoder.decode(self._open(payload, checksum, _STATE_LOCATION, "the state"))
 
-    def seal_entry(self, entry: Entry) -> Sealed:
+    def seal_entry(self, entry: Entry) -> EncryptedColumns:
         """Encrypt an entry; return its payload and checksum."""
         location = _ENTRY_LOCATION.pack(b"e", entry.index, entry.term, entry.kind)
         return self._seal(_KEY_LENGTH.pack(len(entry.key)) + entry.key + entry.data, location)
@@ -103,7 +103,7 @@ class RecordCodec:
             key=plaintext[_KEY_LENGTH.size : key_end],
         )
 
-    def seal_snapshot(self, handle: int, record: SnapshotRecord) -> Sealed:
+    def seal_snapshot(self, handle: int, record: SnapshotRecord) -> EncryptedColumns:
         """Encrypt a snapshot's header; return its payload and checksum."""
         return self._seal(_encoder.encode(record), _SNAPSHOT_LOCATION.pack(b"s", handle))
 
@@ -114,7 +114,7 @@ class RecordCodec:
             self._open(payload, checksum, location, "the snapshot's header")
         )
 
-    def seal_chunk(self, handle: int, number: int, chunk: bytes) -> Sealed:
+    def seal_chunk(self, handle: int, number: int, chunk: bytes) -> EncryptedColumns:
         """Encrypt a snapshot chunk; return its payload and checksum."""
         return self._seal(chunk, _CHUNK_LOCATION.pack(b"p", handle, number))
 
@@ -123,7 +123,7 @@ class RecordCodec:
         location = _CHUNK_LOCATION.pack(b"p", handle, number)
         return self._open(payload, checksum, location, f"chunk {number} of the snapshot")
 
-    def _seal(self, plaintext: bytes, location: bytes) -> Sealed:
+    def _seal(self, plaintext: bytes, location: bytes) -> EncryptedColumns:
         payload = self._cipher.seal(plaintext, location)
         return {"payload": payload, "checksum": zlib.crc32(payload, zlib.crc32(location))}
 

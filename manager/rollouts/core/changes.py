@@ -26,7 +26,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import FULL_SHARE, Analysis, Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.revisions import get_revision, record_revision, revisions_of
 from manager.state.queries.rollouts import (
     active_rollout,
@@ -284,7 +284,7 @@ def _to_update_state(tx: Transaction, rollout: Rollout) -> UpdateState:
     """
     if rollout.state is RolloutState.COMPLETED:
         return UpdateState.COMPLETED
-    uses_legacy_states = is_withheld(tx, ROLLOUT_STATES)
+    uses_legacy_states = is_change_disabled(tx, ROLLOUT_STATES)
     if rollout.state is RolloutState.ABORTED:
         return UpdateState.ROLLBACK_COMPLETED if uses_legacy_states else UpdateState.ROLLBACK_PAUSED
     is_paused = rollout.state is RolloutState.PAUSED if uses_legacy_states else is_halted(rollout)

@@ -42,10 +42,12 @@ _METRICS_POLL_S: Final = 0.1
 class NotificationLoop:
     """Starts a sender for each queue of notifications."""
 
-    def __init__(self, store: ReplicatedStore, clock: Clock, http: MetricsProvider) -> None:
+    def __init__(
+        self, store: ReplicatedStore, clock: Clock, webhook_client: MetricsProvider
+    ) -> None:
         self._store = store
         self._clock = clock
-        self._http = http
+        self._webhook_client = webhook_client
         self._group = asyncio.TaskGroup()
         self._sending_ids: set[str] = set()
 
@@ -83,7 +85,9 @@ class NotificationLoop:
     async def _send(self, service_id: str) -> None:
         while self._has_queued_notifications(service_id):
             try:
-                await NotificationSender(self._store, self._clock, self._http, service_id).run()
+                await NotificationSender(
+                    self._store, self._clock, self._webhook_client, service_id
+                ).run()
             except Unavailable:
                 await self._clock.sleep(_RETRY_S)
             except Exception:  # an error in one rollout must not affect the others
@@ -96,11 +100,11 @@ class NotificationSender:
     """Drains the notification queue of one service's rollout."""
 
     def __init__(
-        self, store: ReplicatedStore, clock: Clock, http: MetricsProvider, service_id: str
+        self, store: ReplicatedStore, clock: Clock, webhook_client: MetricsProvider, service_id: str
     ) -> None:
         self._store = store
         self._clock = clock
-        self._http = http
+        self._webhook_client = webhook_client
         self._service_id = service_id
 
     async def run(self) -> None:
@@ -174,4 +178,4 @@ class NotificationSender:
         address = credentials.url or address
         body_format = choose_format(format_name, address)
         body = render(body_format, service, notification, self._find_result(notification))
-        await self._http.notify(address, body, credentials)
+        await self._webhook_client.notify(address, body, credentials)

@@ -225,7 +225,7 @@ class VolumeStateFilter(Filter):
         return f"{super().explain(node_count)}: {', or '.join(causes)}"
 
 
-class CutOffFilter(Filter):
+class PartitionFilter(Filter):
     """The node is not partitioned from the other nodes on the task's networks."""
 
     is_static = False
@@ -237,7 +237,7 @@ class CutOffFilter(Filter):
 
 def mentions_partitioned_node(explanation: str) -> bool:
     """Return whether the scheduler's explanation cites a partition of an eligible node."""
-    return CutOffFilter.reason.partition("{")[0] in explanation
+    return PartitionFilter.reason.partition("{")[0] in explanation
 
 
 def mentions_lack_of_capacity(explanation: str) -> bool:

@@ -1,4 +1,4 @@
-"""Keep new tasks off nodes that are cut off (partitioned) from the tasks' overlay networks."""
+"""Keep new tasks off nodes that are partitioned from the tasks' overlay networks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from manager.state.objects.task import Task
 from skep.api.types.tasks import TaskState
 
 
-class CutOffNodes(Struct, frozen=True, kw_only=True):
+class PartitionedNodes(Struct, frozen=True, kw_only=True):
     """The ids of the nodes with broken overlay tunnels, as determined by `manager.health`.
 
     encrypted_node_ids:  the nodes that are cut off from the networks in `encrypted_network_ids`.
@@ -31,11 +31,11 @@ class CutOffNodes(Struct, frozen=True, kw_only=True):
         return self.node_ids if has_overlay_address(task) else frozenset()
 
 
-NO_CUT_OFF_NODES: Final = CutOffNodes()
+NO_PARTITIONED_NODES: Final = PartitionedNodes()
 
 
 def select_avoided_nodes(
-    cut_off_ids: frozenset[str],
+    partitioned_ids: frozenset[str],
     eligible_ids: Iterable[str],
     slot_tasks: Iterable[Task],
     data_node_ids: Iterable[str],
@@ -45,14 +45,14 @@ def select_avoided_nodes(
     A cut-off node is still allowed if it has the task's data. It is also allowed if no other node
     is eligible, unless the new task would replace a task that is still reachable.
     """
-    has_alternative = not cut_off_ids.issuperset(eligible_ids)
+    has_alternative = not partitioned_ids.issuperset(eligible_ids)
     if has_alternative or any(
         task.status.State is TaskState.RUNNING
         and task.desired_state is TaskState.RUNNING
-        and task.node_id not in cut_off_ids
+        and task.node_id not in partitioned_ids
         for task in slot_tasks
     ):
-        return cut_off_ids.difference(data_node_ids)
+        return partitioned_ids.difference(data_node_ids)
     return frozenset()
 
 

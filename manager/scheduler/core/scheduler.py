@@ -15,10 +15,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from manager.scheduler.core.constraint import Constraint
-from manager.scheduler.core.filters import CutOffFilter, Filter, VolumeStateFilter
+from manager.scheduler.core.filters import Filter, PartitionFilter, VolumeStateFilter
 from manager.scheduler.core.node_info import NodeInfo
 from manager.scheduler.core.node_set import NodeSet
-from manager.scheduler.core.partitions import NO_CUT_OFF_NODES, CutOffNodes, select_avoided_nodes
+from manager.scheduler.core.partitions import (
+    NO_PARTITIONED_NODES,
+    PartitionedNodes,
+    select_avoided_nodes,
+)
 from manager.scheduler.core.pending import PendingTasks
 from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.place import (
@@ -100,7 +104,7 @@ class Scheduler:
         self._pending = PendingTasks()
         self._requirements: dict[ServiceVersion, Requirements] = {}
         self._is_retry_due = False
-        self._cut_off = NO_CUT_OFF_NODES
+        self._partitioned_nodes = NO_PARTITIONED_NODES
         self._errors: dict[str, Exception] = {}
 
     @property
@@ -132,11 +136,14 @@ class Scheduler:
         """Try the unschedulable tasks again, after a cluster volume has changed."""
         self._request_retry()
 
-    def set_cut_off(self, cut_off: CutOffNodes) -> None:
+    def set_partitioned_nodes(self, partitioned_nodes: PartitionedNodes) -> None:
         """Set the partitioned nodes. New tasks avoid them, since they would be unreachable."""
-        if cut_off is not self._cut_off and cut_off != self._cut_off:
+        if (
+            partitioned_nodes is not self._partitioned_nodes
+            and partitioned_nodes != self._partitioned_nodes
+        ):
             self._request_retry()
-        self._cut_off = cut_off
+        self._partitioned_nodes = partitioned_nodes
 
     def node(self, node_id: str) -> Node | None:
         """Return the scheduler's cached copy of a node."""
@@ -258,7 +265,7 @@ class Scheduler:
         )
         tree = nodes.node_tree(requirements)
         if avoided_ids := self._select_avoided_nodes(sample, task_ids, extra):
-            extra = (*extra, CutOffFilter(avoided_ids))
+            extra = (*extra, PartitionFilter(avoided_ids))
         if not requirements.writes_volume:
             return place_tasks(task_ids, requirements, tree, load, nodes.infos, {}, *extra)
         preferred, waiting_decisions = self._find_preferred_nodes(
@@ -273,9 +280,11 @@ class Scheduler:
         self, sample: Task, task_ids: Sequence[str], extra: Sequence[Filter]
     ) -> frozenset[str]:
         """Return the ids of the partitioned nodes that these tasks must avoid."""
-        cut_off_ids = self._cut_off.select(sample) if self._cut_off else frozenset()
-        if not cut_off_ids:
-            return cut_off_ids
+        partitioned_ids = (
+            self._partitioned_nodes.select(sample) if self._partitioned_nodes else frozenset()
+        )
+        if not partitioned_ids:
+            return partitioned_ids
         requirements = self._get_requirements(sample)
         tasks = [*filter(None, map(self._pending.task, task_ids))]
         pipeline = FilterPipeline(requirements)
@@ -287,7 +296,10 @@ class Scheduler:
         slot_tasks = (other for task in tasks for other in self._get_slot_tasks(task))
         data_ids = (id_ for task in tasks for id_ in self._list_data_nodes(task)[:1])
         return select_avoided_nodes(
-            cut_off_ids, eligible_ids, slot_tasks, data_ids if requirements.writes_volume else ()
+            partitioned_ids,
+            eligible_ids,
+            slot_tasks,
+            data_ids if requirements.writes_volume else (),
         )
 
     def _find_preferred_nodes(

@@ -29,13 +29,13 @@ _Candidates = Sequence[tuple[NodeInfo, LabelPath]]
 class ServiceLoad(Struct, frozen=True):
     """One service's task and failure counts per node; a node without an entry has 0.
 
-    tasks:     the active tasks, which count for spreading even if the node is full.
-    leaving:   the active tasks that are about to be replaced, and so do not count.
-    failures:  the recent failures.
+    tasks:           the active tasks, which count for spreading even if the node is full.
+    being_replaced:  the active tasks that are about to be replaced, and so do not count.
+    failures:        the recent failures.
     """
 
     tasks: Mapping[NodeInfo, int]
-    leaving: Mapping[NodeInfo, int]
+    being_replaced: Mapping[NodeInfo, int]
     failures: Mapping[NodeInfo, int]
 
 
@@ -58,7 +58,7 @@ class DecisionTree:
         self._node_tree = node_tree
         self._leaves: list[_Leaf] = []
         counts = {**dict.fromkeys(load.failures, 0), **load.tasks}
-        for info, count in load.leaving.items():
+        for info, count in load.being_replaced.items():
             if info in load.tasks:
                 counts[info] -= count
         self._groups = node_tree.group_by_path(counts)
@@ -135,8 +135,10 @@ class _Branch:
         """Pick from the first child that has a preferred node and is tied for the fewest tasks."""
         for _, (value, *_) in preferred:
             if (child := self._children[value]).tasks == fewest_tasks:
-                below = [(info, path[1:]) for info, path in preferred if path[0] == value]
-                return child.pick_preferred(below)
+                subtree_preferred = [
+                    (info, path[1:]) for info, path in preferred if path[0] == value
+                ]
+                return child.pick_preferred(subtree_preferred)
         return None
 
 
@@ -162,12 +164,14 @@ class _Leaf:
         self._active, self._size = pool.active, len(pool.loads)
         self._counts = counts
         self._failures = load.failures
-        self._leaving = {info: count for info, count in load.leaving.items() if info in load.tasks}
+        self._being_replaced = {
+            info: count for info, count in load.being_replaced.items() if info in load.tasks
+        }
         self._popped: set[NodeInfo] = set()
         # Use the shared pool, skipping the service's nodes, if they are at most half of it.
         # Otherwise it is cheaper to build a private pool without them.
-        is_minority = 2 * len(counts) <= self._size
-        self._pool = pool if is_minority else NodePool(pool.loads.keys() - counts.keys())
+        uses_shared_pool = 2 * len(counts) <= self._size
+        self._pool = pool if uses_shared_pool else NodePool(pool.loads.keys() - counts.keys())
         self._heap = [
             (load.failures.get(info, 0), count, info.active, info.order, info)
             for info, count in counts.items()
@@ -203,7 +207,7 @@ class _Leaf:
         return info
 
     def _get_rank(self, info: NodeInfo) -> tuple[int, int]:
-        tasks = info.by_service.get(self._service_id, 0) - self._leaving.get(info, 0)
+        tasks = info.by_service.get(self._service_id, 0) - self._being_replaced.get(info, 0)
         return self._failures.get(info, 0), tasks
 
     def close(self) -> None:
@@ -223,7 +227,7 @@ class _Leaf:
         heap, service_id = self._heap, self._service_id
         while heap:
             failures, tasks, active, order, info = heap[0]
-            current = info.by_service.get(service_id, 0) - self._leaving.get(info, 0)
+            current = info.by_service.get(service_id, 0) - self._being_replaced.get(info, 0)
             if current != tasks or info.active != active:
                 heapreplace(heap, (failures, current, info.active, order, info))
             elif self._has_dynamic_filters and not self._pipeline.has_capacity(info):

@@ -55,7 +55,7 @@ _MAX_QUICK_ROWS: Final = 5_000
 class _Journal:
     """The undo log of the running change, and the version and time for its writes.
 
-    `check_time` raises ChangeTooSlow if a time-limited change is overdue or reads too many rows.
+    `check_deadline` raises ChangeTooSlow if a timed change is overdue or reads too many rows.
     """
 
     __slots__ = ("is_overdue", "metas", "now_ns", "originals", "schema")
@@ -67,7 +67,7 @@ class _Journal:
         self.originals: dict[tuple[str, str], tuple[TableDraft[Any], StoredObject | None]] = {}
         self.is_overdue: Callable[[], bool] | None = None
 
-    def check_time(self, row_count: int = 0) -> None:
+    def check_deadline(self, row_count: int = 0) -> None:
         if self.is_overdue is not None and (row_count > _MAX_QUICK_ROWS or self.is_overdue()):
             raise ChangeTooSlow
 
@@ -84,18 +84,18 @@ class EditableRows(Rows[T]):
 
     def __iter__(self) -> Iterator[T]:
         for item in super().__iter__():
-            self._journal.check_time()
+            self._journal.check_deadline()
             yield item
 
     def scan(self) -> Iterable[T]:
         """Return all objects in no particular order."""
         if self._journal.is_overdue is not None:
-            self._journal.check_time(len(self))
+            self._journal.check_deadline(len(self))
         return super().scan()
 
     def _ids(self, keys: dict[str, str]) -> Collection[str]:
         ids = super()._ids(keys)
-        self._journal.check_time(len(ids))
+        self._journal.check_deadline(len(ids))
         return ids
 
     def create(self, item: T) -> T:
@@ -120,7 +120,7 @@ class EditableRows(Rows[T]):
 
     def remove(self, object_id: str) -> T:
         """Remove and return an object. Errors: the kind's NotFound."""
-        self._journal.check_time()
+        self._journal.check_deadline()
         old = self.require(object_id)
         self._draft.put(object_id, None)
         self._journal.originals.setdefault((self._table.kind, object_id), (self._draft, old))
@@ -128,7 +128,7 @@ class EditableRows(Rows[T]):
 
     def _write(self, old: T | None, item: T) -> T:
         table, journal = self._table, self._journal
-        journal.check_time()
+        journal.check_deadline()
         if table.name is not None:
             self._check_name(table.name(item), item.id)
         meta = journal.metas[journal.now_ns if old is None else old.meta.created_ns]
@@ -234,7 +234,7 @@ class Transaction:
     def changes(self) -> Iterator[Difference]:
         """Yield (table, old object, new object) for each written object, in order."""
         for (_, object_id), (draft, old) in self._journal.originals.items():
-            self._journal.check_time()
+            self._journal.check_deadline()
             new: StoredObject | None = draft.get(object_id)
             if old is not None or new is not None:
                 yield draft.table, old, new

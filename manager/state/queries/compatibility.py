@@ -36,7 +36,7 @@ def get_level(view: View | Transaction) -> CompatibilityLevel:
     return get_level_of_release(MIN_RELEASE_BY_SCHEMA[min(view.schema, LEVEL_SCHEMA)])
 
 
-def is_withheld(view: View | Transaction, change: BehaviorChange) -> bool:
+def is_change_disabled(view: View | Transaction, change: BehaviorChange) -> bool:
     """Return whether a behaviour change is disabled at the cluster's compatibility level."""
     return change.is_disabled_at(get_level(view))
 

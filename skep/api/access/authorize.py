@@ -19,7 +19,7 @@ FindOwner = Callable[[AccessRequest], OwnedObject]
 """Looks up the object named in a request's path. Errors: same as the route, such as NotFound."""
 
 
-class RoleCheck:
+class RoleAuthorizer:
     """Checks requests against the current policy of an `AccessSource`."""
 
     def __init__(self, source: AccessSource, find_owner: FindOwner) -> None:
@@ -46,10 +46,10 @@ class RoleCheck:
         try:
             rights = self._authenticate(request, now_s)
         except Unauthenticated:
-            if request.operation.reach is not AccessLevel.PUBLIC:
+            if request.operation.level is not AccessLevel.PUBLIC:
                 raise
             rights = self.index.merge_grants("", ())
-        request.granted = UNRESTRICTED if rights.is_admin else rights
+        request.checked_rights = UNRESTRICTED if rights.is_admin else rights
         if not rights.is_admin:
             request.find_owner = self._find_owner
             self._check(request, rights)
@@ -79,9 +79,9 @@ class RoleCheck:
             and scopes.by_name != initial_scopes.by_name
         ):
             return False
-        if request.owned is None:
+        if request.target_object is None:
             return rights.covers(request.rights)
-        stack = request.owned.stack
+        stack = request.target_object.stack
         return rights.get_permissions(stack).covers(request.rights.get_permissions(stack))
 
     def _identify(self, principal: Principal, now_s: float) -> UserIdentity:
@@ -102,7 +102,7 @@ class RoleCheck:
     def _check(self, request: AccessRequest, rights: Rights) -> None:
         operation = request.operation
         verb, kind = operation.action, operation.resource
-        match operation.reach:
+        match operation.level:
             case AccessLevel.PUBLIC | AccessLevel.SELF:
                 pass
             case AccessLevel.ADMIN if operation.name == "PluginInspect":
@@ -117,5 +117,5 @@ class RoleCheck:
             case _ if not rights.allows_anywhere(verb, kind):
                 raise MissingRight(rights.user, verb, kind, "in any scope")
             case AccessLevel.TARGET:
-                request.owned = self._find_owner(request)
-                rights.require(verb, kind, request.owned.stack, request.target)
+                request.target_object = self._find_owner(request)
+                rights.require(verb, kind, request.target_object.stack, request.target)

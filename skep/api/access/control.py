@@ -156,7 +156,7 @@ class _RequestCheck:
                 await self.__aexit__(None, error, None)
                 raise
         else:
-            request.granted = UNRESTRICTED
+            request.checked_rights = UNRESTRICTED
         if self._recorder is not None:
             self._recorder.begin(request)
         # Track streams even without a policy, so that a later policy can terminate them.

@@ -12,7 +12,7 @@ from msgspec import Struct, UnsetType
 from msgspec.structs import fields
 
 from skep.api.access.response_fields import FIELD_CLASSES, OBJECT_KINDS
-from skep.api.access.visibility import ADMIN, FieldClass, ObjectKind, Visibility
+from skep.api.access.visibility import ADMIN, FieldVisibility, ObjectKind, Visibility
 
 log = structlog.get_logger(__name__)
 
@@ -24,7 +24,7 @@ Plan = tuple[tuple[str, Callable[[Any, Any], Any] | None], ...]
 _NON_TEXT_TYPES: Final = (Struct, Enum, int, float, UnsetType, type(None))
 
 
-def find_field_class(struct_type: type, name: str) -> FieldClass | None:
+def find_field_class(struct_type: type, name: str) -> FieldVisibility | None:
     """Look up a field's classification in `FIELD_CLASSES`, searching the type's bases too."""
     for base in struct_type.__mro__:
         if found := FIELD_CLASSES.get(base.__module__, {}).get(base.__name__, {}).get(name):

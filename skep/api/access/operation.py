@@ -122,7 +122,7 @@ class Operation(Struct, frozen=True):
 
     name:   the operation's id in Docker's API reference, or in Skep's OpenAPI document.
     route:  the method and the path. The path's first parameter names the request's target.
-    reach:  the scope in which the user needs the permission `action` on `resource`.
+    level:  the scope in which the user needs the permission `action` on `resource`.
     since:  the minimum release. Every cluster write added after the first release must set it.
     accepts_removed:  the target may name a secret or config whose current version was removed.
     """
@@ -133,7 +133,7 @@ class Operation(Struct, frozen=True):
     resource: Resource
     server: Server
     transfer: Transfer = Transfer.BUFFERED
-    reach: AccessLevel = AccessLevel.ADMIN
+    level: AccessLevel = AccessLevel.ADMIN
     since: MinRelease | None = None
     accepts_removed: bool = False
 

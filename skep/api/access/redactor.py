@@ -50,9 +50,11 @@ def hide_values(value: T) -> T:
 def get_clearance(rights: Rights, kind: Resource, stacks: Iterable[str]) -> Clearance:
     """Return the clearance that a user has for objects of `kind` in every one of `stacks`."""
     kind = "service" if kind in _SERVICE_KINDS else kind
-    granted = [rights.get_permissions(stack).rights for stack in stacks] or [rights.cluster.rights]
+    checked_rights = [rights.get_permissions(stack).rights for stack in stacks] or [
+        rights.cluster.rights
+    ]
     return PUBLIC_ONLY.union(
-        v for v, verb in _VISIBILITY_VERBS if all((verb, kind) in r for r in granted)
+        v for v, verb in _VISIBILITY_VERBS if all((verb, kind) in r for r in checked_rights)
     )
 
 
@@ -98,23 +100,27 @@ class Redactor:
             return self._compute_default_clearance(kind.kind)
         try:
             lookup = replace(self._request, operation=_OWNER_LOOKUPS[kind.operation], target=ref)
-            owned = find_owner(lookup)
+            target_object = find_owner(lookup)
         except NotFound:  # removed meanwhile, or known only to another process
             return self._compute_default_clearance(kind.kind)
         except SkepError:
             return get_clearance(rights, kind.kind, [""])
-        return get_clearance(rights, kind.kind, [owned.stack])
+        return get_clearance(rights, kind.kind, [target_object.stack])
 
     def _compute_default_clearance(self, kind: Resource) -> Clearance:
         """Return the user's clearance in the stack that owns the request's target.
 
         Without a target, return the clearance common to all stacks that the response may include.
         """
-        rights, operation, owned = self._rights, self._request.operation, self._request.owned
+        rights, operation, target_object = (
+            self._rights,
+            self._request.operation,
+            self._request.target_object,
+        )
         if kind in _UNOWNED_KINDS:
             return get_clearance(rights, "cluster", [""])
-        if owned is not None:
-            return get_clearance(rights, kind, [owned.stack])
+        if target_object is not None:
+            return get_clearance(rights, kind, [target_object.stack])
         verb: Action = operation.action if kind == operation.resource else "list"
         if kind == "build":  # the build cache and history are per user: see `restrict_builds`
             candidates: tuple[Action, ...] = ("create", "inspect")

@@ -56,7 +56,6 @@ class Exchange:
 
     body:      the decoded request body, if it is valid.
     response:  the response body, or the last chunk of a streamed response.
-    is_cut:    whether the response stream was truncated.
     """
 
     path: str = ""
@@ -65,7 +64,7 @@ class Exchange:
     body: object = None
     status: int = 0
     response: bytes = b""
-    is_cut: bool = False
+    is_truncated: bool = False
 
 
 class ObjectState(Struct, frozen=True, kw_only=True):
@@ -115,7 +114,6 @@ class AuditAnnotations(Struct):
     error:         a failure that the route reports inside a successful response.
     old_state:     a snapshot of the object before a daemon changed it. Managers do not need it,
                    because their store fills in `changes` directly.
-    opening:       the result that was recorded when the response's stream began.
     is_delegated:  the request was forwarded to another process, which writes the audit record.
     """
 
@@ -125,11 +123,11 @@ class AuditAnnotations(Struct):
     user: str = ""
     error: str = ""
     details: dict[str, Detail] = field(default_factory=dict)
-    owned: OwnedObject | None = None
+    target_object: OwnedObject | None = None
     exchange: Exchange = field(default_factory=Exchange)
     changes: list[ObjectChange] = field(default_factory=list)
     old_state: ObjectState | None = None
-    opening: AccessResult | None = None
+    stream_start_result: AccessResult | None = None
     is_delegated: bool = False
 
 
@@ -138,7 +136,7 @@ class AccessRequest(Struct):
 
     target:      the name or id in the request's path, as the client wrote it; "" if there is none.
     user:        the principal's name in grants; "" without a policy, or if it is unknown.
-    granted:     the principal's rights, or None before the access check. Read it through `rights`.
+    checked_rights:  None before the access check. Read it through `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.
     find_owner:  finds the owners of the objects in a restricted user's response.
@@ -151,8 +149,8 @@ class AccessRequest(Struct):
     path: str = ""
     query: bytes = b""
     user: str = ""
-    granted: Rights | Unrestricted | None = None
-    owned: OwnedObject | None = None
+    checked_rights: Rights | Unrestricted | None = None
+    target_object: OwnedObject | None = None
     expires_s: int | None = None
     is_revoked: bool = False
     annotations: AuditAnnotations | None = None
@@ -161,9 +159,9 @@ class AccessRequest(Struct):
     @property
     def rights(self) -> Rights | Unrestricted:
         """The principal's rights. Errors: NotChecked."""
-        if self.granted is None:
+        if self.checked_rights is None:
             raise NotChecked
-        return self.granted
+        return self.checked_rights
 
     def annotate(
         self, *, name: str = "", stack: str = "", user: str = "", error: str = "", **details: Detail

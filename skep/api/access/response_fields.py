@@ -27,7 +27,7 @@ from skep.api.access.visibility import (
     REVEAL,
     VARIABLES,
     VOLUME_OPTIONS,
-    FieldClass,
+    FieldVisibility,
     ObjectKind,
     classify,
 )
@@ -53,7 +53,7 @@ PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration
 """The operations whose responses are untyped and entirely public."""
 
 # fmt: off
-FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldClass]]]] = {
+FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] = {
     "skep.api.types.access": {
         "Quota": classify("Memory"),
         "AccessScope": classify("Name Stacks Nodes Hosts Ports VaultPaths HostPaths Images Networks Secrets Configs Volumes"),

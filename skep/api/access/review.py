@@ -150,7 +150,7 @@ def list_rights(rights: Rights) -> dict[str, dict[str, list[str]]]:
 @cache
 def _get_access_levels(verb: str, kind: str) -> frozenset[AccessLevel]:
     """Return the access levels of the operations that require a verb on a kind."""
-    levels = {row.reach for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
+    levels = {row.level for row in OPERATIONS if (row.action, row.resource) == (verb, kind)}
     if kind in _KINDS_CHECKED_IN_ROUTES.get(verb, "").split():
         levels.add(AccessLevel.FILTERED)
     return frozenset(levels - {AccessLevel.SELF, AccessLevel.PUBLIC})

@@ -21,7 +21,7 @@ class Visibility(Enum):
     ADMIN = "admin"
 
 
-class FieldClass(Struct, frozen=True):
+class FieldVisibility(Struct, frozen=True):
     """A field's visibility, and the function that masks it for readers without that right.
 
     mask:  takes the field's non-empty value and the object that contains the field.
@@ -31,30 +31,38 @@ class FieldClass(Struct, frozen=True):
     mask: Callable[[Any, Any], Any] = lambda value, _: redaction.hide_all(value)
 
 
-PUBLIC: Final = FieldClass(Visibility.PUBLIC)
-REVEAL: Final = FieldClass(Visibility.REVEAL)
-LOGS: Final = FieldClass(Visibility.LOGS)
-ADMIN: Final = FieldClass(Visibility.ADMIN)
+PUBLIC: Final = FieldVisibility(Visibility.PUBLIC)
+REVEAL: Final = FieldVisibility(Visibility.REVEAL)
+LOGS: Final = FieldVisibility(Visibility.LOGS)
+ADMIN: Final = FieldVisibility(Visibility.ADMIN)
 """Visible to administrators only. Unclassified fields default to this class."""
 
-VARIABLES: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_env_values(value))
-CREDENTIALS: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_credentials(v))
+VARIABLES: Final = FieldVisibility(
+    Visibility.REVEAL, lambda value, _: redaction.hide_env_values(value)
+)
+CREDENTIALS: Final = FieldVisibility(Visibility.REVEAL, lambda v, _: redaction.hide_credentials(v))
 """Labels or options: only the values that look like credentials are hidden."""
-MESSAGE: Final = FieldClass(Visibility.REVEAL, lambda value, _: redaction.hide_in_messages(value))
+MESSAGE: Final = FieldVisibility(
+    Visibility.REVEAL, lambda value, _: redaction.hide_in_messages(value)
+)
 """Skep's own messages, which may quote an address or an option."""
-VOLUME_OPTIONS: Final = FieldClass(
+VOLUME_OPTIONS: Final = FieldVisibility(
     Visibility.REVEAL, lambda value, volume: redaction.hide_volume_options(value, volume.Driver)
 )
-DRIVER_OPTIONS: Final = FieldClass(
+DRIVER_OPTIONS: Final = FieldVisibility(
     Visibility.REVEAL, lambda value, driver: redaction.hide_volume_options(value, driver.Name or "")
 )
-OMITTED: Final = FieldClass(Visibility.REVEAL, lambda _value, _: UNSET)
-CHANGED_VALUE: Final = FieldClass(Visibility.REVEAL, redaction.hide_changed_value)
-PROCESSES: Final = FieldClass(
+OMITTED: Final = FieldVisibility(Visibility.REVEAL, lambda _value, _: UNSET)
+CHANGED_VALUE: Final = FieldVisibility(Visibility.REVEAL, redaction.hide_changed_value)
+PROCESSES: Final = FieldVisibility(
     Visibility.REVEAL, lambda rows, table: redaction.hide_command_lines(rows, table.Titles)
 )
-EVENT_ACTION: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_exec_command(v))
-EVENT_ATTRIBUTES: Final = FieldClass(Visibility.REVEAL, lambda v, _: redaction.hide_attributes(v))
+EVENT_ACTION: Final = FieldVisibility(
+    Visibility.REVEAL, lambda v, _: redaction.hide_exec_command(v)
+)
+EVENT_ATTRIBUTES: Final = FieldVisibility(
+    Visibility.REVEAL, lambda v, _: redaction.hide_attributes(v)
+)
 
 
 class ObjectKind(Struct, frozen=True):
@@ -70,6 +78,6 @@ class ObjectKind(Struct, frozen=True):
     ref_field: str = ""
 
 
-def classify(public: str = "", **others: FieldClass) -> Mapping[str, FieldClass]:
+def classify(public: str = "", **others: FieldVisibility) -> Mapping[str, FieldVisibility]:
     """Return the classes of a type's fields; `public` is a space-separated list of field names."""
     return dict.fromkeys(public.split(), PUBLIC) | others

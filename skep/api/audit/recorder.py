@@ -132,13 +132,13 @@ class AuditRecorder:
             raise AuditLogFull(self._node)
         # Look up the object now, since the request may remove or rename it.
         audit = request.annotations = self._create_annotations(request)
-        audit.old_state = self._snapshot_object(request.operation, audit.owned)
+        audit.old_state = self._snapshot_object(request.operation, audit.target_object)
 
     async def record_stream_start(self, request: AccessRequest) -> None:
         """Record the start of a streaming request, before any data is transferred."""
         audit, result = request.annotations, get_start_result(request.operation)
         if audit is not None and result is not None and not audit.is_delegated:
-            audit.opening = result
+            audit.stream_start_result = result
             await self._write(request, audit, Outcome(result, audit.exchange.status))
 
     async def record(
@@ -156,10 +156,12 @@ class AuditRecorder:
         outcome = classify_outcome(request.operation, audit.exchange, result, error)
         if audit.error and outcome.result is AccessResult.SUCCEEDED:
             outcome = Outcome(AccessResult.FAILED, outcome.status, audit.error)
-        if not audit.is_delegated and is_end_recorded(audit.opening, outcome.result):
-            audit.owned = audit.owned or self._find_created_object(request, audit)
+        if not audit.is_delegated and is_end_recorded(audit.stream_start_result, outcome.result):
+            audit.target_object = audit.target_object or self._find_created_object(request, audit)
             if outcome.result is AccessResult.REFUSED:
-                audit.owned = audit.owned or self._find_queried_object(request, audit)
+                audit.target_object = audit.target_object or self._find_queried_object(
+                    request, audit
+                )
             elif outcome.result is AccessResult.SUCCEEDED:
                 self._add_change(request.operation, audit)
             self._add_container_name(request.operation, audit)
@@ -192,9 +194,11 @@ class AuditRecorder:
 
     def _create_annotations(self, request: AccessRequest) -> AuditAnnotations:
         exchange = Exchange(path=request.path, query=request.query)
-        audit = AuditAnnotations(request_id=_create_id(), owned=request.owned, exchange=exchange)
-        if audit.owned is None and request.target:
-            audit.owned = self._find_object(request.operation, request.target)
+        audit = AuditAnnotations(
+            request_id=_create_id(), target_object=request.target_object, exchange=exchange
+        )
+        if audit.target_object is None and request.target:
+            audit.target_object = self._find_object(request.operation, request.target)
         if not request.user:  # the policy does not apply to local root
             with suppress(Unauthenticated):
                 audit.user = identify(request.principal, self._env.source, time.time()).user
@@ -218,44 +222,46 @@ class AuditRecorder:
         if match is None:
             return None
         audit.name = audit.name or find_requested_name(request.operation, audit.exchange)
-        owned = self._find_object(*match) or OwnedObject("")
+        target_object = self._find_object(*match) or OwnedObject("")
         return (
-            OwnedObject(owned.stack) if audit.name else replace(owned, name=owned.name or match[1])
+            OwnedObject(target_object.stack)
+            if audit.name
+            else replace(target_object, name=target_object.name or match[1])
         )
 
     def _add_container_name(self, operation: Operation, audit: AuditAnnotations) -> None:
         """Add the name of a container that the details identify only by id."""
         ref = find_container_reference(operation, audit.exchange)
         match = find_operation("DELETE", f"/containers/{ref}") if ref else None
-        owned = None if match is None else self._find_object(*match)
-        if owned is None or owned.name in {"", ref}:
+        target_object = None if match is None else self._find_object(*match)
+        if target_object is None or target_object.name in {"", ref}:
             return
         # The admins of one stack must not learn the container names of another stack.
-        if audit.owned is None or audit.owned.stack in {"", owned.stack}:
-            audit.details["container_name"] = owned.name
+        if audit.target_object is None or audit.target_object.stack in {"", target_object.stack}:
+            audit.details["container_name"] = target_object.name
 
     def _snapshot_object(
-        self, operation: Operation, owned: OwnedObject | None
+        self, operation: Operation, target_object: OwnedObject | None
     ) -> ObjectState | None:
-        if owned is None or not changes_settings(operation):
+        if target_object is None or not changes_settings(operation):
             return None
         scopes = (self._env.source.get_policy() or AccessPolicy()).Scopes
-        scope = next((scope for scope in scopes if owned.stack in scope.stacks), None)
+        scope = next((scope for scope in scopes if target_object.stack in scope.stacks), None)
         try:
-            return self._env.describe_object(operation.resource, owned, scope)
+            return self._env.describe_object(operation.resource, target_object, scope)
         except Exception:  # the request must still run and be recorded
             log.exception("audit.change_not_described", operation=operation.name)
             return None
 
     def _add_change(self, operation: Operation, audit: AuditAnnotations) -> None:
-        new_state = self._snapshot_object(operation, audit.owned)
+        new_state = self._snapshot_object(operation, audit.target_object)
         if new_state is not None and (change := compare_states(audit.old_state, new_state)):
             audit.changes.append(change)
 
     def _find_object(self, operation: Operation, target: str) -> OwnedObject | None:
         try:
             return self._env.find_owner(
-                AccessRequest(operation, SYSTEM, target, granted=UNRESTRICTED)
+                AccessRequest(operation, SYSTEM, target, checked_rights=UNRESTRICTED)
             )
         except SkepError:
             return None

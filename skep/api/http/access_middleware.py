@@ -36,8 +36,12 @@ class AccessMiddleware:
         check = self._access.check(principal, scope["method"], scope["path"], scope["query_string"])
         async with check as request:
             scope["state"][ACCESS_KEY] = request
-            if request is not None and request.owned is not None and request.owned.id:
-                scope["path"] = _replace_target(scope["path"], request, request.owned.id)
+            if (
+                request is not None
+                and request.target_object is not None
+                and request.target_object.id
+            ):
+                scope["path"] = _replace_target(scope["path"], request, request.target_object.id)
             if request is not None and request.operation.transfer is Transfer.BUFFERED:
                 receive = partial(self._receive_body, request, receive)
             if request is None or request.annotations is None:
@@ -70,7 +74,7 @@ class AccessMiddleware:
         response = HeldResponse(send, record_stream_start)
         await response.serve(self._app, scope, receive)
         exchange.status, exchange.response = response.status, response.body
-        exchange.is_cut |= response.is_cut
+        exchange.is_truncated |= response.is_truncated
         return response
 
 

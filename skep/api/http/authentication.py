@@ -72,7 +72,7 @@ class AuthenticationGate:
         match = find_operation(method, path)
         if match is None:
             raise PageNotFound
-        if match[0].reach is not AccessLevel.PUBLIC:
+        if match[0].level is not AccessLevel.PUBLIC:
             async with self._access.check(principal, method, path):
                 pass  # the check raises the refusal, and records it
 

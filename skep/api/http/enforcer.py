@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from skep.api.access.authorize import FindOwner, RoleCheck
+from skep.api.access.authorize import FindOwner, RoleAuthorizer
 from skep.api.access.identity import AccessSource
 from skep.api.access.operation import AccessLevel
 from skep.api.access.principal import Principal, PrincipalKind
@@ -35,7 +35,7 @@ class PolicyEnforcer:
     ) -> None:
         self.source = source
         self._now_s = now_s
-        self.roles = RoleCheck(source, find_owner)
+        self.roles = RoleAuthorizer(source, find_owner)
         self._streams: dict[int, tuple[AccessRequest, asyncio.Task[object]]] = {}
 
     def is_exempt(self, principal: Principal) -> bool:
@@ -58,7 +58,7 @@ class PolicyEnforcer:
 
     def reauthorize(self, request: AccessRequest) -> None:
         """Check that a running request is still authorized. Errors: PermissionDenied."""
-        if request.operation.reach is not AccessLevel.PUBLIC and self._is_revoked(request):
+        if request.operation.level is not AccessLevel.PUBLIC and self._is_revoked(request):
             request.is_revoked = True
             raise PermissionDenied("the user's rights changed while the request was being sent")
 

@@ -60,7 +60,7 @@ class RequestPhase(Enum):
     READ_AHEAD = auto()  # the request is complete; input is buffered until the response ends
 
 
-class ServerSite(Struct, frozen=True):
+class ServerState(Struct, frozen=True):
     """State shared by a server and its connections. `connections` omits hijacked connections."""
 
     app: ASGIApp
@@ -79,7 +79,7 @@ class FramingProtocol(asyncio.Protocol):
     _chunks: ChunkScanner  # set for each chunked body
     _receive: Receive  # set for each request
 
-    def __init__(self, site: ServerSite, request_state: dict[str, Any]) -> None:
+    def __init__(self, site: ServerState, request_state: dict[str, Any]) -> None:
         self.disconnected = asyncio.Event()
         self.wants_upgrade = False
         self._site = site

@@ -21,7 +21,7 @@ class HeldResponse:
     before_stream: runs before the head of a stream or an upgrade is sent. Its errors reach the
                    application, and nothing is sent.
     body:          the complete body, or the last chunk of a stream.
-    is_cut:        the stream has started but not finished, so it is truncated if it stops here.
+    is_truncated:  the stream has started but not finished, so it is truncated if it stops here.
     """
 
     def __init__(self, send: Send, before_stream: Callable[[], Awaitable[None]]) -> None:
@@ -29,7 +29,7 @@ class HeldResponse:
         self.headers: list[Header] = []
         self.body = b""
         self.is_stream = False
-        self.is_cut = False
+        self.is_truncated = False
         self._send = send
         self._before_stream = before_stream
         self._messages: list[Message] = []
@@ -65,14 +65,14 @@ class HeldResponse:
         if has_more and not self.is_stream and (self._get_length() or 0) > MAX_HELD_BYTES:
             await self._begin_stream()
         self.body = (chunk or self.body) if self.is_stream else self.body + chunk
-        self.is_cut = has_more
+        self.is_truncated = has_more
         if self.is_stream and has_more:
             await self._send(message)
         else:
             self._messages.append(message)
 
     async def _begin_stream(self) -> None:
-        self.is_stream = self.is_cut = True
+        self.is_stream = self.is_truncated = True
         await self._before_stream()
         await self.release()
 

@@ -25,7 +25,7 @@ _REFUSAL: Final = (
 )
 
 
-class LimitedServer(ApiServer):
+class LimitedSocketServer(ApiServer):
     """Serves a Unix socket whose requests all come from `principal`, whatever the peer's uid."""
 
     def __init__(
@@ -37,7 +37,7 @@ class LimitedServer(ApiServer):
     ) -> None:
         super().__init__(app, [Listener(sock)], headers)
         self._principal = principal
-        # Tracked separately, since `ServerSite.connections` omits hijacked connections.
+        # Tracked separately, since `ServerState.connections` omits hijacked connections.
         self._connections: list[HijackProtocol] = []
 
     async def abort(self) -> None:
@@ -50,13 +50,13 @@ class LimitedServer(ApiServer):
     def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
         self._connections = [c for c in self._connections if not c.disconnected.is_set()]
         if len(self._connections) >= MAX_CONNECTIONS:
-            return _Refusal()
+            return _TooManyConnectionsProtocol()
         connection = HijackProtocol(self._site, {}, fixed_principal=self._principal)
         self._connections.append(connection)
         return connection
 
 
-class _Refusal(asyncio.Protocol):
+class _TooManyConnectionsProtocol(asyncio.Protocol):
     """Responds with 429 to a connection over the limit, without reading the request."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -30,7 +30,7 @@ PRINCIPAL_KEY: Final = "principal"
 """The key in a scope's state for the principal of a token, or of an authenticated hop."""
 TUNNELLED_KEY: Final = "is_tunnelled"
 """Set in a scope's state if a manager sent the request through a tunnel, so it is served here."""
-BEHIND_DAEMON_KEY: Final = "is_behind_daemon"
+FROM_DAEMON_SOCKET_KEY: Final = "is_behind_daemon"
 """Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
 
 ACCESS_KEY: Final = "access"
@@ -57,7 +57,7 @@ def get_principal(scope: Scope) -> Principal:
     connection = get_connection(scope)
     if connection is None:
         return Principal(PrincipalKind.ANONYMOUS)
-    if BEHIND_DAEMON_KEY in state and connection.principal.uid in (0, os.geteuid()):
+    if FROM_DAEMON_SOCKET_KEY in state and connection.principal.uid in (0, os.geteuid()):
         return _parse_principal_headers(scope["headers"])
     return connection.principal
 

@@ -10,9 +10,9 @@ from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 from skep.api.access.principal import Principal
-from skep.api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase, ServerSite
+from skep.api.http.framing import HTTP2_PREFACE, FramingProtocol, RequestPhase, ServerState
 from skep.api.http.peers import identify_peer
-from skep.api.http.principals import BEHIND_DAEMON_KEY
+from skep.api.http.principals import FROM_DAEMON_SOCKET_KEY
 from skep.api.http.raw_stream import RawStream
 from skep.api.http.send_buffer import enlarge_send_buffer
 from skep.api.http.unix_peers import is_unix_peer, peer_process_name, start_group_lookup
@@ -40,7 +40,7 @@ class HijackProtocol(FramingProtocol):
 
     def __init__(
         self,
-        site: ServerSite,
+        site: ServerState,
         request_state: dict[str, Any],
         fixed_principal: Principal | None = None,
     ) -> None:
@@ -51,7 +51,7 @@ class HijackProtocol(FramingProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Prepare the socket, and start looking up the peer's groups if it is a Unix user."""
         super().connection_made(transport)
-        if self._request_state.get(BEHIND_DAEMON_KEY):
+        if self._request_state.get(FROM_DAEMON_SOCKET_KEY):
             enlarge_send_buffer(transport)
         if self._fixed_principal is None and is_unix_peer(transport):
             self._group_lookup = start_group_lookup(transport)

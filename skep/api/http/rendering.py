@@ -20,7 +20,7 @@ def find_redactor(scope: Scope) -> Redactor | None:
     request: AccessRequest | None = scope["state"].get(ACCESS_KEY) if "state" in scope else None
     if request is None or (rights := request.rights) is UNRESTRICTED:
         return None
-    if request.operation.reach is AccessLevel.PUBLIC:
+    if request.operation.level is AccessLevel.PUBLIC:
         return None
     return Redactor(request, rights)
 

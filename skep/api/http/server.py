@@ -12,9 +12,9 @@ from typing import Final
 import structlog
 from starlette.types import ASGIApp
 
-from skep.api.http.framing import ServerSite
+from skep.api.http.framing import ServerState
 from skep.api.http.listeners import Listener
-from skep.api.http.principals import BEHIND_DAEMON_KEY
+from skep.api.http.principals import FROM_DAEMON_SOCKET_KEY
 from skep.api.http.protocol import HijackProtocol
 from skep.api.http.server_tls import GetAuthority, ServerTls
 from skep.api.http.tls import TlsProtocol
@@ -78,13 +78,13 @@ class ApiServer:
 
         is_behind_daemon:  accept the principals that the daemon reports for its clients.
         """
-        self._request_state = {BEHIND_DAEMON_KEY: True} if is_behind_daemon else {}
+        self._request_state = {FROM_DAEMON_SOCKET_KEY: True} if is_behind_daemon else {}
         self._listeners = listeners
         self.tls = next(filter(None, (listener.tls for listener in listeners)), None)
         """The TLS settings shared by all TLS listeners; None if there are none."""
         self._unauthenticated = UnauthenticatedConnections()
         self._acceptors: list[Acceptor] = []
-        self._site = ServerSite(app, Uvicorn(headers), set())
+        self._site = ServerState(app, Uvicorn(headers), set())
 
     async def start(self, get_authority: GetAuthority = lambda: None) -> None:
         """Start accepting connections on every listener. TLS ports also trust the users' CA."""

@@ -208,7 +208,7 @@ def _check_value(label: Label[Any], new: _LabelledObject, stored: Sequence[_Labe
             was_unmet = any(
                 label.is_set(old.labels) and not old.meets(prerequisite) for old in stored
             )
-            if not was_unmet and not (prerequisite.may_lapse and is_unchanged):
+            if not was_unmet and not (prerequisite.checked_on_change and is_unchanged):
                 raise unmet_error
             return unmet_error.reason
         if value is not None and value is not False:  # a disabled label has no prerequisites

@@ -69,14 +69,14 @@ class Prerequisite(Struct, frozen=True):
     is_met:             tests the labels of the same object.
     is_met_by_service:  tests the rest of a service's spec.
     is_required:        if true, an unmet prerequisite is an error; otherwise it is a warning.
-    may_lapse:          if true, it is enforced only when the label is added or changed.
+    checked_on_change:  if true, it is enforced only when the label is added or changed.
     """
 
     text: str
     is_met: Callable[[Labels], object] = lambda _: True
     is_met_by_service: Callable[[ServiceSpec], object] = lambda _: True
     is_required: bool = True
-    may_lapse: bool = False
+    checked_on_change: bool = False
 
 
 class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
@@ -217,7 +217,9 @@ class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):
         return True
 
 
-def needs_label(label: Label[Any], reason: str = "", *, is_required: bool = True) -> Prerequisite:
+def requires_opt_in(
+    label: Label[Any], reason: str = "", *, is_required: bool = True
+) -> Prerequisite:
     """Return a prerequisite that another label is set on the same object."""
     return Prerequisite(
         f"{label}, {reason}" if reason else label.name, label.is_set, is_required=is_required

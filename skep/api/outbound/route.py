@@ -39,7 +39,7 @@ def get_proxy_if_needed(url: str) -> str:
         return ""
     parts = urlsplit(url)
     server = parts.hostname or "", parts.port or DEFAULT_PORTS.get(parts.scheme, 0)
-    return "" if direct_servers.includes(server) else get_proxy(url)
+    return "" if reachability_cache.is_directly_reachable(server) else get_proxy(url)
 
 
 def build_curl_environment(url: str) -> dict[str, str]:
@@ -75,7 +75,7 @@ class ReachabilityCache:
         self._reachable: set[_Server] = set()
         self._next_probe_s: dict[_Server, float] = {}
 
-    def includes(self, server: _Server) -> bool:
+    def is_directly_reachable(self, server: _Server) -> bool:
         """Return whether a server is reachable without a proxy. May block for `PROBE_TIMEOUT_S`."""
         if server not in self._reachable and self._next_probe_s.get(server, 0) <= time.monotonic():
             # Probe in a thread, since DNS lookups have no timeout. If the probe outlasts the
@@ -111,4 +111,4 @@ def _is_on_link(server: _Server) -> bool:
     return False
 
 
-direct_servers = ReachabilityCache()
+reachability_cache = ReachabilityCache()

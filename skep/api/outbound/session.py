@@ -27,7 +27,7 @@ _PRINTABLE: Final = "".join(map(chr, range(0x21, 0x7F)))
 RequestBody = bytes | AsyncIterator[bytes] | Mapping[str, str] | None
 
 
-class ProxyUse(Enum):
+class ProxyPolicy(Enum):
     """A client's proxy policy. Loopback addresses and `no-proxy` hosts always bypass the proxy."""
 
     ALWAYS = auto()
@@ -56,7 +56,7 @@ class OutboundSession:
 
     def __init__(
         self,
-        proxy_use: ProxyUse,
+        proxy_use: ProxyPolicy,
         *,
         is_transfer: bool = False,
         retries_reads: bool = True,
@@ -140,10 +140,10 @@ class OutboundSession:
         )
 
     async def _select_proxy(self, url: URL) -> str:
-        if self._proxy_use is ProxyUse.NEVER or not get_proxies().applies_to(str(url)):
+        if self._proxy_use is ProxyPolicy.NEVER or not get_proxies().applies_to(str(url)):
             return ""
         try:
-            if self._proxy_use is ProxyUse.ALWAYS:
+            if self._proxy_use is ProxyPolicy.ALWAYS:
                 return get_proxy(str(url))
             return await asyncio.to_thread(get_proxy_if_needed, str(url))
         except InvalidArgument as error:

@@ -18,7 +18,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import build_json_decoder
 from skep.api.outbound.session import (
     OutboundSession,
-    ProxyUse,
+    ProxyPolicy,
     describe_failure,
     list_network_errors,
 )
@@ -217,7 +217,7 @@ async def _post(
     """Send a request on a new connection. The caller sets the time-out."""
     headers = {"Accept": _MEDIA_TYPE, "Content-Type": _MEDIA_TYPE}
     async with (
-        OutboundSession(ProxyUse.NEVER, socket_path=endpoint.socket_path) as session,
+        OutboundSession(ProxyPolicy.NEVER, socket_path=endpoint.socket_path) as session,
         await session.request(
             "POST", URL(f"{endpoint.url}/{method}"),
             tls=endpoint.ssl_context, headers=headers, body=request, read_timeout_s=None,

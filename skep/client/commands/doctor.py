@@ -18,7 +18,7 @@ from skep.api.types.swarm import MANAGER_TIMEOUT_MESSAGE
 from skep.client.command import Command
 from skep.client.command_table import import_node_module
 from skep.client.connection.api_client import ApiClient, ErrorResponse, connect
-from skep.client.connection.node import fetch_node_problems, is_withheld
+from skep.client.connection.node import fetch_node_problems, is_change_disabled
 from skep.client.core.diagnosis import (
     ClusterStatusView,
     SystemInfoView,
@@ -137,7 +137,7 @@ def _diagnose_secrets(api: ApiClient) -> list[str]:
     except ErrorResponse as error:
         # Ignore a 404: older managers have no overview endpoint.
         return [] if error.http_status == 404 else [f"secrets: {error.message}"]
-    if problems and is_withheld(api, DOCTOR_EXPIRY):
+    if problems and is_change_disabled(api, DOCTOR_EXPIRY):
         print_warnings(problems)
         return []
     return problems
@@ -168,7 +168,7 @@ def _merge_daemon_problems(api: ApiClient, problems: Sequence[str]) -> list[str]
 
 def _fetch_problems_if_permitted(api: ApiClient) -> list[Finding]:
     try:
-        return fetch_node_problems(api, probes_paths=True)
+        return fetch_node_problems(api, should_probe_paths=True)
     except ErrorResponse as error:
         if error.http_status != 403:
             raise

@@ -18,7 +18,7 @@ from skep.client.commands.rollout_watch import (
 )
 from skep.client.commands.service import add_service_argument, print_revisions
 from skep.client.connection.api_client import api_path, connect
-from skep.client.connection.node import is_withheld
+from skep.client.connection.node import is_change_disabled
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing, print_object
 from skep.client.output.terminal import Color, colored, print_lines, print_warning
@@ -59,7 +59,7 @@ def _show_status(args: argparse.Namespace) -> int:
     if args.json:
         args.format = "json"
     has_new_flags = args.format or args.quiet or args.until_paused or args.timeout is not None
-    if not has_new_flags and is_withheld(api, ROLLOUT_STATUS):
+    if not has_new_flags and is_change_disabled(api, ROLLOUT_STATUS):
         return print_status_lines(api, args.service, should_watch=args.watch)
     if is_waiting(args) or args.until_paused:
         return watch_rollout(api, args)
@@ -84,7 +84,7 @@ def _show_history(args: argparse.Namespace) -> None:
     api = connect(args)
     if not (args.json or args.format or args.quiet):
         print_revisions(api, args)
-        if is_withheld(api, HISTORIES):
+        if is_change_disabled(api, HISTORIES):
             return
     results = api.get(api_path("services", args.service, "rollouts"), list[RolloutResult])
     if args.json:

@@ -29,7 +29,7 @@ from skep.api.types.contents import (
 )
 from skep.client.command import Command
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.connection.node import is_withheld
+from skep.client.connection.node import is_change_disabled
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
 from skep.client.output.progress import Progress
@@ -97,7 +97,7 @@ def _rotate(kind: str, args: argparse.Namespace) -> int:
     if args.expires and not result.Version:
         print_warning("--expires was ignored, because the leader runs a release before 0.3.0")
     outcome = "already has this content" if result.Unchanged else "has a new version"
-    if not args.wait and args.timeout is None and is_withheld(api, ROTATION_WAITS):
+    if not args.wait and args.timeout is None and is_change_disabled(api, ROTATION_WAITS):
         args.detach = True
         if not args.format:  # keep stdout to one line, which scripts parse
             result = replace(result, Jobs=[], Warnings=[*result.Warnings, *_describe_jobs(result)])

@@ -17,7 +17,7 @@ from skep.client.command import Command
 from skep.client.commands.rollout_watch import add_wait_flags, is_waiting, watch_rollback
 from skep.client.commands.stack_secrets import add_secret_flags
 from skep.client.connection.api_client import ApiClient, api_path, connect
-from skep.client.connection.node import is_withheld, require_flag_support
+from skep.client.connection.node import is_change_disabled, require_flag_support
 from skep.client.core.spec_changes import describe_changes
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, format_items, print_listing
@@ -52,7 +52,7 @@ def print_revisions(api: ApiClient, args: argparse.Namespace) -> None:
         revision.Number: describe_changes(previous.Spec, revision.Spec)
         for revision, previous in pairwise(revisions)
     }
-    headings = _HEADINGS[:-1] if is_withheld(api, HISTORIES) else _HEADINGS
+    headings = _HEADINGS[:-1] if is_change_disabled(api, HISTORIES) else _HEADINGS
     print_listing(
         args,
         revisions,

@@ -90,7 +90,7 @@ def _fetch_overview(api: ApiClient) -> Overview:
 
 def _fetch_local_problems(api: ApiClient) -> list[Finding]:
     try:
-        return fetch_node_problems(api, probes_paths=False)
+        return fetch_node_problems(api, should_probe_paths=False)
     except SkepError:
         return []  # the user may lack permission; the managers' response is enough
 

@@ -43,7 +43,7 @@ def fetch_node_level(api: ApiClient) -> CompatibilityLevel:
     return get_level_of_release(api.get("/version", dict[str, Any]).get("Version", ""))
 
 
-def is_withheld(api: ApiClient, change: BehaviorChange) -> bool:
+def is_change_disabled(api: ApiClient, change: BehaviorChange) -> bool:
     """Return whether the server's compatibility level disables a behaviour change."""
     try:
         level = fetch_compatibility_level(api)
@@ -69,9 +69,9 @@ def require_flag_support(api: ApiClient, flags: Sequence[str]) -> None:
         ) from error
 
 
-def fetch_node_problems(api: ApiClient, *, probes_paths: bool) -> list[Finding]:
+def fetch_node_problems(api: ApiClient, *, should_probe_paths: bool) -> list[Finding]:
     """Return a node's problems. Nodes on 0.3.0 and managers without an engine report none."""
-    query = {"probe": 1 if probes_paths else None}
+    query = {"probe": 1 if should_probe_paths else None}
     try:
         return api.get("/skep/health", NodeDiagnosis, query=query, timeout_s=_TIMEOUT_S).Problems
     except ErrorResponse as error:

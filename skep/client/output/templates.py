@@ -22,7 +22,7 @@ _FIELD = re.compile(r"\.([A-Za-z]\w*)")
 _WORD_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 
 
-class _Unlimited(Budget):
+class _UnlimitedBudget(Budget):
     """An unlimited budget. Limits protect daemons, but here users run their own templates."""
 
     def spend_steps(self, count: int) -> None:
@@ -98,7 +98,7 @@ def _unescape(template: str) -> str:
 
 
 def _render(source: str, item: object) -> str:
-    output = render(_NAME, from_runes(source), _to_value(item), _FUNCTIONS, _Unlimited())
+    output = render(_NAME, from_runes(source), _to_value(item), _FUNCTIONS, _UnlimitedBudget())
     return output.decode(errors="replace")
 
 

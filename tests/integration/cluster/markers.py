@@ -123,7 +123,7 @@ def _list_read_operations():
         row
         for row in OPERATIONS
         if (row.action, row.resource) in rights
-        or (row.reach is AccessLevel.SELF and row.method == "GET")
-        if row.reach not in (AccessLevel.ADMIN, AccessLevel.CLUSTER, AccessLevel.PUBLIC)
+        or (row.level is AccessLevel.SELF and row.method == "GET")
+        if row.level not in (AccessLevel.ADMIN, AccessLevel.CLUSTER, AccessLevel.PUBLIC)
         if not row.server & (Server.BUILDKIT | Server.BUILD_CLIENT) and row.name not in _NOT_SENT
     ]

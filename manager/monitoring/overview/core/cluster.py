@@ -47,11 +47,11 @@ class Voter(Struct, frozen=True):
 
 
 def check_quorum(
-    voters: Sequence[Voter], cut_off_message: str = "", *, has_leader: bool
+    voters: Sequence[Voter], partition_message: str = "", *, has_leader: bool
 ) -> Iterator[Finding]:
     """Report a missing leader, and managers that do not respond.
 
-    `cut_off_message` is set if this manager is partitioned from the leader, and explains why.
+    `partition_message` is set if this manager is partitioned from the leader, and explains why.
     """
     unreachable = [voter.name for voter in voters if not voter.is_reachable]
     reachable, quorum = len(voters) - len(unreachable), len(voters) // 2 + 1
@@ -60,8 +60,8 @@ def check_quorum(
     if addresses := [voter.address for voter in voters if voter.address and not voter.is_reachable]:
         summary += f"; start their daemons, or open TCP to {join_names(addresses)}"
     command = "skep cluster status"
-    if cut_off_message:
-        yield _CLUSTER.report(Level.ERROR, "leader-unreachable", cut_off_message, command)
+    if partition_message:
+        yield _CLUSTER.report(Level.ERROR, "leader-unreachable", partition_message, command)
     elif not has_leader or reachable < quorum:
         yield _CLUSTER.report(Level.ERROR, "no-leader", f"no leader: {summary}", command)
     elif unreachable and reachable == quorum:

@@ -52,15 +52,16 @@ _CLUSTER: Final = FindingSubject("cluster")
 class Observations(Struct, frozen=True, kw_only=True):
     """Runtime state that is not stored. `gateway_reports` is None except on the leader.
 
-    sees_whole_cluster:  the user has cluster-wide access, so messages may mention any object.
-    cut_off_message:     explains why this manager is partitioned from the leader, if it is.
+    has_cluster_wide_access:
+                         if true, messages may mention any object.
+    partition_message:   explains why this manager is partitioned from the leader, if it is.
     secret_checks:       yields the checks for secrets; injected because secret sources do I/O.
     failed_checks:       maps the name of each check that could not run to its error message.
     """
 
     has_leader: bool
     leader_id: str = ""
-    cut_off_message: str = ""
+    partition_message: str = ""
     voters: Sequence[Voter]
     overload_lags_s: Mapping[str, float] = {}
     manager_links: Sequence[ManagerLink] = ()
@@ -71,7 +72,7 @@ class Observations(Struct, frozen=True, kw_only=True):
     provider_failures: Mapping[str, str] = {}
     audit_problems: Sequence[str] = ()
     slot_counts: Mapping[str, SlotCounts] = {}
-    sees_whole_cluster: bool = False
+    has_cluster_wide_access: bool = False
     secret_checks: Callable[[View, int], Iterable[tuple[str, FindingCheck]]] = lambda _v, _t: ()
     failed_checks: Mapping[str, str] = {}
 
@@ -105,7 +106,7 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
             failures.setdefault(subject, f"{type(error).__name__}: {error}")
     for subject, reason in failures.items():
         message = f"the check of {subject} failed"
-        message += f": {reason}" if observed.sees_whole_cluster else ""
+        message += f": {reason}" if observed.has_cluster_wide_access else ""
         yield _CLUSTER.report(Level.WARNING, "check-failed", message, "journalctl -u skep")
     if observed.has_leader and observed.gateway_reports is None:
         message = "the leader is slow or runs an older version: some checks were skipped"
@@ -115,8 +116,8 @@ def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[
 def _iter_checks(
     view: View, observed: Observations, now_ns: int
 ) -> Iterator[tuple[str, FindingCheck]]:
-    reports, may_read_messages = observed.health_reports, observed.sees_whole_cluster
-    check_voters = partial(check_quorum, observed.voters, observed.cut_off_message)
+    reports, may_read_messages = observed.health_reports, observed.has_cluster_wide_access
+    check_voters = partial(check_quorum, observed.voters, observed.partition_message)
     yield "the quorum", partial(check_voters, has_leader=observed.has_leader)
     yield "overload", partial(check_overload, observed.overload_lags_s)
     yield "the managers' links", partial(check_manager_links, view, observed.manager_links)

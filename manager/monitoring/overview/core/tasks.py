@@ -61,7 +61,7 @@ _IMAGE_ERROR: Final = re.compile(r"image|pull|manifest|registry|/v2/", re.IGNORE
 _FAILED_STATES: Final = (TaskState.FAILED, TaskState.REJECTED, TaskState.COMPLETE)
 
 
-class _Cause(Struct, frozen=True):
+class _UnfilledSlotCause(Struct, frozen=True):
     """Why a slot has no running task; `log_task_id` is the task whose log may have details."""
 
     reason: str
@@ -70,7 +70,7 @@ class _Cause(Struct, frozen=True):
     log_task_id: str = ""
 
 
-_DEPENDENCY_EXITED: Final = _Cause(
+_DEPENDENCY_EXITED: Final = _UnfilledSlotCause(
     "exited",
     "it has exited with 0, although other services need it; `restart: always` would restart it",
 )
@@ -134,14 +134,14 @@ def _check_slots(
             summaries.put("is_complete", service, value=True)
         return
     running += sum(find_serving_task(view, tasks) is not None for tasks in unfilled)
-    causes = [_explain_slot(view, service, tasks, now_ns) for tasks in unfilled]
-    starting = _Cause("starting", "starting", Level.PROGRESS)
+    causes = [_explain_unfilled_slot(view, service, tasks, now_ns) for tasks in unfilled]
+    starting = _UnfilledSlotCause("starting", "starting", Level.PROGRESS)
     cause = min(causes, key=lambda cause: _LEVELS.index(cause.level), default=starting)
     # Checked once, and not for each slot, because this visits all tasks of the dependencies.
     wait_reason = find_wait(view, service).reason
     if cause.level is Level.PROGRESS:
         if wait_reason:
-            cause = _Cause("dependency", f"waits for {wait_reason}", Level.PROGRESS)
+            cause = _UnfilledSlotCause("dependency", f"waits for {wait_reason}", Level.PROGRESS)
         elif service.job is None and not running and _is_long_outage(unfilled, now_ns):
             cause = replace(cause, reason="start-delayed", level=Level.WARNING)
         elif service.job is not None or is_updating(service):
@@ -163,7 +163,7 @@ def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
     )
 
 
-def _suggest_command(service: Service, cause: _Cause) -> str:
+def _suggest_command(service: Service, cause: _UnfilledSlotCause) -> str:
     if cause.log_task_id:
         return f"docker service logs --tail 20 {cause.log_task_id}"
     if cause is _DEPENDENCY_EXITED:
@@ -213,7 +213,9 @@ def _has_exited_as_expected(view: View, service: Service, task: Task) -> bool:
     return has_completed(task) and not is_exited_server(view, service, task)
 
 
-def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
+def _explain_unfilled_slot(
+    view: View, service: Service, tasks: list[Task], now_ns: int
+) -> _UnfilledSlotCause:
     """Return why a slot is unfilled, and mention any task that still serves on a down node."""
     cause = _find_cause(view, service, tasks, now_ns)
     if (serving := find_serving_task(view, tasks)) is None:
@@ -221,15 +223,15 @@ def _explain_slot(view: View, service: Service, tasks: list[Task], now_ns: int) 
     name = view.nodes.require(serving.node_id).display_name
     message = f"{name} is down, {describe_serving(serving)}"
     if cause.reason in ("volume", "node-down"):
-        return _Cause("node-down", message, Level.WARNING)
+        return _UnfilledSlotCause("node-down", message, Level.WARNING)
     return replace(cause, message=f"{message}; its replacement: {cause.message}")
 
 
-def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _Cause:
+def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) -> _UnfilledSlotCause:
     newest = max(tasks, key=lambda task: (task.meta.created_ns, task.attempt))
     if is_refused_by_scheduler(newest):
         waits_for_volume = newest.status.Err.startswith(WAITS_FOR_DATA)
-        return _Cause("volume" if waits_for_volume else "no-node", newest.status.Err)
+        return _UnfilledSlotCause("volume" if waits_for_volume else "no-node", newest.status.Err)
     if is_exited_server(view, service, newest):
         return _DEPENDENCY_EXITED
     if is_finished(newest, now_ns):
@@ -247,34 +249,36 @@ def _find_cause(view: View, service: Service, tasks: list[Task], now_ns: int) ->
     return _describe_start(view, newest, now_ns)
 
 
-def _describe_start(view: View, newest: Task, now_ns: int) -> _Cause:
+def _describe_start(view: View, newest: Task, now_ns: int) -> _UnfilledSlotCause:
     if newest.node_id and not is_up(view.nodes.get(newest.node_id)):
-        return _Cause("node-down", "a task's node is down")
+        return _UnfilledSlotCause("node-down", "a task's node is down")
     if (node := view.nodes.get(newest.node_id)) is not None and is_disconnected(node):
-        return _Cause("node-disconnected", "a task's node has lost its connection to the leader")
+        return _UnfilledSlotCause(
+            "node-disconnected", "a task's node has lost its connection to the leader"
+        )
     if PULL_STALLED_PREFIX in newest.status.Err:
-        return _Cause("image", f"a task {newest.status.Err}")
+        return _UnfilledSlotCause("image", f"a task {newest.status.Err}")
     state = newest.status.Err or f"a task is {newest.status.State.value}"
     waited_ns = now_ns - max(newest.meta.created_ns, newest.start_ns)
     if waited_ns >= SLOW_START_NS:
-        return _Cause("slow-start", f"{_SLOW_START_MESSAGE}: {state}")
+        return _UnfilledSlotCause("slow-start", f"{_SLOW_START_MESSAGE}: {state}")
     is_due = TaskState.READY < newest.desired_state <= TaskState.COMPLETE
     if is_due and waited_ns >= _DELAYED_START_NS and newest.status.State <= TaskState.ASSIGNED:
         if node is not None and newest.status.State is TaskState.ASSIGNED:
             state = f"{node.display_name} has not accepted a task: check its daemon"
-        return _Cause("start-delayed", state, Level.WARNING)
-    return _Cause("starting", state, Level.PROGRESS)
+        return _UnfilledSlotCause("start-delayed", state, Level.WARNING)
+    return _UnfilledSlotCause("starting", state, Level.PROGRESS)
 
 
-def _describe_failure(task: Task, prefix: str, reason: str) -> _Cause:
+def _describe_failure(task: Task, prefix: str, reason: str) -> _UnfilledSlotCause:
     error = task.status.Err or "the container exited with 0"
     container = task.status.ContainerStatus
     if UNHEALTHY in error:
-        return _Cause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
+        return _UnfilledSlotCause("unhealthy", f"{prefix}: {error}", log_task_id=task.id)
     if task.status.State is TaskState.REJECTED or container is None or not container.ContainerID:
         reason = "image" if _IMAGE_ERROR.search(error) else "rejected"
-        return _Cause(reason, f"a task cannot start: {error}")
-    return _Cause(reason, f"{prefix}: {error}", log_task_id=task.id)
+        return _UnfilledSlotCause(reason, f"a task cannot start: {error}")
+    return _UnfilledSlotCause(reason, f"{prefix}: {error}", log_task_id=task.id)
 
 
 def list_crash_looping_tasks(view: View, service: Service) -> list[Task]:

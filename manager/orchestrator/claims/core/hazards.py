@@ -51,7 +51,9 @@ def iter_hazards(
             if name in after:
                 yield from _iter_claim_hazards(state, slot, after[name], claim)
             elif claim.id not in retained_claim_ids and claim.volumes:
-                message = f"it is removed, and leaves {_locate(state, claim, claim.volumes[0])}"
+                message = (
+                    f"it is removed, and leaves {_describe_data(state, claim, claim.volumes[0])}"
+                )
                 yield build_data_hazard(name, message, _suggest_keeping_data(claim.volumes[0]))
     for name in declared:
         if (new := after[name]) is not None:
@@ -124,10 +126,10 @@ def _iter_claim_hazards(
     keeps_claim = new is not None and claim.id in {c.id for c in list_consumer_claims(state, new)}
     mounts = [mount for mount in old.mounts if mount.source in claim.volumes]
     if not mounts and claim.slot and claim.volumes and not keeps_claim:
-        message = f"its tasks no longer get {_locate(state, claim, claim.volumes[0])}"
+        message = f"its tasks no longer get {_describe_data(state, claim, claim.volumes[0])}"
         yield build_data_hazard(old.name, message, _suggest_keeping_data(claim.volumes[0]))
     for mount in mounts:
-        data = _locate(state, claim, mount.source)
+        data = _describe_data(state, claim, mount.source)
         if change := _describe_change(new, mount, data, keeps_claim=keeps_claim):
             yield build_data_hazard(old.name, *change)
 
@@ -174,7 +176,8 @@ def _iter_missing_volume_hazards(
         ):
             yield build_data_hazard(
                 new.name,
-                f"{_locate(state, claim, claim.source)} was deleted, so its tasks cannot start",
+                f"{_describe_data(state, claim, claim.source)} was deleted, "
+                "so its tasks cannot start",
                 f"restore it, or use `skep claim release {claim.name}` to start on an empty volume",
             )
     if old is not None and new.has_auto_claims and not old.has_auto_claims:
@@ -189,7 +192,7 @@ def _iter_missing_volume_hazards(
                 )
 
 
-def _locate(state: State, claim: Claim, source: str) -> str:
+def _describe_data(state: State, claim: Claim, source: str) -> str:
     # For example, "the volume db on node-1".
     return f"{describe_data(source)} on {get_hostname(state, claim)}"
 

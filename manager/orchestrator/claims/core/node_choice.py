@@ -28,7 +28,7 @@ from skep.api.types.tasks import TaskState
 _MAX_SIMULATED_TASKS: Final = 1000
 
 
-class _Demand(Struct, frozen=True):
+class _TaskDemand(Struct, frozen=True):
     """The tasks of one consumer. A job has count 0, since it needs capacity only temporarily."""
 
     requirements: Requirements
@@ -81,7 +81,7 @@ def choose_group_node(
     return preferred_ids[-1] if best is None else best.id
 
 
-def _try_place(info: NodeInfo, demand: _Demand) -> bool:
+def _try_place(info: NodeInfo, demand: _TaskDemand) -> bool:
     for number in range(min(demand.count, _MAX_SIMULATED_TASKS)):
         if not demand.pipeline.has_capacity(info):
             return False
@@ -89,7 +89,7 @@ def _try_place(info: NodeInfo, demand: _Demand) -> bool:
     return demand.count > 0 or demand.pipeline.has_capacity(info)
 
 
-def _list_demands(state: State, group: Sequence[VolumeConsumer]) -> list[_Demand]:
+def _list_demands(state: State, group: Sequence[VolumeConsumer]) -> list[_TaskDemand]:
     """Return the demands of the jobs, which usually run first, then the services' demands."""
     demands = []
     for consumer in sorted(group, key=_count_replicas):
@@ -98,7 +98,7 @@ def _list_demands(state: State, group: Sequence[VolumeConsumer]) -> list[_Demand
         task = replace(task, endpoint=replace(task.endpoint, Ports=task.endpoint.Spec.Ports))
         requirements = build_requirements(task, list_scope_constraints(find_scope(state, service)))
         demands.append(
-            _Demand(requirements, FilterPipeline(requirements), _count_replicas(consumer))
+            _TaskDemand(requirements, FilterPipeline(requirements), _count_replicas(consumer))
         )
     return demands
 

@@ -114,8 +114,8 @@ def _stop_replaced_task(draft: ServiceDraft, tasks: list[Task]) -> None:
 
 
 def _stops_first(draft: ServiceDraft, old: Task) -> bool:
-    spec, needs_label = draft.service_for(old).spec, draft.view.drains_stop_first
-    return bool(explain_stop_first(spec, old.spec, needs_label=needs_label))
+    spec, requires_opt_in = draft.service_for(old).spec, draft.view.drains_stop_first
+    return bool(explain_stop_first(spec, old.spec, requires_opt_in=requires_opt_in))
 
 
 def _is_retry_delayed(draft: ServiceDraft, last: Task) -> bool:

@@ -16,7 +16,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import slot_key
 from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
-from manager.state.queries.compatibility import is_withheld
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.node_status import is_disconnected, is_up
 from manager.state.queries.task_state import is_refused_by_scheduler
 from skep.api.compatibility import DRAIN_ORDER
@@ -91,8 +91,8 @@ def _explain_remaining_task(view: View, node: Node, task: Task) -> str:
     is_replicated = bool(task.slot) and task.job_iteration is None and not task.one_off
     cause = ""
     if service and is_replicated:
-        needs_label = is_withheld(view, DRAIN_ORDER)
-        cause = explain_stop_first(service.spec, task.spec, needs_label=needs_label)
+        requires_opt_in = is_change_disabled(view, DRAIN_ORDER)
+        cause = explain_stop_first(service.spec, task.spec, requires_opt_in=requires_opt_in)
     if service is None or task.desired_state > TaskState.COMPLETE or not is_moving_tasks(node):
         return f"stopping first, because {cause}" if cause else "stopping"
     if task.job_iteration is not None or task.one_off:

@@ -6,7 +6,7 @@ canary's fraction of the batch. A minimum effect size is modelled by adding assu
 margin) to the stable count. At a canary weight of 100 %, the canary is compared with earlier
 requests to the stable tasks (the baseline), with a wider margin.
 
-Each comparison is a sequential test (`Evidence`). A `*_MAX_GAIN` constant limits how much a single
+Each comparison is a sequential test (`EValue`). A `*_MAX_GAIN` constant limits how much a single
 batch can contribute to its test.
 """
 
@@ -15,7 +15,7 @@ from __future__ import annotations
 from math import inf, sqrt
 from typing import Final
 
-from manager.rollouts.analysis.core.evidence import THRESHOLD, Evidence
+from manager.rollouts.analysis.core.evidence import THRESHOLD, EValue
 from manager.rollouts.analysis.core.histogram import (
     count_responses,
     count_slower,
@@ -52,8 +52,8 @@ class ErrorComparison:
 
     def __init__(self, *, is_sticky: bool) -> None:
         self._margin = _STICKY_ERROR_MARGIN if is_sticky else _ERROR_MARGIN
-        self._paired_test = Evidence(_STICKY_MAX_GAIN if is_sticky else inf)
-        self._baseline_test = Evidence()
+        self._paired_test = EValue(_STICKY_MAX_GAIN if is_sticky else inf)
+        self._baseline_test = EValue()
         self._canary = self._stable = self._baseline = _ZERO_COUNT
 
     @property
@@ -129,8 +129,8 @@ class LatencyComparison:
     """
 
     def __init__(self) -> None:
-        self._paired_tests = {quantile: Evidence(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
-        self._baseline_test = Evidence(_SLOW_MAX_GAIN)
+        self._paired_tests = {quantile: EValue(_SLOW_MAX_GAIN) for quantile in _QUANTILES}
+        self._baseline_test = EValue(_SLOW_MAX_GAIN)
         self._canary = self._stable = _ZERO_COUNT
 
     @property

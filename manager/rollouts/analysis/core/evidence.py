@@ -19,7 +19,7 @@ _ODDS_RATIOS: Final = (1.5, 2.0, 3.0, 5.0, 10.0, 30.0)
 _MAX_LOG: Final = 50.0
 
 
-class Evidence:
+class EValue:
     """The e-value against the null hypothesis: it grows if hits are too frequent.
 
     max_gain: caps the log likelihood ratio of one batch. Concurrent requests are not independent,

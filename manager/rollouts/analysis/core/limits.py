@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from manager.rollouts.analysis.core.comparison import to_check_state, to_evidence_values
-from manager.rollouts.analysis.core.evidence import Evidence
+from manager.rollouts.analysis.core.evidence import EValue
 from manager.rollouts.analysis.core.histogram import count_responses, count_slower
 from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.labels.table.rollout_requests import (
@@ -29,7 +29,7 @@ _PERCENT: Final = 100
 _MIN_BAD_REQUESTS: Final = 3
 
 
-class Criteria(Struct, frozen=True, kw_only=True):
+class SuccessCriteria(Struct, frozen=True, kw_only=True):
     """The success criteria of a rollout, parsed from the service's labels.
 
     compared: the metrics on which the canary is compared with the stable tasks.
@@ -43,9 +43,9 @@ class Criteria(Struct, frozen=True, kw_only=True):
     warm_up_ns: int = ROLLOUT_WARM_UP.default_value
 
 
-def read_criteria(labels: Mapping[str, str]) -> Criteria:
+def read_criteria(labels: Mapping[str, str]) -> SuccessCriteria:
     """Return a stored service's criteria."""
-    return Criteria(
+    return SuccessCriteria(
         compared=ROLLOUT_COMPARE.read(labels),
         max_error_percent=ROLLOUT_MAX_ERRORS.read(labels),
         latency_limits=ROLLOUT_MAX_LATENCY.read(labels),
@@ -66,7 +66,7 @@ class RequestLimit:
         self.latency_ms = latency_ms
         self.requests = 0
         self._bad_requests = 0
-        self._evidence = Evidence()
+        self._evidence = EValue()
         self._is_exceeded_at_step_end = False
 
     @property
@@ -109,7 +109,7 @@ class RequestLimit:
         )
 
 
-def build_limits(criteria: Criteria) -> list[RequestLimit]:
+def build_limits(criteria: SuccessCriteria) -> list[RequestLimit]:
     """Create the limits that the criteria define, with their counters at zero."""
     limits = [
         RequestLimit(

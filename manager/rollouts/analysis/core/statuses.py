@@ -12,7 +12,7 @@ from math import inf
 from typing import Final
 
 from manager.rollouts.analysis.core.comparison import to_check_state
-from manager.rollouts.analysis.core.evidence import Evidence
+from manager.rollouts.analysis.core.evidence import EValue
 from manager.rollouts.analysis.core.results import CheckResult
 from skep.api.labels.table.rollout_requests import STATUSES
 from skep.api.types.gateway import RequestCount, StatusClass
@@ -52,7 +52,7 @@ class StatusComparison:
     def __init__(self, *, is_sticky: bool) -> None:
         self._is_sticky = is_sticky
         max_gain = _STICKY_MAX_GAIN if is_sticky else inf
-        self._tests = {kind: Evidence(max_gain, _THRESHOLD) for kind in _MARGINS}
+        self._tests = {kind: EValue(max_gain, _THRESHOLD) for kind in _MARGINS}
         self._canary = self._stable = RequestCount()
         self._canary_only_since_ns: int | None = None
         self._is_outage = False

@@ -66,7 +66,7 @@ def get_verb(request: AccessRequest) -> str:
     match request.operation.name:
         case "ServiceUpdate":
             return "update"
-        case "SwarmInspect" if request.granted is UNRESTRICTED:
+        case "SwarmInspect" if request.checked_rights is UNRESTRICTED:
             return "reveal"  # an administrator gets the join tokens
         case _:
             return request.operation.action
@@ -106,7 +106,7 @@ def is_end_recorded(start_result: AccessResult | None, result: AccessResult) -> 
 
 def is_refusal(operation: Operation, result: AccessResult) -> bool:
     """Return whether a record goes to the refusal log, which unauthorized clients can flood."""
-    needs_no_rights = operation.reach in {AccessLevel.PUBLIC, AccessLevel.SELF}
+    needs_no_rights = operation.level in {AccessLevel.PUBLIC, AccessLevel.SELF}
     return result is AccessResult.REFUSED or (
         needs_no_rights and result is not AccessResult.SUCCEEDED
     )
@@ -123,17 +123,17 @@ def build_record(
 ) -> AuditRecord:
     """Build the audit record of a request from its annotations and outcome."""
     operation, principal = request.operation, request.principal
-    owned = audit.owned or OwnedObject("")
-    name = audit.name or owned.name or request.target
+    target_object = audit.target_object or OwnedObject("")
+    name = audit.name or target_object.name or request.target
     name = name or find_requested_name(operation, audit.exchange)
     stack = audit.stack or _find_stack(request, audit, name)
     target_changes: list[ObjectChange] = []
     other_changes: list[ObjectChange] = []
     for change in audit.changes:
-        is_target = _is_target_change(change, request, owned, name)
+        is_target = _is_target_change(change, request, target_object, name)
         (target_changes if is_target else other_changes).append(change)
-    if target_changes and target_changes[0].name and not (audit.name or owned.name):
-        name, owned = target_changes[0].name, OwnedObject(stack, target_changes[0].id)
+    if target_changes and target_changes[0].name and not (audit.name or target_object.name):
+        name, target_object = target_changes[0].name, OwnedObject(stack, target_changes[0].id)
     # The changes come last, because scripts match the start of the DETAILS column.
     details = list_details(operation, audit.exchange) | audit.details
     details |= summarize_changes(target_changes, other_changes, stack)
@@ -149,7 +149,7 @@ def build_record(
         Verb=get_verb(request),
         Kind=operation.resource,
         Object=_truncate(name),
-        ObjectID=_truncate(owned.id if owned.id != name else ""),
+        ObjectID=_truncate(target_object.id if target_object.id != name else ""),
         Stack=_truncate(stack),
         Details=_truncate_details(details | audit.details),
         Result=outcome.result.value,
@@ -174,14 +174,16 @@ def build_loss_record(record_id: str, count: int, node: str, time_ns: int) -> Au
 
 
 def _is_target_change(
-    change: ObjectChange, request: AccessRequest, owned: OwnedObject, name: str
+    change: ObjectChange, request: AccessRequest, target_object: OwnedObject, name: str
 ) -> bool:
     """Return whether a change applies to the request's target object."""
-    if change.id == owned.id or change.kind in _SINGLETON_KINDS:
+    if change.id == target_object.id or change.kind in _SINGLETON_KINDS:
         return True
     if request.operation.resource not in {change.kind, "access"}:
         return False
-    matches_id = bool(request.target) and not owned.name and change.id.startswith(short_id(name))
+    matches_id = (
+        bool(request.target) and not target_object.name and change.id.startswith(short_id(name))
+    )
     return matches_id or change.name == name
 
 
@@ -193,18 +195,18 @@ def _get_origin(principal: Principal) -> str:
 def _find_stack(request: AccessRequest, audit: AuditAnnotations, name: str) -> str:
     """Return the object's owner or, after a failed create, the owner that it would have had."""
     operation = request.operation
-    if audit.owned is not None:
-        return audit.owned.stack
+    if audit.target_object is not None:
+        return audit.target_object.stack
     if operation.resource == "stack":
         return request.target
     stack = "" if request.target else find_labelled_stack(audit.exchange)
     is_create = operation.action == "create" and operation.resource in _OWNED_KINDS
-    rights = request.granted
+    rights = request.checked_rights
     if (
         is_create
         and rights is not None
         and rights is not UNRESTRICTED
-        and operation.reach is not AccessLevel.ADMIN
+        and operation.level is not AccessLevel.ADMIN
     ):
         with suppress(PermissionDenied):
             return choose_owner(rights, operation.resource, name, stack)
@@ -288,7 +290,7 @@ def _classify_response(exchange: Exchange) -> tuple[AccessResult, str]:
         message = response.message or response.error
         is_refused = message.startswith(_REFUSAL_PREFIX)
         return AccessResult.REFUSED if is_refused else AccessResult.FAILED, message
-    return AccessResult.CANCELLED if exchange.is_cut else AccessResult.SUCCEEDED, ""
+    return AccessResult.CANCELLED if exchange.is_truncated else AccessResult.SUCCEEDED, ""
 
 
 def _may_quote_secrets(operation: Operation, exchange: Exchange, status: int) -> bool:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from skep.api.go_text import parse_size
-from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import (
     BOOLEAN,
     MAX_COUNT,
@@ -112,7 +112,7 @@ AUTOSCALE_MAX: Final = Label(
     max_length=_MAX_LENGTH,
     help="The maximum number of replicas. This label turns autoscaling on.",
 )
-_NEEDS_MAX: Final[Prerequisite] = needs_label(AUTOSCALE_MAX, "the most replicas")
+_NEEDS_MAX: Final[Prerequisite] = requires_opt_in(AUTOSCALE_MAX, "the most replicas")
 AUTOSCALE_MIN: Final = Label(
     name="skep.autoscale.min",
     type=_REPLICAS,
@@ -172,7 +172,7 @@ AUTOSCALE_PROMETHEUS: Final = Label(
     is_sensitive=True,
     help="The address of the Prometheus server that answers the query.",
 )
-_NEEDS_PROMETHEUS: Final = needs_label(AUTOSCALE_PROMETHEUS, "the server's address")
+_NEEDS_PROMETHEUS: Final = requires_opt_in(AUTOSCALE_PROMETHEUS, "the server's address")
 AUTOSCALE_PROMETHEUS_SECRET: Final = Label(
     name="skep.autoscale.prometheus.secret",
     type=SECRET_NAME,
@@ -202,7 +202,7 @@ AUTOSCALE_QUERY: Final[Label[str]] = Label(
     needs=(
         _NEEDS_MAX,
         _NEEDS_PROMETHEUS,
-        needs_label(AUTOSCALE_QUERY_TARGET, "the value that one task can handle"),
+        requires_opt_in(AUTOSCALE_QUERY_TARGET, "the value that one task can handle"),
     ),
     max_length=_MAX_LENGTH,
     help="A PromQL query for the total load, such as the length of a queue.",

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import (
     MAX_PORT,
     SECRET_OR_CONFIG,
@@ -104,7 +104,7 @@ HTTP_TARGET_PORT: Final = Label(
     max_length=_MAX_LENGTH,
     help="The port on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
 )
-_NEEDS_PORT: Final = needs_label(HTTP_TARGET_PORT, "the port on which the tasks speak HTTP")
+_NEEDS_PORT: Final = requires_opt_in(HTTP_TARGET_PORT, "the port on which the tasks speak HTTP")
 HTTP_HOST: Final = Label(
     name="skep.http.host",
     type=_list_of(_parse_host_rule, "host names, each with an optional path"),

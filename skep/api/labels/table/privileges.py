@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import BOOLEAN, ValueType, duration, sequence, text
 
 PRIVILEGES: Final = Topic("privileges of services", "privileges.md", "skep.host.")
@@ -149,7 +149,7 @@ SOCKET_SCOPE: Final = Label(
     since="0.3.0",
     access=Access.PRIVILEGE,
     default_note="the scope of the service's stack",
-    needs=(needs_label(SOCKET_ROLE),),
+    needs=(requires_opt_in(SOCKET_ROLE),),
     replaces_tasks=True,
     may_be_empty=True,
     help="The scope in which the socket's role applies.",
@@ -165,7 +165,7 @@ SOCKET_PATH: Final = Label(
     since="0.3.0",
     access=Access.PRIVILEGE,
     default="/var/run/docker.sock",
-    needs=(needs_label(SOCKET_ROLE),),
+    needs=(requires_opt_in(SOCKET_ROLE),),
     replaces_tasks=True,
     may_be_empty=True,
     help="The socket's path in the container.",
@@ -191,7 +191,7 @@ IDENTITY_FILE: Final = Label(
     since="0.3.0",
     access=Access.USER,
     default="token",
-    needs=(needs_label(IDENTITY_AUDIENCE),),
+    needs=(requires_opt_in(IDENTITY_AUDIENCE),),
     replaces_tasks=True,
     may_be_empty=True,
     help=f"The name of the token's file in `{TOKEN_DIR}`.",
@@ -203,7 +203,7 @@ IDENTITY_LIFETIME: Final = Label(
     since="0.3.0",
     access=Access.USER,
     default="1h",
-    needs=(needs_label(IDENTITY_AUDIENCE),),
+    needs=(requires_opt_in(IDENTITY_AUDIENCE),),
     replaces_tasks=True,
     may_be_empty=True,
     help="How long a token is valid. The node replaces it before it expires.",

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Prerequisite, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, requires_opt_in
 from skep.api.labels.table.rollouts import (
     FULL_SHARE,
     IGNORED_SEPARATORS,
@@ -89,7 +89,7 @@ ROLLOUT_PROMETHEUS: Final = Label(
     help="The address of a Prometheus server that the managers can reach.",
 )
 _NEEDS_PROMETHEUS: Final[Prerequisite] = _unless_rolling(
-    needs_label(ROLLOUT_PROMETHEUS, "the server's address")
+    requires_opt_in(ROLLOUT_PROMETHEUS, "the server's address")
 )
 ROLLOUT_PROMETHEUS_SECRET: Final = Label(
     name="skep.rollout.prometheus.secret",
@@ -125,7 +125,10 @@ ROLLOUT_WEBHOOK_SECRET: Final = Label(
     topic=ROLLOUTS,
     since="0.3.0",
     access=Access.REQUESTS,
-    needs=(NEEDS_STRATEGY, _unless_rolling(needs_label(ROLLOUT_WEBHOOK, "the server's address"))),
+    needs=(
+        NEEDS_STRATEGY,
+        _unless_rolling(requires_opt_in(ROLLOUT_WEBHOOK, "the server's address")),
+    ),
     help="A secret with credentials or a CA for the webhook.",
 )
 ROLLOUT_MAX_FAILED_CHECKS: Final = Label(

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, Prerequisite, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, requires_opt_in
 from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollouts import FULL_SHARE, NEEDS_STRATEGY, ROLLOUTS, STORED_OFF_WORDS
 from skep.api.labels.value_types import (
@@ -98,7 +98,7 @@ _METRIC_LIST: Final = ValueType(
 
 # Releases 0.3.0 and 0.4.0 accept these HTTP labels without a strategy, so its absence only warns.
 _NEEDS_HTTP_ROLLOUT: Final = (
-    needs_label(HTTP_TARGET_PORT, "so that the gateway sees the requests"),
+    requires_opt_in(HTTP_TARGET_PORT, "so that the gateway sees the requests"),
     replace(NEEDS_STRATEGY, is_required=False),
 )
 ROLLOUT_HEADER: Final = Label[RequestField | None](

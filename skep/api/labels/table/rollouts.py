@@ -10,7 +10,7 @@ from enum import StrEnum
 from itertools import pairwise
 from typing import Final
 
-from skep.api.labels.row import Access, Label, Prerequisite, Topic, needs_label
+from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import (
     MAX_COUNT,
     ValueType,
@@ -81,7 +81,7 @@ ROLLOUT_STRATEGY: Final = Label(
     help="How an update replaces the tasks. `rolling` is Docker's rolling update; setting it "
     "disables the other rollout labels.",
 )
-NEEDS_STRATEGY: Final = needs_label(ROLLOUT_STRATEGY, "canary or blue-green")
+NEEDS_STRATEGY: Final = requires_opt_in(ROLLOUT_STRATEGY, "canary or blue-green")
 
 
 ROLLOUT_STEPS: Final = Label(

@@ -263,7 +263,7 @@ CHANGE_SIGNAL: Final = Label(
         Prerequisite(
             f"{CHANGE_MODE}=signal",
             lambda labels: CHANGE_MODE.read(labels) is ChangeMode.SIGNAL,
-            may_lapse=True,
+            checked_on_change=True,
         ),
     ),
     replaces_tasks=True,

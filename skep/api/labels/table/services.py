@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import (
     AUTO,
     BOOLEAN,
@@ -131,7 +131,7 @@ SCHEDULE_TIMEZONE: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="UTC",
-    needs=(needs_label(SCHEDULE),),
+    needs=(requires_opt_in(SCHEDULE),),
     help="The time zone of the schedule.",
 )
 SCHEDULE_OVERLAP: Final = Label(
@@ -141,7 +141,7 @@ SCHEDULE_OVERLAP: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="skip",
-    needs=(needs_label(SCHEDULE),),
+    needs=(requires_opt_in(SCHEDULE),),
     help="The policy for a run that is due while the previous run is still active.",
 )
 SCHEDULE_MISSED: Final = Label(
@@ -151,7 +151,7 @@ SCHEDULE_MISSED: Final = Label(
     since="0.2.0",
     access=Access.USER,
     default="run",
-    needs=(needs_label(SCHEDULE),),
+    needs=(requires_opt_in(SCHEDULE),),
     help="Whether to start one catch-up run if runs were missed while the cluster had no leader.",
 )
 DEPENDS_ON: Final = Label(

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, needs_label
+from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import SECRET_OR_CONFIG, choice, duration, text
 
 VAULT: Final = Topic("secrets from Vault", "vault.md", "skep.vault.")
@@ -46,7 +46,7 @@ VAULT_ADDRESS: Final = Label(
     is_sensitive=True,
     help="Vault's URL. With `http://`, secrets are sent unencrypted.",
 )
-_NEEDS_ADDRESS: Final = needs_label(VAULT_ADDRESS, is_required=False)
+_NEEDS_ADDRESS: Final = requires_opt_in(VAULT_ADDRESS, is_required=False)
 VAULT_CA: Final = Label(
     name="skep.vault.ca",
     type=SECRET_OR_CONFIG,

@@ -133,18 +133,22 @@ class BindConverter:
             remedy = f"move it into the project, or {_COPY_TO_NODES_HINT}"
             self._add_hazard(HazardKind.NODE, name, mount, text, remedy)
         if mount.get("origin") != "project":
-            return [_make_node_mount(mount, mount["source"], creates=mount.get("is_short", False))]
+            return [
+                _make_node_mount(
+                    mount, mount["source"], create_host_path=mount.get("is_short", False)
+                )
+            ]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
         source = posixpath.normpath(posixpath.join(self.node_directory, path))
         if tree is None or tree.is_empty:
-            creates = tree is not None or mount.get("is_short", False)
-            converted = _make_node_mount(mount, source, creates=creates)
+            create_host_path = tree is not None or mount.get("is_short", False)
+            converted = _make_node_mount(mount, source, create_host_path=create_host_path)
             self._handle_empty_source(name, converted, path, is_missing=tree is None)
             return [converted]
         if unsendable_reason := self._try_reserve_embedding(path, tree):
             self._report_not_embedded(name, mount, path, source, unsendable_reason)
             # Create only known data directories: an empty directory would mask missing files.
-            return [_make_node_mount(mount, source, creates=path in self.stored.Folders)]
+            return [_make_node_mount(mount, source, create_host_path=path in self.stored.Folders)]
         return self._embed_files(service, original, mount, path, tree)
 
     def _is_new_directory(self, mount: Section) -> bool:
@@ -155,14 +159,18 @@ class BindConverter:
     def _handle_empty_source(
         self, name: str, mount: Section, path: str, *, is_missing: bool
     ) -> None:
-        creates = mount.get("bind", {}).get("create_host_path")
-        if is_missing and (not creates or _FILE_NAME.fullmatch(posixpath.basename(path))):
-            effect = "nodes create a folder in its place" if creates else "nodes may lack it too"
+        create_host_path = mount.get("bind", {}).get("create_host_path")
+        if is_missing and (not create_host_path or _FILE_NAME.fullmatch(posixpath.basename(path))):
+            effect = (
+                "nodes create a folder in its place"
+                if create_host_path
+                else "nodes may lack it too"
+            )
             text = f"{_format_path(path)} does not exist on this machine, and {effect}"
             self._add_hazard(
                 HazardKind.NODE, name, mount, text, f"create it, or {_COPY_TO_NODES_HINT}"
             )
-        elif creates and not mount.get("read_only"):
+        elif create_host_path and not mount.get("read_only"):
             self._data_directories.add(path)
 
     def _try_reserve_embedding(self, path: str, tree: LocalTree) -> str:
@@ -272,10 +280,10 @@ class BindConverter:
         service[kind] = [*service.get(kind, ()), reference]
 
 
-def _make_node_mount(mount: Section, source: str, *, creates: bool) -> Section:
+def _make_node_mount(mount: Section, source: str, *, create_host_path: bool) -> Section:
     converted = mount.copy()
     converted["source"] = source
-    if creates:
+    if create_host_path:
         converted["bind"] = Section(
             mount.location, **{"create_host_path": True, **mount.get("bind", {})}
         )

@@ -15,7 +15,7 @@ from skep.api.labels.table.privileges import (
 )
 from skep.client.compose.core import readers as r
 from skep.client.compose.core.report import InvalidValue, Report
-from skep.client.compose.core.security import list_label_options
+from skep.client.compose.core.security import list_label_only_security_options
 from skep.client.compose.core.support import ignored, ignored_by_docker, refused
 from skep.client.compose.core.values import Section, Value
 
@@ -99,7 +99,9 @@ def convert_host_access(service: Section, report: Report) -> dict[str, list[str]
         HOST_DEVICE_RULES.name: service.get("device_cgroup_rules", []),
         HOST_GPUS.name: [_convert_gpus(request, report) for request in gpu_requests[:1]],
         HOST_NAMESPACES.name: [name for key, name in _NAMESPACES.items() if key in service],
-        HOST_SECURITY_OPTIONS.name: list_label_options(service.get("security_opt", ())),
+        HOST_SECURITY_OPTIONS.name: list_label_only_security_options(
+            service.get("security_opt", ())
+        ),
     }
     labels = service.get("deploy", {}).get("labels", {})
     for label in (HOST_PRIVILEGED.name, HOST_GPUS.name):

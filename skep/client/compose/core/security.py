@@ -41,7 +41,7 @@ def read_security_option(value: Value) -> Section:
     )
 
 
-def list_label_options(options: Iterable[Section]) -> list[str]:
+def list_label_only_security_options(options: Iterable[Section]) -> list[str]:
     """Return the security options that go into a label because the spec has no field for them."""
     by_name = {option["name"]: option.get("value") for option in options}
     entries = ["writable-cgroups"] if by_name.get("writable-cgroups") else []

@@ -53,7 +53,7 @@ def test_every_change_is_named_as_waiting_or_as_applied() -> None:
 
     for change in CHANGES:
         line = f"- {change.subject}. Old: {change.before}. New: {change.after}."
-        assert line in (waiting if change.is_kept else applied)
+        assert line in (waiting if change.is_gated else applied)
 
 
 def test_release_without_levels_keeps_nothing() -> None:

@@ -28,7 +28,7 @@ async def list_problems(health, *managers):
         check_port=check_port,
         session_error="",
     )
-    task = asyncio.create_task(diagnose(env, probes_paths=True))
+    task = asyncio.create_task(diagnose(env, should_probe_paths=True))
     while not task.done():
         for _ in range(10):
             await asyncio.sleep(0)

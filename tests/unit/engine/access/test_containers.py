@@ -34,7 +34,7 @@ async def test_no_operation_reaches_a_container_of_another_scope(api):
 
     for operation in operations:
         route = operation.route.replace("{id:path}", "db").replace("{id}", exec_id)
-        assert operation.reach is AccessLevel.TARGET
+        assert operation.level is AccessLevel.TARGET
         assert "shop" not in await api.refuse("erin", route, BODY)
     assert len(operations) > 20
 

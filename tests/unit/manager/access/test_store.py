@@ -122,7 +122,7 @@ async def app() -> AsyncIterator[ScopedApp]:
 def list_targets(stack: str) -> list[tuple[Operation, str]]:
     """Return each operation of a manager on one object, with a path to an object of the stack."""
     refs = {"tasks": f"task-{stack}_x", "stacks": stack, "cluster": f"{stack}_x.1"}
-    rows = [row for row in OPERATIONS if row.is_forwarded and row.reach is AccessLevel.TARGET]
+    rows = [row for row in OPERATIONS if row.is_forwarded and row.level is AccessLevel.TARGET]
     targets = []
     for row in rows:
         ref = refs.get(row.path.split("/")[1], f"{stack}_x")

@@ -160,7 +160,7 @@ async def test_forwarded_write_times_out_only_after_entries_have_stopped_arrivin
     harness = ProxyHarness(_follower_of("a:1"), FakeLeader())
     harness.leader.managers["a:1"] = lambda _request: asyncio.Future()
     counts = [0, 100_000, 200_000, 200_000]
-    monkeypatch.setattr(harness.leadership, "count_slowly_received_bytes", lambda: counts.pop(0))
+    monkeypatch.setattr(harness.leadership, "count_slow_link_bytes", lambda: counts.pop(0))
 
     _, content = await harness.post(tmp_path)
 

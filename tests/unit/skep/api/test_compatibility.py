@@ -69,8 +69,8 @@ def test_every_changed_entry_of_the_third_release_is_accounted_for() -> None:
 def test_manual_has_a_row_for_each_change_under_the_right_heading() -> None:
     page = (ROOT / "docs/compatibility-levels.md").read_text()
     _, *sections = re.split(r"\n## (?:Changes that|Corrections) ", page)
-    kept = [change for change in CHANGES if change.is_kept]
-    others = [change for change in CHANGES if not change.is_kept]
+    kept = [change for change in CHANGES if change.is_gated]
+    others = [change for change in CHANGES if not change.is_gated]
 
     for section, changes in zip(sections, (kept, others, table.CORRECTIONS), strict=True):
         rows = re.findall(r"^\| (?!what \|)(.+) \| (.+) \| (.+) \|$", section, re.MULTILINE)

@@ -165,7 +165,7 @@ def prepare_request_body(operation: Operation | None, raw: bytes) -> bytes:
     if (
         operation is None
         or operation.name in WITHHELD_REQUESTS
-        or operation.reach is AccessLevel.PUBLIC
+        or operation.level is AccessLevel.PUBLIC
     ):
         return b""
     if (body_type := BODY_TYPES.get(operation.name)) is None:

@@ -49,7 +49,7 @@ def test_each_change_that_can_take_rights_away_is_tried() -> None:
         row.name
         for row in OPERATIONS
         if row.resource == "access" and row.action in ("update", "delete")
-        if row.reach is not AccessLevel.PUBLIC
+        if row.level is not AccessLevel.PUBLIC
     }
 
     assert names == {*LOCKOUTS, "Logout"}

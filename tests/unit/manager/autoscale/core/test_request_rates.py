@@ -4,10 +4,10 @@ import math
 
 import pytest
 
-from manager.autoscale.core.request_rates import Gateways, RequestMeter
+from manager.autoscale.core.request_rates import GatewayNodes, RequestMeter
 from skep.api.types.gateway import ServiceRequests
 
-BOTH = Gateways(frozenset({"a", "b"}))
+BOTH = GatewayNodes(frozenset({"a", "b"}))
 
 
 def report(meter, node_id, time_s, started, instance="1", open_requests=0):
@@ -47,7 +47,7 @@ def test_open_request_needs_a_task_until_its_node_is_gone():
     report(meter, "a", 1, 1, open_requests=1)
 
     assert meter.read(10, BOTH, 100).low > 0
-    assert meter.read(10, Gateways(frozenset({"b"})), 100).high == 0
+    assert meter.read(10, GatewayNodes(frozenset({"b"})), 100).high == 0
 
 
 def test_rate_has_no_upper_bound_before_a_whole_window_was_measured():

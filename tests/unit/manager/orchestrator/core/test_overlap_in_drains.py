@@ -67,5 +67,5 @@ def test_label_that_a_drain_cannot_follow_is_refused(service: ServiceSpec, messa
 def test_old_compatibility_level_starts_first_only_with_the_label() -> None:
     labelled = replace(WEB, Labels={"skep.drain.order": "start-first"})
 
-    assert "0.2.0" in explain_stop_first(WEB, WEB.TaskTemplate, needs_label=True)
-    assert explain_stop_first(labelled, WEB.TaskTemplate, needs_label=True) == ""
+    assert "0.2.0" in explain_stop_first(WEB, WEB.TaskTemplate, requires_opt_in=True)
+    assert explain_stop_first(labelled, WEB.TaskTemplate, requires_opt_in=True) == ""

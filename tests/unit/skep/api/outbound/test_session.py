@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from yarl import URL
 
-from skep.api.outbound.session import OutboundSession, ProxyUse, describe_failure
+from skep.api.outbound.session import OutboundSession, ProxyPolicy, describe_failure
 
 
 @pytest.mark.parametrize(("retries_reads", "expected_requests"), [(True, 2), (False, 1)])
@@ -18,7 +18,7 @@ async def test_read_is_repeated_only_if_allowed(retries_reads, expected_requests
 
     async with (
         await asyncio.start_server(drop, "127.0.0.1", 0) as server,
-        OutboundSession(ProxyUse.NEVER, retries_reads=retries_reads) as session,
+        OutboundSession(ProxyPolicy.NEVER, retries_reads=retries_reads) as session,
     ):
         url = URL(f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/")
         with pytest.raises(Exception, match="Server disconnected") as failure:

@@ -27,7 +27,7 @@ def report_broken(pairs, fault=PathFault.BLOCKED, **fields):
 
 
 async def list_problems(
-    reports, workers, *, down=(), serving=(), services=(), sees_whole_cluster=True, **facts
+    reports, workers, *, down=(), serving=(), services=(), has_cluster_wide_access=True, **facts
 ):
     def create(tx):
         for service in services:
@@ -48,7 +48,7 @@ async def list_problems(
             voters=[Voter("m1", is_reachable=True)],
             gateway_reports={},
             health_reports=reports,
-            sees_whole_cluster=sees_whole_cluster,
+            has_cluster_wide_access=has_cluster_wide_access,
             **facts,
         )
         return build_overview(cluster.store.view(), observed, NOW_NS).Problems
@@ -148,7 +148,7 @@ async def test_clock_offset_of_most_nodes_is_the_leaders(numbers, names):
 async def test_user_of_a_scope_sees_the_reason_without_the_nodes_text():
     reports = {"w1": HealthReport(problems=(HANGING,))}
 
-    (finding,) = await list_problems(reports, 1, sees_whole_cluster=False)
+    (finding,) = await list_problems(reports, 1, has_cluster_wide_access=False)
 
     assert (finding.Reason, "other-team" in finding.Message) == ("pull-hangs", False)
 

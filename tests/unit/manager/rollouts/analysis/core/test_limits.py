@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from manager.rollouts.analysis.core.limits import Criteria, read_criteria
+from manager.rollouts.analysis.core.limits import SuccessCriteria, read_criteria
 from manager.services.core.labels import check_service_labels
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.rollout_requests import LatencyLimit
@@ -14,23 +14,23 @@ from skep.api.types.services import ServiceSpec
 @pytest.mark.parametrize(
     ("key", "text", "expected"),
     [
-        ("compare", "Off", Criteria(compared=frozenset())),
-        ("compare", "errors", Criteria(compared=frozenset({"errors"}))),
-        ("compare", "latency, statuses, errors", Criteria()),
-        ("max-errors", '"0.5 %"', Criteria(max_error_percent=0.5)),
-        ("max-errors", "0", Criteria(max_error_percent=0)),
-        ("max-latency", "600ms", Criteria(latency_limits=(LatencyLimit(99, 750),))),
+        ("compare", "Off", SuccessCriteria(compared=frozenset())),
+        ("compare", "errors", SuccessCriteria(compared=frozenset({"errors"}))),
+        ("compare", "latency, statuses, errors", SuccessCriteria()),
+        ("max-errors", '"0.5 %"', SuccessCriteria(max_error_percent=0.5)),
+        ("max-errors", "0", SuccessCriteria(max_error_percent=0)),
+        ("max-latency", "600ms", SuccessCriteria(latency_limits=(LatencyLimit(99, 750),))),
         (
             "max-latency",
             "P50:100ms, p99.9=1s",
-            Criteria(latency_limits=(LatencyLimit(50, 100), LatencyLimit(99.9, 1000))),
+            SuccessCriteria(latency_limits=(LatencyLimit(50, 100), LatencyLimit(99.9, 1000))),
         ),
-        ("min-requests", "0", Criteria(min_requests=0)),
-        ("warm-up", "2 min", Criteria(warm_up_ns=120 * 10**9)),
-        ("max-errors", "stored by an older release", Criteria()),
+        ("min-requests", "0", SuccessCriteria(min_requests=0)),
+        ("warm-up", "2 min", SuccessCriteria(warm_up_ns=120 * 10**9)),
+        ("max-errors", "stored by an older release", SuccessCriteria()),
     ],
 )
-def test_labels_are_parsed(key: str, text: str, expected: Criteria) -> None:
+def test_labels_are_parsed(key: str, text: str, expected: SuccessCriteria) -> None:
     assert read_criteria({f"skep.rollout.{key}": text}) == expected
 
 
