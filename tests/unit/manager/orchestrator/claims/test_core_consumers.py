@@ -80,7 +80,7 @@ def test_task_waits_until_the_command_of_its_message_is_run(shop, database, caus
     if cause == "is drained":
         shop.change_node(home, Availability="drain")
     else:
-        shop.partitioned_nodes(home, loses_power=True)
+        shop.cut_off(home, loses_power=True)
     shop.wait(25)
     if cause == "has left the swarm":
         shop.call(remove_node(shop.env, home, force=True))

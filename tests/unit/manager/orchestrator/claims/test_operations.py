@@ -123,7 +123,7 @@ def test_released_slot_starts_on_another_node_with_a_new_volume(machine, cluster
 def test_task_on_a_down_node_does_not_outlive_its_claim(machine, cluster) -> None:
     old = get_task(cluster, 1)
     for node_id in NODES:
-        cluster.partitioned_nodes(node_id, loses_power=False)
+        cluster.cut_off(node_id, loses_power=False)
     cluster.wait(30)
 
     cluster.call(release_claim(cluster.env, "db.1"))

@@ -33,7 +33,7 @@ def cluster():
 def home(cluster):
     """Return the node with the data, whose daemon is away."""
     node_id = list_claims(cluster.env)[0].NodeID
-    cluster.partitioned_nodes(node_id, loses_power=False)
+    cluster.cut_off(node_id, loses_power=False)
     cluster.call(cluster.leader.change_node(node_id, partial(mark_down, is_serving=True)))
     cluster.wait(1)
     return node_id
