@@ -34,7 +34,7 @@ from skep.process.tasks import finish_in_thread
 T = TypeVar("T")
 
 OVERLAY_DIRECTORY = "overlay"
-"""The directory for the namespaces of overlay networks, next to the one for containers."""
+"""The directory of overlay network namespaces, a sibling of the container namespace directory."""
 
 _NOT_FOUND_ERRNOS = {errno.ENODEV, errno.ENOENT}
 _MAX_THREADS = 8
@@ -82,7 +82,7 @@ class KernelLinks:
         """Delete a namespace, if it exists, and wait until its links have been removed."""
         self._source_routes.pop(key, None)
         await finish_in_thread(self._unmount, key)
-        # The kernel deletes a namespace's links asynchronously, in cheap batches;
+        # The kernel deletes a namespace's links asynchronously and in batches, which is cheap;
         # deleting each explicitly would block all netlink users for 20 ms.
         for host_name in host_names:
             if not await _wait_until_removed(host_name):
@@ -152,7 +152,7 @@ class KernelLinks:
         return await self._run(lambda: host_links.list_attached_links(self._host))
 
     async def is_attached(self, host_name: str, bridge: str) -> bool:
-        """Return whether a link of the host exists, is up, and is a port of this bridge."""
+        """Return whether a host link exists, is up, and is a port of this bridge."""
         return await self._run(lambda: host_links.is_attached(self._host, host_name, bridge))
 
     async def set_up(self, host_name: str) -> bool:
@@ -171,7 +171,7 @@ class KernelLinks:
     async def set_host_routes(self, spec: BridgeSpec, addresses: Collection[str]) -> None:
         """Route only these IPv4 addresses to the bridge; if there are none, route its subnets.
 
-        Calls apply in order. Errors: Internal.
+        Concurrent calls are applied in order. Errors: Internal.
         """
         async with self._routes_lock:
             await self._run(lambda: self._bridges.set_host_routes(spec, addresses))
@@ -218,7 +218,7 @@ class KernelLinks:
         )
 
     async def has_namespace(self, key: str) -> bool:
-        """Return whether a namespace is mounted; after a reboot only its file is left."""
+        """Return whether a namespace is mounted; a reboot leaves only its empty mount point."""
         return await self._run(lambda: is_pinned(self._directory / key))
 
     async def recover_namespaces(
@@ -390,8 +390,8 @@ class KernelLinks:
 def _build_bridge_port_messages(link: LinkSpec) -> list[NetlinkMessage]:
     # Set the group first, so that a live port stays isolated while its `isolated` flag is cleared.
     group = [netlink.set_group(link.host_name, link.group)] if link.group else []
-    # Hairpin: with bridge netfilter, a container's packets to its own published port return through
-    # the same port of the bridge.
+    # Hairpin mode is needed because, with bridge netfilter, packets from a container to its own
+    # published port leave the bridge through the port on which they arrived.
     return [
         *group,
         netlink.set_bridge_port_flags(link.host_name, hairpin=True, isolated=link.is_isolated),
