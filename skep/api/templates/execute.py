@@ -35,7 +35,7 @@ from skep.api.templates.values import (
     type_name,
 )
 
-# The truth value of an argument at which each function stops evaluating.
+# `and` stops evaluating its arguments at the first false value, and `or` at the first true value.
 _SHORT_CIRCUIT_ON = {"and": False, "or": True}
 # The functions that only test a value, and so accept a `Missing` argument.
 _TEST_FUNCTIONS = frozenset({"not", "eq", "ne", "len"})
@@ -57,7 +57,7 @@ def render(
 ) -> bytes:
     """Return the output of a template for `data`. `name` appears in errors.
 
-    is_secret:  errors name the line, but quote nothing from the source.
+    is_secret:  errors include the line number, but do not quote the source.
     missing:  the result of looking up a missing map key. None prints as `<no value>`, as in Go.
     Errors:  TemplateError; its subclasses CallError and LimitError.
     """
@@ -214,7 +214,7 @@ class _Execution:
                 break
         if not is_empty:
             return None
-        # As in Go, a `break` in the `else` ends this range, and a `continue` the outer iteration.
+        # As in Go, `break` in the `else` ends this range; `continue` applies to the outer range.
         jump = self._run_body(node.else_body, dot)
         return None if jump is Jump.BREAK else jump
 
@@ -337,7 +337,7 @@ class _Execution:
                 raise MissingValue
             kind = parameters[position] if position < len(parameters) else function.rest or object
             if kind is not object and type(value) is not kind:
-                # A missing map key has no type, and may exist for another task.
+                # None (a missing map key) is a data error: another task's data may have the key.
                 raise (CallError if value is None else TemplateError)(
                     f"wrong type for value; expected {TYPE_NAMES[kind]}; got {type_name(value)}"
                 )

@@ -105,7 +105,7 @@ class Lexer:
                 raise TemplateError(_UNTERMINATED.get(rest[:1], unexpected))
             kind = match.lastgroup or ""
             text = match[kind]
-            # Each field of a chain and each string escape counts as a token of the budget.
+            # Each field of a chain and each string escape counts as one token against the budget.
             count = text.count(b".") if kind == "field" else 1 + text.count(b"\\")
             self._budget.spend_tokens(count)
             self.position = match.end()
@@ -138,7 +138,7 @@ def _unescape(escape: bytes, quote: int) -> bytes:
 
 
 def parse_character(literal: bytes) -> int:
-    """Return the code point of `'a'`. Errors: TemplateError."""
+    """Return the code point of a character literal, such as `'a'`. Errors: TemplateError."""
     value = parse_string(literal)
     if len(value) == 1:
         return value[0]

@@ -1,4 +1,4 @@
-"""SwarmKit's template functions: `join`, and for secrets and configs `secret`, `config`, `env`."""
+"""SwarmKit's template functions: `join`, plus `secret`, `config` and `env` in payload templates."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PLACEHOLDER_FUNCTIONS: Mapping[str, Function] = {"join": Function(_join, (object
 
 
 def build_payload_functions(*, secret: Lookup, config: Lookup, env: Lookup) -> dict[str, Function]:
-    """Return the functions of templated secrets and configs."""
+    """Return the functions that are available in the payload of a templated secret or config."""
 
     def wrap(lookup: Lookup) -> Function:
         return Function(lambda budget, name: lookup(_to_string(budget, name)), (object,))
