@@ -58,7 +58,7 @@ class AccessReplica:
         return self._policy
 
     def may_run(self, scope: str) -> bool:
-        """Return whether a scope may have containers and builds on this node."""
+        """Return whether the access scope `scope` may run containers and builds on this node."""
         return self._excluded_scopes is not None and scope not in self._excluded_scopes
 
     def find_credential(self, credential_id: str) -> tuple[Credential, User] | None:
@@ -79,7 +79,7 @@ class AccessReplica:
             self._set_documents(documents)
 
     async def set_enabled(self, *, is_enabled: bool) -> None:
-        """Clear the replica if disabled; if enabled, allow only root until the policy arrives."""
+        """Enable access control (root only until the policy arrives), or clear the replica."""
         if not is_enabled:
             await self.apply(AccessUpdate(0, is_complete=True, documents={}))
         elif self._policy is None:

@@ -24,7 +24,7 @@ class DiskCertificates:
         self._files = CertificateFiles(directory)
 
     async def read_certificates(self) -> tuple[bytes, bytes] | None:
-        """Return the root CA certificates and the node's chain; None if it has no certificate."""
+        """Return the root CAs and the node's certificate chain, or None if none is stored."""
         return await _run_in_thread(self._read_certificates)
 
     async def load(self, passphrase: bytes | None) -> Credentials:
@@ -36,7 +36,7 @@ class DiskCertificates:
         return await _run_in_thread(self._files.needs_passphrase)
 
     async def replace(self, credentials: Credentials, passphrase: bytes | None) -> None:
-        """Replace the stored credentials; this completes a join."""
+        """Replace the stored credentials, and delete the CSR of a pending join."""
         await _run_in_thread(lambda: self._replace(credentials, passphrase))
 
     async def replace_roots(self, roots: bytes) -> None:

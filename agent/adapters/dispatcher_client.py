@@ -230,7 +230,7 @@ class _GrpcDispatcher:
             await self._overlay.Confirm(request, timeout=_SESSION_CALL_TIMEOUT_S)
 
     async def report_gateway(self, session_id: str, report: GatewayReport) -> None:
-        """Send the report of this node's gateway."""
+        """Report the status of this node's gateway."""
         request = report_to_wire(session_id, report)
         with _translate_unary_errors():
             await self._overlay.Report(request, timeout=_UPDATE_TIMEOUT_S)
@@ -366,8 +366,8 @@ class _GrpcDispatcher:
         """Yield log subscriptions, and requests to open a tunnel."""
         request = LogsListenRequest(session_id=session_id, can_dial=True)
         with _streaming(AnyStub(self._channel, "skep.v1.Logs").Listen(request)) as call:
-            async for order in call:
-                yield _request_from_wire(order)
+            async for leader_request in call:
+                yield _request_from_wire(leader_request)
 
     async def publish_logs(
         self, session_id: str, subscription_id: str, messages: AsyncIterator[PublishLogsMessage]
@@ -426,15 +426,15 @@ async def _write_log_messages(
     await call.done_writing()
 
 
-def _request_from_wire(order: LogsOrder) -> LogSubscriptionMessage | TunnelRequest:
-    if order.HasField("dial"):
-        return TunnelRequest(order.dial.manager_id, order.dial.address)
+def _request_from_wire(leader_request: LogsOrder) -> LogSubscriptionMessage | TunnelRequest:
+    if leader_request.HasField("dial"):
+        return TunnelRequest(leader_request.dial.manager_id, leader_request.dial.address)
     return LogSubscriptionMessage(
-        order.reading_id,
-        from_wire(order.options),
-        tuple(order.task_ids),
-        order.close,
-        positions_from_wire(order.positions),
+        leader_request.reading_id,
+        from_wire(leader_request.options),
+        tuple(leader_request.task_ids),
+        leader_request.close,
+        positions_from_wire(leader_request.positions),
     )
 
 
