@@ -86,7 +86,7 @@ class RaftDriver:
         """Pass a peer's messages to the Raft core, and process its output."""
         for message in messages:
             self.deliver(message)
-        if not self._is_scheduled:  # otherwise each request could run a whole time slice
+        if not self._is_scheduled:  # or else each incoming batch could block for a time slice
             self.process_now()
 
     def _step(self, message: Message) -> None:
@@ -148,7 +148,7 @@ class RaftDriver:
     def _should_write_first(self) -> bool:
         """Return whether a follower should postpone applying until its log write has finished.
 
-        An append often commits the previous entry, but the leader's clients wait only for the
-        write. Applying is not postponed if there is a backlog.
+        An append message often also commits the previous entry. Clients wait for the follower to
+        write the new entry, not to apply the old one. A backlog of entries is never postponed.
         """
         return not self._is_leader and self._writer.is_busy and self._applier.backlog == 1

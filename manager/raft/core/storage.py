@@ -34,7 +34,7 @@ class Storage(Protocol):
         ...
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
-        """Return entries lo to hi-1 within max_bytes, but at least one.
+        """Return the entries in [lo, hi), limited to `max_bytes` but at least one entry.
 
         Errors:  EntriesCompacted if lo is compacted, EntriesUnavailable if hi-1 is not stored yet.
         """
@@ -56,7 +56,7 @@ class Storage(Protocol):
         ...
 
     def snapshot(self) -> Snapshot:
-        """Return the newest snapshot, index 0 if there is none. Errors: SnapshotUnavailable.
+        """Return the newest snapshot, or an empty one with index 0. Errors: SnapshotUnavailable.
 
         A follower is only sent a snapshot whose ConfState includes it. After a conf change, create
         a new snapshot if the log has been compacted.
@@ -65,7 +65,7 @@ class Storage(Protocol):
 
 
 def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
-    """Return the longest prefix within max_bytes, but at least one entry if there is one."""
+    """Return the longest prefix that fits in `max_bytes`, always including the first entry."""
     size = 0
     for count, entry in enumerate(entries):
         size += ENTRY_OVERHEAD_BYTES + len(entry.data) + len(entry.key)
@@ -89,7 +89,7 @@ class MemoryLog:
         entries: Sequence[Entry] = (),
         start: EntryId | None = None,
     ) -> None:
-        """Start with the state read from disk.
+        """Initialize the log with the state read from disk.
 
         start:   the last compacted entry. This is the snapshot's last entry, unless older
                  entries were kept for slow followers.
@@ -109,7 +109,7 @@ class MemoryLog:
         return self._hard_state, self._snapshot.meta.conf
 
     def entries(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
-        """Return entries lo to hi-1 within max_bytes, at least one."""
+        """Return the entries in [lo, hi), limited to `max_bytes` but at least one entry."""
         if lo <= self._start_index:
             raise EntriesCompacted(lo)
         if hi > self.last_index() + 1:
