@@ -23,7 +23,7 @@ def resolve_endpoints(
     host_config: HostConfig,
     networking: NetworkingConfig | None,
 ) -> dict[str, EndpointSettings]:
-    """Return the endpoints of a new container; by default, one on the `NetworkMode` network.
+    """Return a new container's endpoints. The default is the network named in `NetworkMode`.
 
     Errors:  InvalidArgument for settings that would make every start fail.
     """
@@ -73,9 +73,9 @@ def requests_only_none(networking: NetworkingConfig | None) -> bool:
 def key_by_network_name(
     env: ContainersEnv, mode: str, requested: Mapping[str, EndpointSettings]
 ) -> dict[str, EndpointSettings]:
-    """Key the endpoints by network name: the `mode` network first, then the others sorted.
+    """Return the endpoints by network name, in sorted order but with the network `mode` first.
 
-    A network that does not exist keeps its requested name, and fails the start if still missing. A
+    An unknown network keeps its requested name; the container cannot start until it exists. A
     network whose name is another network's id is listed under its own id. If a network is requested
     both by id and by name, the entry that has settings takes precedence.
     """

@@ -30,7 +30,7 @@ _SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 async def write_etc_files(
     env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox | None
 ) -> None:
-    """Write the files, unless the container shares another container's network and files."""
+    """Write the three files, unless the container shares them through `container:X` networking."""
     if joined_container(record.host_config.NetworkMode) is not None:
         return
     await env.files.write(
@@ -72,7 +72,7 @@ def _get_hostname_addresses(
 ) -> list[str]:
     """Return the addresses that the container's hostname resolves to.
 
-    The ingress IPv4 address is a last resort, since that network only serves published ports.
+    The IPv4 address on the ingress network is only a fallback, as it just serves published ports.
     """
     addresses: list[str] = []
     ingress_addresses: list[str] = []
@@ -123,7 +123,7 @@ def _render_hosts(env: ContainersEnv, record: ContainerRecord, sandbox: Sandbox 
 def host_gateway(env: ContainersEnv, container_gateway: str = "") -> str:
     """Return the IP address for `--add-host name:host-gateway`, or "" if there is none.
 
-    Without `container_gateway`, the host's address on the default bridge is used.
+    The configured address takes precedence, then `container_gateway`, then the default bridge's.
     """
     if configured := env.settings.current.host_gateway_ips:
         return configured[0]
@@ -138,7 +138,7 @@ def host_gateway(env: ContainersEnv, container_gateway: str = "") -> str:
 def render_resolv_conf(
     env: ContainersEnv, record: ContainerRecord, endpoints: Mapping[str, EndpointSettings]
 ) -> str:
-    """Return /etc/resolv.conf, with the embedded DNS server if the container has one."""
+    """Return the content of /etc/resolv.conf, which points to the embedded DNS server if in use."""
     settings, host_config = env.settings.current, record.host_config
     has_resolver = any(endpoint.DNSNames for endpoint in endpoints.values())
     host_text = env.files.host_resolv_conf()

@@ -17,8 +17,8 @@ from skep.api.types.exec import ExecCreateRequest, ExecInspectResponse, ProcessC
 class ExecInstance(Struct, frozen=True, kw_only=True):
     """The request and state of one `docker exec` command.
 
-    `directory` is the monitor's directory, known once the process has started. The `started` event
-    is set once the process starts or fails to start; `ended` is set when it has exited.
+    `directory` belongs to the monitor that supervises the process; it is None before the start.
+    `started` is set when the process starts or fails to start, and `ended` is set when it exits.
     """
 
     id: str
@@ -50,7 +50,7 @@ def put_instance(env: ContainersEnv, instance: ExecInstance) -> ExecInstance:
 
 
 def delete_instance(env: ContainersEnv, instance: ExecInstance) -> None:
-    """Delete an instance. Idempotent, even after its container's removal."""
+    """Delete an instance. Do nothing if it or its container has already been removed."""
     if env.tracker.find_exec(instance.id) is not None:
         env.tracker.get_or_create(instance.container_id).execs.pop(instance.id, None)
 
