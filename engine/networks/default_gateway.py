@@ -45,10 +45,10 @@ def has_default_route(endpoint: EndpointRecord) -> bool:
 
 
 class PortMappingEndpoint(Struct, frozen=True):
-    """The container addresses that published ports forward to, with the network's options.
+    """The container addresses that published ports forward to, and the network's NAT options.
 
-    `host_ip` is the network's default binding address, "" for none. `routed` are the IP families
-    without NAT.
+    `host_ip` is the network's default binding address, or "" if it has none. `routed` lists the IP
+    versions (4, 6) whose traffic is routed without NAT.
     """
 
     settings: EndpointSettings = EndpointSettings()

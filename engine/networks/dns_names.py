@@ -18,7 +18,7 @@ GWBRIDGE = "docker_gwbridge"
 def build_dns_names(
     container_id: str, container_name: str, hostname: str, aliases: Iterable[str]
 ) -> list[str]:
-    """Return a container's unique names on a user-defined network, its own name first."""
+    """Return a container's deduplicated DNS names on a user-defined network, its own name first."""
     names = [container_name, *aliases, short_id(container_id), hostname]
     return list(dict.fromkeys(name for name in names if name))
 
@@ -39,7 +39,7 @@ def build_dns_entries(record: SandboxRecord) -> dict[str, DnsEntry]:
 
 
 def build_dns_view(record: SandboxRecord, networks: Mapping[str, NetworkRecord]) -> DnsView:
-    """Return the networks and `--link` aliases in which a container may resolve names."""
+    """Return the networks whose names a container may resolve, and its `--link` aliases."""
     resolvable_endpoints = [
         (networks[endpoint.network_id], endpoint)
         for endpoint in record.endpoints

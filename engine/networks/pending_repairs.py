@@ -1,4 +1,4 @@
-"""Track failed network changes of running containers, so that they can be retried and reported."""
+"""Track failed updates to the sandboxes of running containers, to retry and report them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class PendingRepairs:
     def add(self, sandbox: SandboxRecord, part: str, reason: str, repair: SandboxRepair) -> None:
         """Record that a part of a sandbox, such as "the resolver", could not be set up.
 
-        repair:  called with the current record. On failure, it must raise SkepError or call `add`.
+        repair:  takes the latest sandbox record; on failure, it must raise SkepError or call `add`.
         """
         name = f"{part} of container {sandbox.container_name}"
         self._pending[name] = _PendingRepair(sandbox.container_id, reason, repair)
@@ -51,7 +51,7 @@ class PendingRepairs:
         try:
             for name in [*self._pending]:
                 if (pending := self._pending.pop(name, None)) is None:
-                    continue  # its container has stopped meanwhile
+                    continue  # the container stopped while an earlier repair was running
                 try:
                     if await _repair(store, pending) and name not in self._pending:
                         restored.append(name)

@@ -42,8 +42,8 @@ def reserve_ports(
 ) -> list[PortMapping]:
     """Reserve a host port for each request and return the port mappings; roll back on error.
 
-    A dual-stack request gets the same host port for IPv4 and IPv6. In a family with the gateway
-    mode `routed`, no host port is used and the container's own port is opened instead.
+    A dual-stack request gets the same host port for IPv4 and IPv6. If an address family uses the
+    `routed` gateway mode, it needs no host port, and the container's own port is opened instead.
     Errors:  PortAllocated, PortInUse, HostAddressUnavailable, AddressFamilyUnavailable, NoFreePort.
     """
     if not requests:
@@ -81,7 +81,7 @@ def _build_routed_mappings(request: PortRequest, target: PortMappingEndpoint) ->
 
 
 def _without_routed_addresses(target: PortMappingEndpoint) -> EndpointSettings:
-    """Return the endpoint without the addresses of routed families."""
+    """Return the endpoint settings without the addresses that use the `routed` gateway mode."""
     settings = target.settings
     return replace(
         settings,
@@ -113,7 +113,7 @@ def forward_ports(env: NetworksEnv, mappings: Iterable[PortMapping]) -> None:
 
 
 def needs_userland_proxy(env: NetworksEnv, mapping: PortMapping) -> bool:
-    """Return whether a port needs the userland proxy, and the settings allow it."""
+    """Return whether a port needs the userland proxy and the daemon settings allow its use."""
     settings = env.settings.current
     if settings.is_rootless:  # host traffic never enters the namespace with the NAT rules
         return bool(mapping.host_port)
