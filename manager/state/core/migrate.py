@@ -1,7 +1,7 @@
 """Schema versions of commands and snapshots, and migrations between them.
 
-SCHEMA is the newest schema that this version reads and writes. Managers write in the state's
-schema, which the leader raises once all managers read the next one (`upgrades/raise_schema.py`).
+SCHEMA is the newest schema that this release supports. Managers write the cluster's current schema;
+the leader raises it once every manager can read the next one (`upgrades/raise_schema.py`).
 A new schema therefore only adds kinds of objects, and fields with defaults; `additions.py` lists
 them. To change a field's type, add a new field, and fill it with a migration step here when an
 older entry is read. tests/data/store keeps a snapshot of each schema.
@@ -19,7 +19,7 @@ from skep.api.formats import CLUSTER_SCHEMA
 
 Fields: TypeAlias = dict[str, Any]
 Step: TypeAlias = Callable[[str, Fields], Fields]
-"""Converts a kind's fields, as plain values, to the next schema."""
+"""Takes an object's kind and decoded fields, and returns the fields in the next schema."""
 
 SCHEMA: Final = CLUSTER_SCHEMA
 
@@ -31,7 +31,7 @@ STEPS: Final[Mapping[int, Step]] = {}
 
 
 def needs_migration(schema: int, steps: Mapping[int, Step] = STEPS) -> bool:
-    """Return whether any migration step applies to content of this schema."""
+    """Return whether any migration step applies to data written with this schema."""
     return any(number >= schema for number in steps)
 
 

@@ -207,7 +207,7 @@ class View:
 
     @property
     def state(self) -> StoreState:
-        """The whole state, from which a filtered view is made."""
+        """The complete underlying state, used to build access-filtered views."""
         return self._state
 
     @property
@@ -226,11 +226,11 @@ class View:
         return self._state.schema
 
     def list_keys(self, table: Table[T], index: str) -> list[str]:
-        """Return the keys of an index that have objects, sorted."""
+        """Return the sorted keys of an index that match at least one object."""
         return self._state.tables[table.kind].list_keys(index)
 
     def get_memo(self, table: Table[T], group: str) -> Memo:
-        """Return a cache for values computed from a table's group, until the group changes."""
+        """Return the cache of values derived from a group of objects, valid until it changes."""
         return self._state.tables[table.kind].get_memo(group)
 
     def list_changed_ids(self, table: Table[T], other: View) -> set[str]:

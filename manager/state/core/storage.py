@@ -13,7 +13,7 @@ from manager.state.core.tables import T, Table, TableIndex
 MAX_TUPLE_IDS: Final = 8
 
 Ids: TypeAlias = str | tuple[str, ...] | dict[str, None]
-"""A set of ids in the form that takes the least memory: its only id, a tuple, or a dictionary."""
+"""A set of ids in its most compact form: a single id, a tuple, or the keys of a dictionary."""
 
 Changes: TypeAlias = Mapping[str, tuple[T | None, T | None]]
 """Objects by id, before and after a write; None if the object did not exist."""
@@ -34,7 +34,7 @@ class TableStorage(Generic[T]):
         self.write({item.id: (None, item) for item in items})
 
     def ids(self, index: str, key: str) -> Collection[str]:
-        """Return the ids with a key. The next write may change the result."""
+        """Return the ids indexed under `key`. The next write may mutate the result."""
         ids = self.indexes[index].get(key, ())
         return (ids,) if isinstance(ids, str) else ids
 
@@ -74,7 +74,7 @@ class TableStorage(Generic[T]):
 
 
 def _group_ids(items: list[T], index: TableIndex[T]) -> _IdsByKey:
-    """Return the objects' ids by key. Keys are reused for consecutive equal field values."""
+    """Group object ids by index key, computing the keys once per run of equal field values."""
     ids_by_key: _IdsByKey = defaultdict(list)
     last_values: object = _NO_VALUES
     for item, values in zip(items, map(index.values, items), strict=True):
@@ -91,7 +91,7 @@ def _move_ids(sets: dict[str, Ids], index: TableIndex[T], before: list[T], after
     if any(is_changed):
         old = _group_ids(list(compress(before, is_changed)), index)
         new = _group_ids(list(compress(after, is_changed)), index)
-        if old != new:  # a changed spec leaves most of its keys as they are
+        if old != new:  # most spec changes do not affect the index keys
             _remove_ids(sets, old)
             _add_ids(sets, new)
 

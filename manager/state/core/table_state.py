@@ -1,12 +1,12 @@
-"""Immutable versions of a table, which share one mutable storage (multiversioning by undo logs).
+"""Immutable versions of a table, backed by shared mutable storage (MVCC with undo logs).
 
     version 1        version 2        version 3, the newest
         │                │                │
      undo 1 ────────► undo 2 ────────► (empty)        storage
 
 A commit writes into the storage, and leaves an undo record with the objects that it replaced. An
-earlier version reads the storage through an overlay of the later records. So a write costs the
-same in a table of any size, and a record is freed with the last version that needs it.
+earlier version reads the storage through an overlay of the later records. The cost of a write is
+thus independent of the table's size, and a record is freed with the last version that needs it.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class _UndoRecord(Generic[T]):
 
 
 class _History(Generic[T]):
-    """The state that the versions of one storage share."""
+    """State shared by all table versions that use the same storage."""
 
     __slots__ = ("lock", "memos", "storage", "uncompacted_count", "versions")
 
@@ -83,7 +83,7 @@ class TableState(Generic[T]):
     def __eq__(self, other: object) -> bool:
         return isinstance(other, TableState) and self.objects == other.objects
 
-    __hash__ = None  # type: ignore[assignment]  # as for dictionaries
+    __hash__ = None  # type: ignore[assignment]  # unhashable, like dict
 
     @property
     def objects(self) -> dict[str, T]:
@@ -123,7 +123,7 @@ class TableState(Generic[T]):
             return self._catch_up(self._overlay).merge_ids(keys, ids)
 
     def list_keys(self, index: str) -> list[str]:
-        """Return the keys of an index that have objects, sorted."""
+        """Return the sorted keys of an index that match at least one object."""
         with self._history.lock:
             keys = self._history.storage.indexes[index]
             if self._overlay is None:
@@ -185,7 +185,7 @@ class TableState(Generic[T]):
         return () if self._overlay is None else self._catch_up(self._overlay).objects
 
     def _has_key(self, index: str, key: str) -> bool:
-        """Return whether any object has a key, without copying a large set of ids."""
+        """Return whether any object matches `key`, without copying a large set of ids."""
         with self._history.lock:
             assert self._overlay is not None
             overlaid = self._catch_up(self._overlay).objects
@@ -205,7 +205,7 @@ class TableState(Generic[T]):
         return overlay
 
     def _compact(self) -> None:
-        """Merge the records between the versions in use.
+        """Merge the undo records that lie between versions that are still referenced.
 
         A long-lived reference to an old version then retains at most one state of each object,
         instead of every later change.
@@ -213,7 +213,7 @@ class TableState(Generic[T]):
         history = self._history
         versions = [version for weak in history.versions if (version := weak()) is not None]
         history.versions, history.uncompacted_count = list(map(ref, versions)), 0
-        starts = {version._undo for version in versions}  # noqa: SLF001 - of the same class
+        starts = {version._undo for version in versions}  # noqa: SLF001 - access within the class
         for record in starts:
             while (later := record.next) and later.next and later not in starts:
                 record.absorb(later)
@@ -258,7 +258,7 @@ class Overlay(Generic[T]):
         return ids
 
     def merge_keys(self, index: str, base_keys: Iterable[str]) -> set[str]:
-        """Return the keys that may have objects, given those in the base table."""
+        """Return the index keys that may match an object, given the base table's keys."""
         return {*base_keys, *self._get_index(index)}
 
     def merge_objects(self, base: Iterable[T]) -> list[T]:
