@@ -2,7 +2,7 @@
 
 A task stays assigned until it is deleted, even after it has ended, because its container is kept
 as long as the task. A secret or config is sent with the first task that uses it, and is removed
-when the last such task has ended or has reloaded a different version of it.
+when the last such task has ended or has switched to another version of the secret or config.
 """
 
 from __future__ import annotations
@@ -172,9 +172,9 @@ def _is_service_removed(task: Task, services: Rows[Service]) -> bool:
 
 
 def _may_defer(sent: _SentTask | None, task: Task) -> bool:
-    """Return whether sending a task may be delayed: its node has not written its secrets yet.
+    """Return whether a task may be held back, because its node has yet to write its secret files.
 
-    A task that the node already has is always sent to a new session, or the node would remove it.
+    A new session always includes the node's existing tasks; otherwise the node would remove them.
     """
     if task.desired_state > TaskState.COMPLETE or task.status.State > TaskState.RUNNING:
         return False
@@ -196,7 +196,7 @@ def _to_sent_task(task: Task, missing_ids: Sequence[str] = ()) -> _SentTask:
 
 
 def _intern(sent: _SentTask) -> _SentTask:
-    """Intern a record, so that equal tasks share it."""
+    """Intern a `_SentTask`, so that tasks with identical fields share one instance."""
     identities = id(sent.spec), id(sent.ports), id(sent.networks)
     key = (*identities, sent.desired_state, sent.reload_number, sent.has_ended)
     return _sent_tasks.intern(key, sent)

@@ -39,11 +39,11 @@ class _ScopeState:
     secret: Secret
     task_ids: set[str] = field(default_factory=set)
     waiting: dict[str, None] = field(default_factory=dict)
-    reusable: bytes = field(default=b"", repr=False)  # the value that the scope's tasks share
+    reusable: bytes = field(default=b"", repr=False)  # the value shared by the scope's tasks
 
 
 class DriverValues:
-    """Secret values cached for one leadership term, each until its last task ends."""
+    """Cache of secret values for one leadership term. A value is evicted when its tasks end."""
 
     def __init__(self) -> None:
         self._values: dict[str, AssignedSecret] = {}
@@ -91,7 +91,7 @@ class DriverValues:
         return [*self._states[scope].waiting] if scope in self._states else []
 
     def postpone(self, scope: ReuseScope, task_id: str) -> None:
-        """Move a task to the end of the queue, so its driver error blocks no other task."""
+        """Move a task to the back of the queue, so that its failed fetch does not block others."""
         if task_id in self.list_waiting(scope):
             waiting = self._states[scope].waiting
             waiting[task_id] = waiting.pop(task_id)
@@ -99,12 +99,12 @@ class DriverValues:
     def put(self, scope: ReuseScope, task_id: str, data: bytes, *, is_reusable: bool) -> list[str]:
         """Store the value that was fetched for a task; return the tasks that now have it."""
         waiting_ids = self.list_waiting(scope)
-        served_ids = [id_ for id_ in waiting_ids if is_reusable or id_ == task_id]
-        for served_id in served_ids:
-            self._assign_value(self._states[scope], served_id, data)
-        if served_ids and is_reusable:
+        recipient_ids = [id_ for id_ in waiting_ids if is_reusable or id_ == task_id]
+        for recipient_id in recipient_ids:
+            self._assign_value(self._states[scope], recipient_id, data)
+        if recipient_ids and is_reusable:
             self._states[scope].reusable = data
-        return served_ids
+        return recipient_ids
 
     def _join(self, scope: ReuseScope, secret: Secret, task: Task) -> None:
         state = self._states.setdefault(scope, _ScopeState(secret))

@@ -6,7 +6,7 @@ its service's load balancer may send connections to (`state/queries/targets.py`)
 
 A rollout's canary weight reaches the nodes through `build_overlay_service`, which puts each
 target's weight (see `rollouts/core/traffic.py`) into `OverlayService.targets`, and the weights for
-the HTTP gateway into `OverlayService.http`. overlay_networks.py stores the result in its feeds.
+the HTTP gateway into `OverlayService.http`. overlay_networks.py publishes the result to the nodes.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def list_early_targets(view: View, service: Service, network_id: str) -> list[Ta
 
 
 def build_network_member(view: View, network_id: str, member_id: str) -> Member | None:
-    """Return the member with this task, node or gateway id; None if it is not a member."""
+    """Return the member for a task, node or gateway id, or None if it is not on the network."""
     task = view.tasks.get(member_id)
     if task is not None:
         node = view.nodes.get(task.node_id)
@@ -101,7 +101,7 @@ def build_overlay_service(
 ) -> OverlayService | None:
     """Return a service with its VIPs and weighted targets; None if it is not on the network.
 
-    `endpoint_id` identifies a service, or only the canary or the stable tasks of its rollout.
+    `endpoint_id` identifies a service, or one *side* of its rollout: the canary or stable tasks.
     `tasks` are the service's targets on the network, sorted by id.
     """
     service_id, side = split_side_id(endpoint_id)

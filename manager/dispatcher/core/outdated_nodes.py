@@ -1,8 +1,8 @@
 """Keep tasks available to *outdated* nodes, which still route traffic but receive no updates.
 
-A node that has lost its daemon or its session keeps routing connections to the tasks from its last
-update. The leader therefore delays stopping these tasks (manager/dispatcher/overlays.py), and keeps
-their addresses reserved after they end (manager/allocator/core/allocation.py).
+A node whose daemon is down or disconnected keeps routing connections to the tasks in its last
+update. The leader therefore lets these tasks *linger*: it stops them late (dispatcher/overlays.py).
+It also keeps their addresses reserved after they end (manager/allocator/core/allocation.py).
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def may_linger(view: View, task: Task, now_ns: int) -> bool:
 
 
 def _allows_lingering(tasks: list[Task]) -> bool:
-    """Return whether a service has tasks that should run, and none waits for an old one to stop."""
+    """Return whether a service has tasks that should run, none of them blocked by an old task."""
     desired_tasks = [other for other in tasks if other.desired_state <= TaskState.RUNNING]
     return bool(desired_tasks) and not any(
         other.desired_state < TaskState.RUNNING or is_refused_by_scheduler(other)

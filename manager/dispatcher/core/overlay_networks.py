@@ -1,17 +1,17 @@
 """Keep the feeds of all overlay networks up to date, and track which nodes subscribe to them.
 
-A network has two feeds. Every node on it reads the feed of its tasks and services. The other feed
-has the *node members*: the nodes' ingress sandboxes and HTTP gateways. They only ever talk to
-tasks, so a node needs the node members of other nodes only once it has a task on the network.
+A network has two change *feeds*. All attached nodes read the feed of tasks and services. The other
+feed has the *node members*: the nodes' ingress sandboxes and HTTP gateways. These only talk to
+tasks, so a node subscribes to that feed only once it runs a task on the network.
 The exception is the node's probe partners, described below.
 
 A rollout's canary weight is sent to nodes here, as target weights. During a rollout, any change
 rebuilds the service and its canary and stable endpoints, because all weights may change together.
 
-The *probe partners* of a node are the nodes that it probes even without tasks.
-A tunnel carries frames only between members that both nodes know, so partners get each other's
-addresses on the ingress network. This detects a blocked port as soon as a node joins. Nodes form
-a ring ordered by id, which makes the relation symmetric and limits a change to a few nodes.
+A node's *probe partners* are the peers that it probes even when it has no tasks. This detects a
+blocked port as soon as a node joins. A tunnel only carries frames between members known to both
+ends, so partners are sent each other's ingress addresses. Partners are neighbours in a ring ordered
+by node id, which makes the relation symmetric and limits the effect of a change to a few nodes.
 """
 
 from __future__ import annotations
@@ -148,7 +148,7 @@ class OverlayNetworks:
     def refresh(self, view: View, network_id: str, dirty: DirtySet) -> Iterator[Collection[str]]:
         """Update a network's feeds in small steps, yielding the affected nodes after each step.
 
-        Readers see no change until a feed's last step.
+        The changes become visible to readers only after all of them have been computed.
         """
         network, old = view.networks.get(network_id), self.feeds.get(network_id)
         if network is None:
