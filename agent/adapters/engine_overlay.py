@@ -96,7 +96,7 @@ class EngineOverlay:
     async def drop(self, network_id: str) -> bool:
         """Remove a network; return False if containers are still attached to it."""
         record = self._env.store.find(network_id)
-        if self._env.store.lock(network_id).locked():  # its node-local instance is being created
+        if self._env.store.lock(network_id).locked():  # a node-local network is being created
             return False
         if record is not None and record.is_instance:
             has_pending_attachment = any(
@@ -128,7 +128,7 @@ class EngineOverlay:
         await reset_zero_weight_connections(self._env)
 
     async def age_flows(self) -> None:
-        """Delete flows to targets that have been retired or removed since before the last call."""
+        """Delete flows to targets that were already retired or removed at the previous call."""
         await age_flows(self._env)
 
     async def is_rekeying_due(self) -> bool:
@@ -164,7 +164,7 @@ class EngineOverlay:
         return self._env.state.has_route(service_id)
 
     def list_certificates(self, service_id: str) -> list[HostCertificate]:
-        """Return the certificates that the HTTP gateway has for a service."""
+        """Return the HTTP gateway's certificates for a service."""
         gateway = self._env.state.gateway
         return [] if gateway is None else gateway.list_certificates(service_id)
 

@@ -66,7 +66,7 @@ class SubprocessLauncher:
 
     @asynccontextmanager
     async def prestart_manager(self, arguments: ManagerArguments) -> AsyncIterator[None]:
-        """Prestart a manager process for `launch`; stop it if the block exits without using it."""
+        """Spawn a manager ahead of `launch`, and stop it on exit if it was never launched."""
         self._prestarted[arguments] = await self._spawn(arguments)
         try:
             yield
@@ -134,7 +134,7 @@ class _ManagerSubprocess:
         )
 
     async def follow_auto_unlock(self) -> AsyncIterator[str]:
-        """Yield the result of each attempt of a locked manager to unlock itself."""
+        """Yield the error of each auto-unlock attempt by the manager, or "" if it succeeded."""
         is_locked = self._has_auto_unlock
         while is_locked:
             status = await self._read_status()
@@ -155,7 +155,7 @@ class _ManagerSubprocess:
         return ManagerExit(exit_code, status.error or self._exit_reason)
 
     async def _read_status(self) -> _StatusLine:
-        """Return the next status line; an empty one if the manager exited without a message."""
+        """Return the next status line, or an empty status if the manager exited silently."""
         assert self._process.stdout is not None
         try:
             line = await self._process.stdout.readline()
