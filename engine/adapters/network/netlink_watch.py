@@ -52,11 +52,11 @@ class NetlinkWatch:
         set_buffer_size(self._socket, socket.SO_RCVBUF, _QUEUE_BYTES)
 
     def ignore(self, sender: int, kinds: Collection[int] = ()) -> None:
-        """Have the kernel drop the notifications of a sender, and of these kinds. Errors: OSError.
+        """Drop notifications from `sender`, or of the given kinds, in the kernel. Errors: OSError.
 
-        They then neither wake the daemon nor fill the queue.
+        Dropped notifications neither wake the daemon nor fill the receive queue.
         """
-        # A filter loads numbers in network byte order, while netlink uses the host's.
+        # BPF loads values in network byte order, but netlink headers use host byte order.
         tests = [(_LOAD_WORD, _SENDER_OFFSET, socket.htonl(sender))]
         tests += [(_LOAD_HALF, _KIND_OFFSET, socket.htons(kind)) for kind in kinds]
         program = []
@@ -66,8 +66,8 @@ class NetlinkWatch:
 
     def start(self, on_readable: Callable[[], None]) -> None:
         """Call `on_readable` on the running event loop whenever notifications are pending."""
-        # An overflow is a socket error, after which uvloop never watches the descriptor again.
-        # So watch an intermediate epoll descriptor, which reports the error as readability.
+        # An overflow is reported as a socket error, which makes uvloop stop polling the socket.
+        # Instead, watch an intermediate epoll descriptor, which reports the error as readability.
         loop, poller = asyncio.get_running_loop(), select.epoll()
         poller.register(self._socket, select.EPOLLIN)
         loop.add_reader(poller.fileno(), on_readable)
@@ -91,7 +91,7 @@ class NetlinkWatch:
                     raise
                 self._is_congested = True
         # The kernel silently drops further notifications until the queue is empty, so report
-        # the overflow only then.
+        # the overflow only after the queue has been drained.
         if self._is_congested and self._is_empty():
             self._is_congested = False
             notifications.append(OVERFLOW)

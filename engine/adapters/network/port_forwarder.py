@@ -67,7 +67,7 @@ class PortForwarder:
         return self._last_key
 
     def remove(self, key: int, on_closed: Callable[[], object] = lambda: None) -> None:
-        """Close a socket and its connections; call `on_closed` when the process has closed it."""
+        """Have the proxy close a socket and its connections; call `on_closed` once it has."""
         listener = self._listeners.pop(key)
         if self._is_running:
             self._executor.submit(self._send_command, f"drop {key}", None).add_done_callback(
@@ -89,7 +89,7 @@ class PortForwarder:
         self._close_pidfd()
 
     def _on_first_client(self) -> None:
-        """Start the process for the first client."""
+        """Start the proxy when the first client connects, and send it the listening sockets."""
         loop = asyncio.get_running_loop()
         self._is_running = True
         self._executor.submit(self._start, loop)
@@ -164,7 +164,7 @@ class PortForwarder:
             self._process.kill()
 
     def _disconnect(self) -> None:
-        """Disconnect from the process, if any; return when it has closed its sockets."""
+        """Disconnect from the proxy, if it is running, and wait until it has closed its sockets."""
         if self._control_socket is not None:
             with suppress(OSError), self._control_socket as control:
                 control.shutdown(socket.SHUT_WR)

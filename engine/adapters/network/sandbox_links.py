@@ -46,7 +46,7 @@ async def _connect(
 
 
 def _create_socket(namespace_path: str, family: socket.AddressFamily) -> socket.socket:
-    """Create a socket in a namespace, where it stays after the calling thread has ended."""
+    """Create a socket in a namespace. The socket remains there after the calling thread exits."""
     if namespace_path:
         enter_network(Path(namespace_path))
     connection = socket.socket(family)
@@ -58,8 +58,8 @@ def _create_socket(namespace_path: str, family: socket.AddressFamily) -> socket.
 def connect_to_overlay(path: Path, link: LinkSpec) -> None:
     """Create a veth pair between the container's namespace at `path` and the overlay's bridge.
 
-    The container's end stays down. The thread must be in the container's namespace, and returns
-    to it.
+    The container's end is left down. The calling thread must be in the container's namespace; it
+    enters the overlay's namespace briefly and then switches back.
     Errors:  OSError; no interface is left behind.
     """
     with path.open("rb") as namespace:
@@ -88,7 +88,7 @@ def _create_veth(overlay_socket: NetlinkSocket, link: LinkSpec, namespace_fd: in
 
 
 def move_in(host: NetlinkSocket, path: Path, link: LinkSpec) -> None:
-    """Move an interface of the host into the namespace at `path`. Errors: NetworkFailed."""
+    """Move a host interface into the namespace at `path`. Errors: NetworkFailed."""
     action = f"take the interface {link.parent} from the plugin {link.plugin}"
     with translate_errors(action), path.open("rb") as namespace:
         index = host.index_of(link.parent)
