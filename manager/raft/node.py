@@ -40,7 +40,7 @@ _LINK_SAMPLE_S = 0.25
 
 
 class RaftNode:
-    """The local Raft member. Its other methods may be called only while `run` is active."""
+    """The local Raft member. Start `run` before calling any other method, and keep it running."""
 
     def __init__(
         self,
@@ -90,7 +90,7 @@ class RaftNode:
         self._failure: asyncio.Future[None] | None = None
         self._started = asyncio.Event()
         self.removed = asyncio.Event()
-        """Set once this member was removed from the cluster, which never admits it again."""
+        """Set when this member has been removed from the cluster. It can never rejoin."""
 
     def _create_barriers(self, random_below: Callable[[int], int]) -> ReadBarriers:
         return ReadBarriers(

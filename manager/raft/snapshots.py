@@ -1,4 +1,4 @@
-"""Raft snapshots: when to take them, log compaction, and reading them for a follower."""
+"""Take Raft snapshots when they are due, compact the log, and read snapshots for followers."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class SnapshotManager:
             self._snapshot_due.set()
 
     def set_retention(self, snapshot_entries: int, trailing_entries: int) -> None:
-        """Set the snapshot interval and the number of trailing entries; 0 keeps a value."""
+        """Set the snapshot interval and the trailing entry count; 0 leaves a setting unchanged."""
         self._settings = replace(
             self._settings,
             snapshot_entries=snapshot_entries or self._settings.snapshot_entries,
@@ -73,7 +73,7 @@ class SnapshotManager:
         )
 
     def request(self) -> None:
-        """Request a snapshot, unless one is in progress. Raft retries if the result is outdated."""
+        """Request a snapshot unless one is in progress; Raft asks again if that one is outdated."""
         if not self._snapshot_lock.locked():
             self._snapshot_due.set()
 

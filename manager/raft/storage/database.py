@@ -1,8 +1,8 @@
 """Synchronous access to raft.db: one transaction per call, durable when the call returns.
 
-SQLite in WAL mode with synchronous=FULL: a commit ends with an fsync of the write-ahead log.
-Checkpoints run here, because SQLite's auto-checkpoint ignores fsync errors. Only one thread writes;
-`read_chunk` and `checkpoint` have their own connection for a second thread.
+SQLite runs in WAL mode with synchronous=FULL, so each commit fsyncs the write-ahead log.
+Checkpoints are explicit, because SQLite's auto-checkpoint ignores fsync errors. Only one thread
+writes; `read_chunk` and `checkpoint` run on a reader thread, with a separate connection.
 
 """
 
@@ -204,7 +204,7 @@ class RaftFile:
         return self._state.start_index
 
     def close(self) -> None:
-        """Close the file, which also merges the write-ahead log."""
+        """Close the file, which also checkpoints the write-ahead log."""
         self._reader.close()
         self._writer.close()
         self._mark.close()
