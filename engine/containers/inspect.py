@@ -33,11 +33,11 @@ _NETWORKS_WITHOUT_ALIASES = frozenset({"bridge", "host", "none"})
 
 
 async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> ContainerInspectResponse:
-    """Return a container's configuration and state; only sizes are read from disk.
+    """Return a container's configuration and state. The disk is read only if `size` is set.
 
     Errors:  NoSuchContainer.
     """
-    # A client that has requested the log of an auto-removed container may inspect it once.
+    # After a request for its log, an auto-removed container can still be inspected once.
     if (recent := env.tracker.recent_exits.find(ref)) and recent.expects_inspect:
         recent.expects_inspect = False
         return recent.response
@@ -57,7 +57,7 @@ async def inspect(env: ContainersEnv, ref: str, *, size: bool = False) -> Contai
 
 
 def with_legacy_aliases(response: ContainerInspectResponse) -> ContainerInspectResponse:
-    """Add the short id and the hostname to the network aliases, as before API 1.45.
+    """Add the short id and the hostname to the network aliases, for API versions before 1.45.
 
     Without these aliases, docker-compose v1 would reconnect the container to the network.
     """

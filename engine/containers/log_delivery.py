@@ -64,7 +64,7 @@ async def check_log_driver(env: ContainersEnv, driver: str) -> None:
 async def prepare_delivery(env: ContainersEnv, record: ContainerRecord) -> AsyncIterator[None]:
     """Connect to the log server or plugin before the `with` block starts the container.
 
-    A plugin expects one stream per run, so its connection is kept for the forwarder.
+    A plugin expects one stream per container run, so its connection stays open for `LogForwarder`.
     Errors:  LogServerUnreachable.
     """
     config, tracked = record.host_config.LogConfig, env.tracker.get_or_create(record.id)
@@ -96,9 +96,9 @@ async def _connect_before_start(destination: LogDestination) -> LogConnection:
 
 
 def start_delivery(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Send the container's log in the background until it has exited and everything is sent.
+    """Forward the log in the background until the container has exited and all lines are sent.
 
-    This also updates the log's copy in Docker's JSON format. A running forwarder is reused.
+    A running forwarder is reused. This also updates the copy of the log in `json-file` format.
     """
     if env.tracker.json_logs is not None:
         env.tracker.json_logs.update(record)
@@ -211,7 +211,7 @@ class LogForwarder:
             while await self._send_next(cursor, encode):
                 pass
         finally:
-            # A plugin must not delay the daemon's shutdown; the next daemon stops the stream.
+            # A plugin must not delay shutdown. The daemon stops the stream after it restarts.
             if not self._env.tracker.is_closing:
                 await self._destination.release()
             self._disconnect()

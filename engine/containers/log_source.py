@@ -1,4 +1,4 @@
-"""Build the container metadata that log drivers attach to lines, including the tag."""
+"""Build the container metadata, including the tag, that log drivers attach to each line."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _DEFAULT_TAG = "{{.ID}}"
 
 
 def get_log_path(env: ContainersEnv, record: ContainerRecord) -> str:
-    """Return a container's `LogPath`: its JSON log if it exists, otherwise its CRI log."""
+    """Return `LogPath`: the log's JSON copy if there is one, otherwise the CRI-format original."""
     json_logs = env.tracker.json_logs
     return (json_logs.get_path(record) if json_logs else "") or record.log_path
 
@@ -52,7 +52,7 @@ def render_tag(env: ContainersEnv, record: ContainerRecord, default: str = "") -
 def render_tag_or_id(env: ContainersEnv, record: ContainerRecord, default: str = "") -> str:
     """Return an existing container's log tag, or its short id if the template fails.
 
-    The template was valid at create time, but may fail after a rename. Logging must continue.
+    A template that was valid at creation can fail after a rename, which must not stop logging.
     """
     try:
         return render_tag(env, record, default)
