@@ -33,7 +33,7 @@ class SubnetRecord(Struct, frozen=True, kw_only=True):
 
 
 class PoolRecord(Struct, frozen=True):
-    """An address pool of an IPAM plugin. Its subnet may be 0.0.0.0/0."""
+    """An address pool allocated by an IPAM plugin. Its subnet may be 0.0.0.0/0."""
 
     id: str
     address_space: str
@@ -71,7 +71,7 @@ class NetworkRecord(Struct, frozen=True, kw_only=True):
     driver:          bridge, macvlan, ipvlan, overlay, host, null, or a plugin.
     created_ns:      the creation time, in nanoseconds since the epoch.
     bridge:          the name of the bridge interface; "" for other drivers.
-    mtu:             0 inherits the MTU of the parent interface.
+    mtu:             the MTU of the network's interfaces; 0 means the parent interface's MTU.
     parent, mode:    the parent interface and the mode of a macvlan or ipvlan network.
     has_own_parent:  whether the engine created the parent interface and must remove it.
     prefix:          the prefix of interface names inside containers.
@@ -164,10 +164,10 @@ class EndpointRecord(Struct, frozen=True, kw_only=True):
 class SandboxRecord(Struct, frozen=True, kw_only=True):
     """A network namespace with its endpoints and published ports.
 
-    `port_requests` and `exposed` come from the container's configuration. `nameservers` are the
-    upstream servers of its resolver. `has_exited` is only set in memory, once the container has
-    exited and its disconnect events have been published. `is_in_scope` is set if the access
-    policy restricts the container to a scope.
+    `port_requests` and `exposed` come from the container's configuration. `nameservers` lists the
+    upstream servers for its embedded DNS server. `has_exited` is set, in memory only, once the
+    container has exited and its disconnect events have been published. `is_in_scope` is set if the
+    container is confined to a scope of the access policy (unrelated to a network's scope).
     """
 
     container_id: str

@@ -30,8 +30,8 @@ _BIND_RETRY_S = 0.05
 async def restore(env: NetworksEnv, running: Collection[str]) -> None:
     """Set up bridges and the firewall; keep only the sandboxes of running containers.
 
-    Repairs these sandboxes, and removes veths on our bridges and namespaces in our directory that
-    have no record. Foreign interfaces, tables and namespaces are left untouched.
+    The remaining sandboxes are repaired. Veths on our bridges and namespaces in our directory are
+    removed if they have no record. Foreign interfaces, tables and namespaces are left untouched.
     Errors:  Internal if a bridge or the nftables table cannot be set up.
     """
     sandboxes = await env.store.load()
@@ -132,7 +132,7 @@ async def _repair_link(env: NetworksEnv, network_id: str, record: SandboxRecord)
 
 
 async def _reserve_port_once(env: NetworksEnv, mapping: PortMapping, record: SandboxRecord) -> None:
-    """Try once to reserve a port: a retry loop could leak it if the container stops meanwhile."""
+    """Reserve a port without retrying, which would leak it if the container stopped in between."""
     if mapping in record.port_mappings:
         env.reservations.reserve(mapping.protocol, mapping.host_ip, mapping.host_port)
         forward_ports(env, [mapping])
