@@ -49,13 +49,13 @@ from manager.state.objects.meta import MetaCache, StoredObject
 from skep.api.cluster_errors import StaleVersion
 
 _MAX_QUICK_ROWS: Final = 5_000
-"""A change that reads more rows than this at once counts as slow: it cannot be interrupted."""
+"""A query cannot be interrupted, so a change that reads more rows at once is considered slow."""
 
 
 class _Journal:
-    """The undo log of the running change, and the version and time for its writes.
+    """The undo log of the running change, and the version and timestamp given to its writes.
 
-    `check_deadline` raises ChangeTooSlow if a timed change is overdue or reads too many rows.
+    A change with a deadline fails with ChangeTooSlow if it is overdue or reads too many rows.
     """
 
     __slots__ = ("is_overdue", "metas", "now_ns", "originals", "schema")

@@ -103,7 +103,7 @@ class Mailbox:
         self._lag_reason: str | None = None
 
     def put(self, events: list[StoreEvent]) -> None:
-        """Add a command's events. If the mailbox overflows, drop all; the next read reports it."""
+        """Queue a command's events. On overflow, drop all events and mark the watcher as lagged."""
         if self._lag_reason is not None:
             return
         if self._count + len(events) > self._limit:
@@ -157,7 +157,7 @@ class Watchers:
 
     @property
     def history_start(self) -> int:
-        """The version after which the history has every event."""
+        """The oldest version from which events can be replayed."""
         return self._oldest_version
 
     def add(
@@ -170,7 +170,7 @@ class Watchers:
     ) -> Mailbox:
         """Return a mailbox for future events, or for all events after the version `since`.
 
-        Errors:  LaggedBehind if the history begins later.
+        Errors:  LaggedBehind if the history no longer reaches back to `since`.
         """
         assert filters, "a watcher needs at least one filter"
         mailbox = Mailbox(filters, wake, limit)

@@ -60,12 +60,12 @@ class PendingOrder(Struct, frozen=True, kw_only=True):
 
 
 class OrderFailure(Struct, frozen=True, kw_only=True):
-    """The last of `count` consecutive failed orders.
+    """The most recent failed order. `count` is the number of consecutive failures.
 
     If the CA is unreachable after a refusal, only `reason` and `retry_after_ns` are updated.
-    settings:       a digest of the ACME settings of that attempt.
+    settings:       a digest of the ACME settings that the failed order used.
     is_refusal:     the CA rejected the order; otherwise it sent no usable response.
-    retry_after_ns: the earliest time of the next attempt, as the CA's Retry-After header sets it.
+    retry_after_ns: the earliest time of the next attempt, from the CA's Retry-After header.
     """
 
     reason: str

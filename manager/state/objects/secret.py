@@ -31,8 +31,8 @@ class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
 class SyncProblem(StoredObject, frozen=True, kw_only=True):
     """An unresolved Vault sync problem. It affects all secrets if `secret_name` is empty.
 
-    is_rollback: the sync has not failed; a user has rolled the secret back, and Vault still holds
-                 the newer value.
+    is_rollback: the cause is not a failed sync but a user's rollback of the secret; Vault still
+                 holds the newer value.
     """
 
     reason: str = ""

@@ -28,7 +28,7 @@ class JobRun(Struct, frozen=True, gc=False, kw_only=True):
 class ImageCheck(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
     """The result of verifying an image under the trust policy.
 
-    fingerprint:  identifies the signer of the accepted signature, valid until `expires_ns`.
+    fingerprint:  identifies the signer of the accepted signature, which expires at `expires_ns`.
     problem:      the reason why no signature was accepted.
     """
 
@@ -70,7 +70,7 @@ class Service(StoredObject, frozen=True, kw_only=True):
     immediate_rollback_at: str = ""
     """The `StartedAt` of the last immediate rollback, which replaces all tasks at once."""
     started_releases: list[str] = field(default_factory=list)
-    """Digests of the latest task templates that ran, and so no longer wait for dependencies."""
+    """Digests of recently started task templates, whose tasks no longer wait for dependencies."""
 
 
 class Revision(StoredObject, frozen=True, kw_only=True):
