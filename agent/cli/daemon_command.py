@@ -36,7 +36,7 @@ def run(parsed: argparse.Namespace) -> int:
     try:
         flags = flags_to_config(parsed)
         if flags.pop("rootless", False):
-            from agent.rootless import supervisor  # noqa: PLC0415 - usually off
+            from agent.rootless import supervisor  # noqa: PLC0415 - only for --rootless
 
             return supervisor.run(parsed.config_file, flags, only_validate=parsed.validate)
         config = read_config(parsed.config_file, flags)
@@ -45,7 +45,7 @@ def run(parsed: argparse.Namespace) -> int:
             sys.stderr.writelines(f"warning: {warning}\n" for warning in config.warnings)
             sys.stdout.write("configuration OK\n")
             return 0
-        # If the file is deleted later, a reload must fail rather than reset the settings.
+        # If the config file is deleted later, a reload must fail rather than reset the settings.
         must_exist = parsed.config_file is not None and parsed.config_file.exists()
         reread = partial(read_config, parsed.config_file, flags, must_exist=must_exist)
         return _run_daemon(config, reread)

@@ -30,7 +30,7 @@ _UNITS = ("skep.socket", "skep.service", "skep-backup.timer")
 
 
 def main() -> int:
-    """Stop the service and its containers, then clean up the kernel; works without a daemon."""
+    """Stop the service and containers, if running, then remove the bridges and firewall rules."""
     try:
         settings = read_file(_CONFIG_FILE)
         exec_root = Path(settings.get("exec-root", "/run/skep"))
@@ -41,7 +41,9 @@ def main() -> int:
             subprocess.run(["systemctl", "disable", "--now", *_UNITS], check=True)
         if take_over.main():
             return 1
-        asyncio.run(_clean_up_kernel(bridges, exec_root, settings.get("firewall-table", "skep")))
+        asyncio.run(
+            _clean_up_networking(bridges, exec_root, settings.get("firewall-table", "skep"))
+        )
         (exec_root / STOP_MARKER).unlink(missing_ok=True)
     except (SkepError, OSError, subprocess.CalledProcessError) as error:
         sys.stderr.write(f"{error}\n")
@@ -60,7 +62,7 @@ def _to_bridge_spec(network: dict[str, Any]) -> BridgeSpec:
     return BridgeSpec(name=name, mac=mac, addresses=(), mtu=0)
 
 
-async def _clean_up_kernel(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
+async def _clean_up_networking(bridges: list[BridgeSpec], exec_root: Path, table: str) -> None:
     """Remove Skep's bridges, its nftables table, and its rules in other tables."""
     links, firewall = KernelLinks(exec_root / "netns"), Nftables(table)
     try:

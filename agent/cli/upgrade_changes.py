@@ -35,9 +35,9 @@ _V0_2_SCHEMA = 2
 class CompatibilityInfo(Struct, frozen=True, kw_only=True):
     """The compatibility level of a node, and the objects that behaviour changes may affect.
 
-    supports_levels:  the target release has compatibility levels, so it can keep old behaviour.
+    supports_levels:  whether the target release can keep old behaviour (has compatibility levels).
     services:    the swarm's services; None if this node cannot list them.
-    lists_corrections:  also list bug fixes, because the upgrade is from 0.3.0 or older.
+    lists_corrections:  whether to list bug fixes too; true for an upgrade from 0.3.0 or older.
     """
 
     level: CompatibilityLevel
@@ -71,7 +71,7 @@ def _has_mistyped_label(spec: ServiceSpec) -> bool:
     )
 
 
-def _has_new_label(spec: ServiceSpec) -> bool:
+def _has_label_added_after_v0_2(spec: ServiceSpec) -> bool:
     return find_missing_feature(WriteRequest("", spec), _V0_2_SCHEMA) is not None
 
 
@@ -93,7 +93,7 @@ _PREDICATE_BY_CHANGE: Mapping[BehaviorChange, Callable[[ServiceSpec], bool]] = {
     changes.ROLLOUT_CONNECTIONS: _has_rollouts,
     changes.FILE_MODE_ZERO: _has_mode_zero_file,
     changes.MISTYPED_LABELS: _has_mistyped_label,
-    changes.NEW_LABELS: _has_new_label,
+    changes.NEW_LABELS: _has_label_added_after_v0_2,
     changes.DRAIN_ORDER: _may_start_first,
     changes.TRAEFIK_DELAY: lambda spec: (
         get_stop_delay_ns(spec) != get_stop_delay_ns(spec, has_default=False)
