@@ -39,7 +39,7 @@ _BATCH_SIZE = 128
 _ADDR_GEN_MODE_NONE = "1"
 _BRIDGE_NETFILTER_HOOKS = "iptables", "ip6tables", "arptables"
 # All namespaces share the kernel's neighbour tables, which by default hold 1,024 learned entries.
-# A node learns an entry for each peer node and task. Higher limits reserve no memory.
+# A node learns an entry for each peer node and task. Raising the limits allocates no memory.
 _NEIGHBOUR_LIMITS = {"gc_thresh2": 49152, "gc_thresh3": 65536}
 
 
@@ -68,7 +68,7 @@ class KernelOverlayNamespaces:
         return await self._run(lambda: {*namespaces.list_pinned(self._directory)})
 
     async def exists(self, key: str) -> bool:
-        """Return whether the namespace is mounted; after a reboot only its file is left."""
+        """Return whether the namespace is mounted; a reboot leaves only an empty mount point."""
         return await self._run(lambda: is_pinned(self._directory / key))
 
     async def list_vnis(self, key: str) -> set[int]:
@@ -116,7 +116,7 @@ class KernelOverlayNamespaces:
             raise
 
     def _choose_source_address(self, address: str) -> str:
-        """Return `address` if it is local, or else the wildcard address, as when behind NAT."""
+        """Return `address`, or the wildcard address if it is not local (for example, with NAT)."""
         parsed = ip_address(address)
         host_addresses = (ip_interface(cidr).ip for _, cidr in netlink.list_addresses(self._host))
         return address if parsed.is_loopback or parsed in host_addresses else str(type(parsed)(0))

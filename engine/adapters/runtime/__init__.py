@@ -1,1 +1,1 @@
-"""runc, conmon, and the kernel's state of running containers."""
+"""Adapters for runc, conmon and the kernel state of running containers."""

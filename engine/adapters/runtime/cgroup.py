@@ -14,8 +14,8 @@ from pathlib import Path
 from skep.process import linux
 
 MOUNT = Path("/sys/fs/cgroup")
-# The delay between the two migrations that `MigrationWarmup` performs. Each keeps later migrations
-# fast for at least 10 ms, and the runtime migrates its process 10 to 25 ms after it starts.
+# The delay between the two migrations of `MigrationWarmup`. A migration speeds up others for at
+# least 10 ms, and the runtime migrates the container's process 10 to 25 ms after it is launched.
 _WARMUP_GAP_S = 0.008
 _SCOPE = re.compile(r"(?P<slice>.*)/(?P<unit>skep-\w+\.scope)")
 _MAX_RECORD_BYTES = 8192
@@ -116,8 +116,8 @@ def count_slice_oom_kills(cgroup: str) -> int:
     """Return the OOM kill count of a cgroup's parent slice, or 0 if it is unknown."""
     if scope := _SCOPE.match(cgroup):
         with contextlib.suppress(OSError, ValueError):
-            words = Path(scope["slice"], "memory.events").read_text().split()
-            return int(words[words.index("oom_kill") + 1])
+            fields = Path(scope["slice"], "memory.events").read_text().split()
+            return int(fields[fields.index("oom_kill") + 1])
     return 0
 
 
