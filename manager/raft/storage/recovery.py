@@ -1,4 +1,4 @@
-"""Create raft.db, or open it and check its content.
+"""Create raft.db, or open and verify it. A sidecar file, the commit mark, detects lost commits.
 
 An inconsistent file is rejected with an error that includes its path and recovery instructions.
 Running with a log that has lost acknowledged entries would break consensus for the whole cluster,
@@ -45,7 +45,7 @@ def create_file(path: Path, codec: RecordCodec, raft_id: int) -> None:
         for leftover in (path, *_sidecar_paths(path)):
             leftover.unlink(missing_ok=True)
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        create_mark(_marker_path(path))
+        create_mark(_mark_path(path))
         path.touch(mode=0o600)
         with open_database(path, "rw", WRITE_PRAGMAS) as connection:
             migrate(connection, MIGRATIONS)
@@ -82,18 +82,18 @@ def open_file(path: Path, codec: RecordCodec) -> tuple[RaftFile, StoredLog]:
     with _translate_errors(path):
         if not path.exists():
             raise CorruptRecord("is missing")
-        if not _marker_path(path).exists():
-            raise CorruptRecord(f"lacks its companion {_marker_path(path)}")
-        marker = CommitMark(_marker_path(path))
+        if not _mark_path(path).exists():
+            raise CorruptRecord(f"lacks its companion {_mark_path(path)}")
+        mark = CommitMark(_mark_path(path))
         try:
-            state, stored = _verify(path, codec, marker)
-            return _open(path, codec, marker, state), stored
+            state, stored = _verify(path, codec, mark)
+            return _open(path, codec, mark, state), stored
         except BaseException:
-            marker.close()
+            mark.close()
             raise
 
 
-def _verify(path: Path, codec: RecordCodec, marker: CommitMark) -> tuple[StateRecord, StoredLog]:
+def _verify(path: Path, codec: RecordCodec, mark: CommitMark) -> tuple[StateRecord, StoredLog]:
     """Verify the file and return its content. Opens it read-only, so no WAL checkpoint runs."""
     with open_database(path, "ro") as connection:
         if corruption := find_corruption(connection):
@@ -104,12 +104,12 @@ def _verify(path: Path, codec: RecordCodec, marker: CommitMark) -> tuple[StateRe
         if version > len(MIGRATIONS):
             raise NewerSchema(version, len(MIGRATIONS))
         state, stored = _read(connection, codec)
-    if state.sequence < marker.read():
+    if state.sequence < mark.read():
         raise CorruptRecord("has lost records that were acknowledged")
     return state, stored
 
 
-def _open(path: Path, codec: RecordCodec, marker: CommitMark, state: StateRecord) -> RaftFile:
+def _open(path: Path, codec: RecordCodec, mark: CommitMark, state: StateRecord) -> RaftFile:
     """Open the file for writing, migrate it, and delete the chunks of an interrupted snapshot."""
     writer = open_database(path, "rw", WRITE_PRAGMAS)
     try:
@@ -117,8 +117,8 @@ def _open(path: Path, codec: RecordCodec, marker: CommitMark, state: StateRecord
         with writer.begin():
             for table in (SNAPSHOT, CHUNK):
                 writer.execute(delete(table).where(table.c.handle != state.snapshot))
-        marker.write(state.sequence)
-        return RaftFile(writer, open_database(path, "rw", WRITE_PRAGMAS), codec, marker, state)
+        mark.write(state.sequence)
+        return RaftFile(writer, open_database(path, "rw", WRITE_PRAGMAS), codec, mark, state)
     except BaseException:
         writer.close()
         raise
@@ -198,7 +198,7 @@ def _translate_errors(path: Path) -> Iterator[None]:
     except MarkLocked as error:
         raise LogDamaged(f"the raft log {path} is in use by another process") from error
     except MarkDamaged as error:
-        raise _build_damage_error(path, f"has a damaged companion {_marker_path(path)}") from error
+        raise _build_damage_error(path, f"has a damaged companion {_mark_path(path)}") from error
     except NewerSchema as error:
         raise LogDamaged(f"the raft log {path} is of a newer release: {error}") from error
     except DecryptionFailed as error:
@@ -224,7 +224,7 @@ def _build_damage_error(path: Path, reason: str) -> LogDamaged:
     )
 
 
-def _marker_path(path: Path) -> Path:
+def _mark_path(path: Path) -> Path:
     return path.with_name(f"{path.name}-mark")
 
 

@@ -24,7 +24,7 @@ class NodeRemoved(MemberRemoved):
 
 
 class WrongMember(Conflict):
-    """The message is addressed to a different Raft id than the receiver's."""
+    """The message is addressed to a Raft id other than the receiver's."""
 
     def __init__(self, raft_id: int) -> None:
         super().__init__(f"raft member {raft_id} is not here")
@@ -56,7 +56,7 @@ class TransportEvents(Protocol):
 class RaftTransport(Protocol):
     """Sends messages to other members without blocking. Messages may be lost.
 
-    Appends keep their order, and so do all other messages, which may overtake the appends.
+    Appends are delivered in order. Other messages are also ordered, but may overtake appends.
     """
 
     def set_addresses(self, addresses: Mapping[int, str]) -> None:
@@ -68,7 +68,7 @@ class RaftTransport(Protocol):
         ...
 
     def send(self, message: Message) -> None:
-        """Queue a message to `message.to`; a lost message is reported as unreachable."""
+        """Queue a message for `message.to`. If it is lost, report that member as unreachable."""
         ...
 
     def drop_appends(self) -> None:
