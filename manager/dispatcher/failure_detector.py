@@ -1,4 +1,4 @@
-"""Detect nodes whose connection broke or whose session expired, and update their status."""
+"""Detect *absent* nodes, whose connection broke or session expired, and update their status."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from skep.process.clock import Clock
 
 log = structlog.get_logger(__name__)
 
-# An agent that ends its session on purpose, e.g. to use a new certificate, reconnects in this time.
+# Time allowed for an agent to reconnect after it closes its session, e.g. to use a new certificate.
 _REREGISTRATION_S = 0.4
 _CHECK_INTERVAL_S = 0.5
 _MIN_SLEEP_S = 0.01
@@ -87,7 +87,7 @@ class FailureDetector:
         self._absent.forget(node_id)
 
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
-        """Start the grace period of a broken connection."""
+        """Record that a session's connection broke, which starts the node's grace period."""
         self.table.mark_disconnected(node_id, session_id, self.now_s())
 
     async def mark_live_nodes_unknown(self) -> None:
@@ -116,9 +116,11 @@ class FailureDetector:
         """Map each unresponsive node whose tasks still get traffic to the time it became absent."""
         now_s, nodes = self.now_s(), self._store.view().nodes
         self._expired_ids = {id_ for id_ in self._expired_ids if may_get_traffic(nodes.get(id_))}
-        silent = dict.fromkeys([*self.table.list_overdue(now_s), *self._expired_ids], now_s)
-        silent.update(self.table.absent_since)
-        return {id_: since_s for id_, since_s in silent.items() if may_get_traffic(nodes.get(id_))}
+        unresponsive = dict.fromkeys([*self.table.list_overdue(now_s), *self._expired_ids], now_s)
+        unresponsive.update(self.table.absent_since)
+        return {
+            id_: since_s for id_, since_s in unresponsive.items() if may_get_traffic(nodes.get(id_))
+        }
 
     async def _mark_absent_nodes(self) -> None:
         """Mark nodes that have lost their connection as disconnected or unreachable."""
@@ -153,8 +155,10 @@ class FailureDetector:
             self._expired_ids.add(node_id)
         view = self._store.view()
         due = self._evictions.pop_due(len(view.nodes), self.now_s())
-        may_store = view.schema >= FIELDS[Node]["is_serving"]
-        serving_ids = {id_ for id_ in due if may_store and self._absent.is_reachable(id_)}
+        schema_has_is_serving = view.schema >= FIELDS[Node]["is_serving"]
+        serving_ids = {
+            id_ for id_ in due if schema_has_is_serving and self._absent.is_reachable(id_)
+        }
         for node_id in due:
             log.warning("node.down", node_id=node_id, is_serving=node_id in serving_ids)
         await self._update_absent_nodes(

@@ -24,8 +24,8 @@ _IDS_PER_ITEM = 50
 _IDS_PER_MESSAGE = _IDS_PER_ITEM * _ITEMS_PER_MESSAGE
 
 
-class _UpdateChunk:
-    """A piece of a network update that fits into one message."""
+class _UpdatePart:
+    """A part of a network update that fits into one message."""
 
     def __init__(self, change: NetworkUpdate) -> None:
         self._change = change
@@ -40,7 +40,7 @@ class _UpdateChunk:
 
 # Cache of parts, keyed by `id(update)`. An entry is deleted when its update is garbage-collected;
 # the parts are copies, so they do not keep the update alive.
-_parts_by_update: dict[int, list[_UpdateChunk]] = {}
+_parts_by_update: dict[int, list[_UpdatePart]] = {}
 
 
 def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
@@ -64,19 +64,19 @@ def split_update(update: OverlayUpdate) -> Iterator[wire.OverlayMessage]:
         yield message
 
 
-def _get_parts(change: NetworkUpdate) -> list[_UpdateChunk]:
+def _get_parts(change: NetworkUpdate) -> list[_UpdatePart]:
     if id(change) not in _parts_by_update:
         parts = chain.from_iterable(map(_split_by_certificates, _split_by_members(change)))
         _parts_by_update[id(change)] = [
-            *map(_UpdateChunk, chain.from_iterable(map(_split_by_ids, parts)))
+            *map(_UpdatePart, chain.from_iterable(map(_split_by_ids, parts)))
         ]
         weakref.finalize(change, _parts_by_update.pop, id(change))
     return _parts_by_update[id(change)]
 
 
-def _group_parts(parts: Iterable[_UpdateChunk]) -> Iterator[list[_UpdateChunk]]:
-    """Group parts into one batch per message. Without parts, yield a single empty batch."""
-    batch: list[_UpdateChunk] = []
+def _group_parts(parts: Iterable[_UpdatePart]) -> Iterator[list[_UpdatePart]]:
+    """Group parts into one batch per message. If there are no parts, yield one empty batch."""
+    batch: list[_UpdatePart] = []
     item_count = 0
     for part in parts:
         if batch and item_count + part.item_count > _ITEMS_PER_MESSAGE:
@@ -124,7 +124,7 @@ def _split_by_ids(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
 def _split_by_certificates(change: NetworkUpdate) -> Iterator[NetworkUpdate]:
     """Split a change by its services if their certificates are too large for one message.
 
-    Without large certificates the list of services is never split, because older nodes would
+    The list of services is never split for any other reason, because older nodes would
     mistake the first part for the full list.
     """
     start = item_count = 0

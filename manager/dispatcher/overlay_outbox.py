@@ -22,26 +22,26 @@ _NO_TASKS: Final[frozenset[str]] = frozenset()
 
 
 class RoundRefCounts:
-    """Reference counts of the open rounds. A round closes, or is confirmed, at a count of zero."""
+    """Reference counts of the open rounds. A round closes when all nodes have confirmed it."""
 
     def __init__(self) -> None:
-        self._holds: Counter[int] = Counter()
+        self._ref_counts: Counter[int] = Counter()
         self._closed = Notifier()
 
     def hold(self, number: int) -> None:
         """Add a reference to a round, which keeps it open until `release` is called."""
-        self._holds[number] += 1
+        self._ref_counts[number] += 1
 
     def release(self, number: int) -> None:
         """Drop a reference to a round, and close the round if it was the last reference."""
-        self._holds[number] -= 1
-        if not self._holds[number]:
-            del self._holds[number]
+        self._ref_counts[number] -= 1
+        if not self._ref_counts[number]:
+            del self._ref_counts[number]
             self._closed.notify()
 
     def is_closed(self, number: int) -> bool:
         """Return whether a round and all earlier rounds are closed."""
-        return all(other > number for other in self._holds)
+        return all(other > number for other in self._ref_counts)
 
     async def wait_closed(self, number: int) -> None:
         """Wait until a round and all earlier rounds are closed."""
@@ -59,7 +59,7 @@ class OutboxEnv:
 
 
 class Outbox(Feed[OverlayUpdate]):
-    """The state of one stream. It keeps each round open until the node has confirmed it."""
+    """One node's update stream, which holds each round open until the node has confirmed it."""
 
     __slots__ = (
         "_assignments",
@@ -103,7 +103,7 @@ class Outbox(Feed[OverlayUpdate]):
         self._sequence += 1
         if len(self._unconfirmed) == _MAX_UNCONFIRMED:
             env.rounds.release(round_number)
-            _, round_number = self._unconfirmed.pop()  # that round now waits for this update
+            _, round_number = self._unconfirmed.pop()  # this update will also confirm that round
         self._unconfirmed.append((self._sequence, round_number))
         yield OverlayUpdate(
             networks=tuple(changes),

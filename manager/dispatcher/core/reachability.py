@@ -19,9 +19,9 @@ from skep.api.types.nodes import NodeState, has_engine
 from skep.api.wire_version import supported_version
 
 WITHDRAWAL_DELAY_S: Final = 3.5
-"""How long a node must be unreachable before the leader stops routing traffic to its tasks."""
+"""How long a node must be unreachable before its tasks are *withdrawn* from load balancing."""
 
-# Tasks stay withdrawn until the daemon is back, since a host that answers again may have rebooted.
+# Tasks stay withdrawn until the daemon reconnects, because the host may have rebooted meanwhile.
 # A host that has answered a probe therefore gets more time to recover from a network fault.
 _HOST_UP_WITHDRAWAL_DELAY_S: Final = 30.0
 # In a large cluster, not every peer probes every node. If a host does not answer the leader's
@@ -31,7 +31,7 @@ _FIRST_PROBING_VERSION: Final = 3
 
 
 class AbsenceEvidence:
-    """The evidence about one node since its session was lost.
+    """The probe results for one node since its session was lost.
 
     is_reachable:  the latest probe result; None until the first probe.
     """
@@ -51,8 +51,8 @@ class AbsenceEvidence:
 
     def is_withdrawal_due(self, now_s: float, *, has_older_nodes: bool) -> bool:
         """Return whether the node has been unreachable long enough to withdraw its tasks."""
-        uses_long_delay = self._has_host_answered and not has_older_nodes
-        delay_s = _HOST_UP_WITHDRAWAL_DELAY_S if uses_long_delay else WITHDRAWAL_DELAY_S
+        is_delay_extended = self._has_host_answered and not has_older_nodes
+        delay_s = _HOST_UP_WITHDRAWAL_DELAY_S if is_delay_extended else WITHDRAWAL_DELAY_S
         return self.is_reachable is False and now_s - self._suspected_since_s >= delay_s
 
 

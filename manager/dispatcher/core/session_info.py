@@ -17,7 +17,7 @@ FOLLOWER_WEIGHT = 4
 
 
 class WeightedPeer(Struct, frozen=True):
-    """A manager's address for agents, and the weight with which they choose it."""
+    """A manager's address, and its relative weight when an agent picks a manager to connect to."""
 
     node_id: str
     address: str
@@ -25,7 +25,7 @@ class WeightedPeer(Struct, frozen=True):
 
 
 class ClusterSessionInfo(Struct, frozen=True):
-    """The session information that all nodes share. `roots` is in PEM, the policy in JSON."""
+    """Session information common to all nodes. `roots` is PEM, and `trust_policy` is JSON."""
 
     managers: tuple[WeightedPeer, ...]
     roots: str
@@ -62,7 +62,7 @@ def build_cluster_info(
     node_blocks: tuple[str, ...] = (),
     link_mtu: int = 0,
 ) -> ClusterSessionInfo:
-    """Return the information for all nodes, from the cluster and its managers' nodes."""
+    """Build the session information that is common to all nodes."""
     root = cluster.root
     roots = root.certificate
     if root.rotation is not None:
@@ -101,7 +101,7 @@ def _find_successor_address(managers: Collection[Node], leader_id: str) -> str:
 
 
 def build_session_info(node: Node, session_id: str, cluster: ClusterSessionInfo) -> SessionInfo:
-    """Return the information for one node."""
+    """Build the session information for one node."""
     return SessionInfo(
         session_id=session_id,
         cluster=cluster,

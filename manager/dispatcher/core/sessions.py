@@ -11,10 +11,10 @@ MAX_MISSED_HEARTBEATS = 3
 # default 12.5 s after the last contact. That is long enough to survive a 10 s network outage, and
 # still shorter than the time that Docker takes to replace a task.
 _MIN_PERIOD_FOR_GRACE_S = 5.0
-_EARLY_EXPIRY_S = 2.5  # a broken connection expires this long before the heartbeat timeout
+_EARLY_EXPIRY_S = 2.5  # such a session expires this long before the heartbeat timeout
 # How long it takes to detect that a connection's peer has stopped responding.
 _DETECTION_DELAY_S = 2.0
-# If the broken connections exceed both this count and this fraction, the fault is probably in
+# If more than this number and this fraction of the connections break, the fault is probably in
 # this manager or the network. Nodes are then marked down only by the heartbeat timeout, because
 # rescheduling all their tasks at once would only add load.
 MASS_FAILURE_COUNT = 3
@@ -45,8 +45,8 @@ class SessionTable:
     A session expires `MAX_MISSED_HEARTBEATS` periods after its last heartbeat, or `grace_period_s`
     after its connection broke, whichever comes first. Unless the period is short, the break counts
     as a heartbeat, so that the tolerated outage does not depend on when the last heartbeat came.
-    If the host still responds, the break was detected immediately, so the grace period is extended
-    by the usual detection delay (`_DETECTION_DELAY_S`).
+    If the host still responds, the connection was reset rather than timed out. No time was spent
+    on detection, so `_DETECTION_DELAY_S` is added to the grace period.
 
     The grace period does not apply if the node is *paused* (its agent has announced a restart), if
     many connections broke at once, or if this manager is lagging, which makes agents time out.
@@ -54,18 +54,18 @@ class SessionTable:
     so they are treated as received.
 
     After a leader change, nodes are *awaited*: they have no session, and must register within the
-    heartbeat timeout. A node gets only the grace period if it is *suspected*, which means that its
-    manager is unreachable too. A node that announced a restart to the previous leader is never
-    suspected, since its manager stops together with its daemon. While many nodes are awaited, each
-    one that registers restarts the timeout of the others, which may be queued behind it.
+    heartbeat timeout. An awaited node is *suspected* if it is a manager whose Raft member is also
+    unreachable, and must then register within the grace period. Paused nodes are exempt, since the
+    Raft member stops with the daemon. While many nodes are awaited, each registration restarts the
+    timeout of the remaining nodes, which may be queued behind it.
     A node is *absent* if its connection broke or if it is suspected.
 
-    A node's expiry is deferred for as long as this manager keeps it from registering. The
+    A node's expiry is deferred for as long as this manager is delaying its registration. The
     manager cannot tell which nodes are stuck in slow handshakes. So while it is *congested*, and
     for one heartbeat timeout afterwards, the timeout is multiplied by `CONGESTED_TIMEOUTS` for all
     nodes that are not suspected.
 
-    Units:   now_s is seconds of the `NodeClock`, which excludes this manager's own stalls.
+    Units:   now_s is in seconds on the `NodeClock`, which excludes this manager's own stalls.
     """
 
     def __init__(self, period_s: float, grace_period_s: float) -> None:
@@ -80,7 +80,7 @@ class SessionTable:
         self._absent_since: dict[str, float] = {}
         self._paused: set[str] = set()
         self._awaited_since: dict[str, float] = {}
-        self._last_progress_s = self._last_congestion_s = float("-inf")
+        self._last_registration_s = self._last_congestion_s = float("-inf")
         self._deferred_until: dict[str, float] = {}
 
     def __len__(self) -> int:
@@ -97,13 +97,13 @@ class SessionTable:
     def register(self, node_id: str, session_id: str, now_s: float) -> None:
         """Start a node's session, replacing any earlier one."""
         if node_id in self._awaited_since and len(self._awaited_since) > MASS_REGISTRATION_COUNT:
-            self._last_progress_s = now_s
+            self._last_registration_s = now_s
         self.remove(node_id)
         self._session_ids[node_id] = session_id
         self._last_heartbeat[node_id] = now_s
 
     def heartbeat(self, node_id: str, session_id: str, now_s: float) -> bool:
-        """Record a heartbeat; False when this is not the node's session."""
+        """Record a heartbeat; return False if the session is not current."""
         if not self.is_current(node_id, session_id):
             return False
         self._forget_absence(node_id)
@@ -203,12 +203,12 @@ class SessionTable:
         self._extend_on_mass_disconnect(now_s, is_behind=is_behind or was_congested)
         self._extend_on_mass_timeout(now_s)
         cutoff_s = now_s - self._timeout_s * (CONGESTED_TIMEOUTS if was_congested else 1)
-        is_progressing = (
-            now_s < self._last_progress_s + self._timeout_s * MASS_REGISTRATION_TIMEOUTS
+        are_nodes_registering = (
+            now_s < self._last_registration_s + self._timeout_s * MASS_REGISTRATION_TIMEOUTS
         )
         overdue = [
             *_list_expired_nodes(self._last_heartbeat, cutoff_s),
-            *(() if is_progressing else _list_expired_nodes(self._awaited_since, cutoff_s)),
+            *(() if are_nodes_registering else _list_expired_nodes(self._awaited_since, cutoff_s)),
             *(id_ for id_ in self._disconnected_since if self._get_grace_end_s(id_) <= now_s),
         ]
         expired = [

@@ -73,13 +73,17 @@ def apply_report(task: Task, node_id: str, status: TaskStatus, now_ns: int) -> T
     reload = None if task.reload is None else status.Reload
     status = replace(status, Timestamp=to_api_time(timestamp_ns), Reload=reload)
     if status.UnnamedVolumes is not None:
-        status = replace(status, UnnamedVolumes=_select_unnamed(task, status.UnnamedVolumes))
+        status = replace(
+            status, UnnamedVolumes=_filter_anonymous_volumes(task, status.UnnamedVolumes)
+        )
     return record_progress(apply_status(task, status, now_ns), now_ns)
 
 
-def _select_unnamed(task: Task, volumes: list[str]) -> list[str] | None:
-    """Return the reported volumes that belong to the task's slot; a node may claim no others."""
+def _filter_anonymous_volumes(task: Task, volumes: list[str]) -> list[str] | None:
+    """Keep only the anonymous volumes of the task's slot, so that a node cannot claim others."""
     if KEEPS_ANONYMOUS_LABEL not in task.service_labels:
         return None
-    own = [name for name in volumes if is_anonymous_volume_name(task.service_name, task.slot, name)]
-    return own[: 2 * MAX_IMAGE_VOLUMES] or None
+    slot_volumes = [
+        name for name in volumes if is_anonymous_volume_name(task.service_name, task.slot, name)
+    ]
+    return slot_volumes[: 2 * MAX_IMAGE_VOLUMES] or None
