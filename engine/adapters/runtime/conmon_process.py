@@ -87,7 +87,7 @@ async def attach_before_exec(directory: Path, spawned: SpawnedMonitor) -> Conmon
 def start_detached(
     arguments: list[str], directory: Path, environment: dict[str, str], descriptors: list[int]
 ) -> int:
-    """Start a program in its own session, with these descriptors; return its pid."""
+    """Start a program in its own session, passing it `descriptors`; return its pid."""
     process = subprocess.Popen(
         arguments,
         cwd=directory,
@@ -98,14 +98,14 @@ def start_detached(
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-    # The daemon waits on a pidfd. `subprocess` must not wait by pid, which may belong to another
-    # process by then.
+    # The daemon reaps the process through a pidfd. Mark it as finished, so that `subprocess` never
+    # waits on its pid, which may have been reused by another process.
     process.returncode = 0
     return process.pid
 
 
 async def read_line(descriptor: int) -> bytes:
-    """Return the first line from a pipe, b"" if it was closed without one."""
+    """Return the first line from a pipe, or b"" if it is closed before anything is written."""
     os.set_blocking(descriptor, False)
     loop = asyncio.get_running_loop()
     line_future: asyncio.Future[bytes] = loop.create_future()
@@ -128,7 +128,7 @@ async def read_line(descriptor: int) -> bytes:
 
 
 async def kill_monitor(pid: int) -> None:
-    """Kill and reap a failed monitor, and the runtime that it waits for."""
+    """Kill and reap a failed monitor, which also ends the runtime process that it started."""
     try:
         descriptor = linux.pidfd_open(pid)
     except OSError:

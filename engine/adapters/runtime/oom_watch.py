@@ -20,7 +20,7 @@ log = structlog.get_logger(__name__)
 
 
 class OomWatcher:
-    """Watches memory cgroups: with an eventfd each under v1, and one inotify instance under v2."""
+    """Watches memory cgroups, using one eventfd per cgroup (v1) or one inotify instance (v2)."""
 
     def __init__(self) -> None:
         self._inotify = Inotify(self._dispatch)
@@ -28,7 +28,7 @@ class OomWatcher:
 
     @contextmanager
     def watch(self, cgroup: str, on_oom: Callable[[], None]) -> Iterator[None]:
-        """Call `on_oom` whenever the cgroup in this directory runs out of memory."""
+        """Call `on_oom` whenever the cgroup at the given path runs out of memory."""
         with ExitStack() as stack:
             try:
                 if Path(cgroup, "memory.oom_control").exists():
