@@ -173,7 +173,7 @@ class LogForwarder:
         self._task = env.tracker.spawn(self._run(), f"log:{record.id}")
 
     def recheck(self) -> None:
-        """Read the log once more before finishing: the container may have restarted."""
+        """Make the forwarder read the log once more, in case the container has restarted."""
         self._expects_more_output = True
 
     async def finish(self) -> None:

@@ -84,7 +84,7 @@ def get_mount_label(env: ContainersEnv, record: ContainerRecord) -> str:
 
 
 async def pin_init(env: ContainersEnv, record: ContainerRecord, path: str) -> str:
-    """Return the mount source of the init binary, pinning it read-only under an access policy.
+    """Return the init binary's mount source, which is pinned read-only if access is restricted.
 
     The binary is pinned even for an administrator's container, because users with cluster-wide
     access can modify that container.
@@ -109,7 +109,7 @@ def _needs_read_only_pin(mount: MountRecord) -> bool:
 
 
 def _is_untrusted(env: ContainersEnv, record: ContainerRecord) -> bool:
-    """Return whether a restricted user may control the container's file system."""
+    """Return whether a user with restricted access could control the container's file system."""
     scopes = env.scopes.get_index()
     return record.is_restricted or (scopes is not None and record.stack in scopes.by_stack)
 

@@ -1,8 +1,8 @@
 """Keep a running container's record and /etc files consistent with its network sandbox.
 
 The daemon may be killed between any two steps. The container's record is authoritative: at startup,
-`remove_unrecorded_endpoints` removes every other endpoint from the sandbox. A connect is therefore
-recorded after it completes, and a disconnect before it starts.
+`remove_unrecorded_endpoints` removes the sandbox endpoints that the record does not list. A connect
+operation is therefore recorded after it completes, and a disconnect operation before it starts.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ async def save_network_change(
 ) -> None:
     """Record a running container's changed networks, and update its /etc files to match.
 
-    The files always contain the recorded addresses: lines are added before the record changes, and
-    removed after it.
+    The files must always contain the recorded addresses, so lines are added before the record is
+    written and removed afterwards.
     """
     if before.endpoints.keys() < after.endpoints.keys():
         await update_etc_files(env, before, after)
@@ -41,7 +41,7 @@ async def sync_record_with_sandbox(
 ) -> None:
     """Update a container's record to match the networks that its sandbox actually has.
 
-    The record becomes `intended` if the change succeeded, and `before` if it had no effect.
+    Store `intended` if the network change took effect; otherwise, revert to `before`.
     """
     sandbox = env.networks.store.sandbox(intended.id)
     if sandbox is None:

@@ -1,6 +1,6 @@
-"""POST /containers/{id}/port-forward: connect a client to a TCP port on a container's loopback.
+"""POST /containers/{id}/port-forward: connect a client to a TCP port on localhost in a container.
 
-Data from the client, and its half-close, are forwarded unchanged. Data from the port is wrapped in
+The client's data is forwarded unchanged, as is a half-close. The container's data is wrapped in
 STDOUT frames, so that the client can tell EOF from a broken connection: an empty frame signals a
 half-close, and a SYSTEM frame carries an error.
 """
@@ -58,7 +58,7 @@ async def _copy_both_ways(client: Duplex, connection: socket.socket) -> None:
 
 
 async def _copy_output(connection: socket.socket, client: Duplex) -> bool:
-    """Send the port's output to the client; return True at EOF, False on a read error."""
+    """Copy data from the container to the client; return True at EOF, False on a read error."""
     while True:
         try:
             data = await asyncio.get_running_loop().sock_recv(connection, _READ_BYTES)
@@ -71,7 +71,7 @@ async def _copy_output(connection: socket.socket, client: Duplex) -> bool:
 
 
 async def _copy_input(client: Duplex, connection: socket.socket) -> None:
-    with suppress(OSError):  # the port accepts no more input, but its output may still be unread
+    with suppress(OSError):  # the peer stopped reading, but may have sent data that is still unread
         while data := await client.read(_READ_BYTES):
             await asyncio.get_running_loop().sock_sendall(connection, data)
         connection.shutdown(socket.SHUT_WR)

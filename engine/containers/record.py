@@ -22,9 +22,9 @@ class ContainerRecord(Struct, frozen=True, kw_only=True):
     when its status changes. `secret_env` maps each secret environment variable to the host file
     that holds its value. `secret_env_files` maps each variable from an env-file secret to its file.
 
-    `owner` is the container's stack; None in records from releases that predate ownership.
+    `owner` is the container's stack. It is None in records written before the field was added.
     `is_confined` limits the container to the networks that its access scope may use, which is
-    checked at each start; see `confinement`. If that module replaced the `NetworkMode`,
+    checked at each start (see `confinement`). If confinement changed the `NetworkMode`,
     `requested_network_mode` holds the original value, which is reported to clients. `is_restricted`
     marks the image as untrusted, because a user restricted by the access policy may have chosen it.
     """

@@ -1,7 +1,7 @@
 """Remove a stopped container in two steps: unregister it, then delete its files.
 
 The record is deleted last. A crash at any point therefore leaves a record with status `removing`
-(or with AutoRemove), and the daemon finishes the removal at its next startup.
+or with AutoRemove set. In both cases, the daemon finishes the removal at its next startup.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from skep.api.errors import SkepError
 async def auto_remove(env: ContainersEnv, record: ContainerRecord, *, durable: bool = True) -> None:
     """Remove a container that has AutoRemove (`--rm`); delete its files in the background.
 
-    The caller holds the container's lock, and the status must permit removal. `durable` writes the
-    `removing` status to disk. It is False after an exit, because the record on disk still says
-    "running", which is enough for a restarted daemon to remove the container.
+    The caller holds the container's lock, and the status must permit removal. If `durable` is true,
+    the `removing` status is written to disk. This is unnecessary after an exit: the record on disk
+    still says "running", which is enough for a restarted daemon to remove the container.
     """
     record = await unregister(env, record, volumes=True, durable=durable)
     env.tracker.spawn(delete_files(env, record), f"erase:{record.id}")
@@ -39,7 +39,7 @@ async def unregister(
     """Hide a container from clients, and release its name and volumes.
 
     This publishes the `destroy` event and wakes the clients that are waiting for the removal. With
-    `volumes`, its anonymous volumes are removed too. The caller holds the container's lock.
+    `volumes` set, anonymous volumes are removed too. The caller holds the container's lock.
     """
     state = apply_event(record.state, LifecycleEvent.REMOVE, record.id)
     record = replace(record, state=state)

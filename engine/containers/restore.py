@@ -113,7 +113,7 @@ async def shutdown(env: ContainersEnv) -> None:
 
 
 def _backfill_owners(env: ContainersEnv) -> None:
-    """Backfill `owner` in older records from the stack label, unless the image set that label."""
+    """Set `owner` in older records from the stack label, unless that label came from the image."""
     for record in env.store.all():
         if record.owner is None and (image := env.images.store.find(record.image_id)):
             labels = (record.config.Labels or {}).items() - (image.config.Labels or {}).items()
@@ -185,7 +185,7 @@ async def _recover_namespaces(env: ContainersEnv, adopted: dict[str, MonitoredPr
 
 
 async def _remove_leftovers(env: ContainersEnv, adopted: dict[str, MonitoredProcess]) -> None:
-    """Remove leftovers of interrupted starts and removals, with or without a record.
+    """Clean up after interrupted starts and removals, even if the container has no record.
 
     A container that exited while the daemon was down keeps its bundle, because `_reconcile` needs
     the exit file.
@@ -237,7 +237,7 @@ async def _reconcile(
 
 
 async def _record_missed_exit(env: ContainersEnv, record: ContainerRecord) -> None:
-    """Record an exit that happened while the daemon was down; assume SIGKILL if unknown."""
+    """Record an exit that occurred while the daemon was down. A missing status implies SIGKILL."""
     exit_status = env.monitor.last_exit(env.bundles.directory(record.id))
     if exit_status is None:
         exit_status = MonitorExit(None, oom_killed=False, finished_ns=env.clock.now_ns())
