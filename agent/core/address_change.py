@@ -1,7 +1,7 @@
 """Choose a replacement when the machine loses one of the node's addresses.
 
 An address that was auto-detected, or given as an interface name, tracks that interface's current
-address. An explicit IP address never changes, because it may now belong to a NAT router.
+address. An explicit IP address is never replaced, because it may have moved to a NAT router.
 """
 
 from __future__ import annotations
@@ -146,7 +146,7 @@ def describe_lost_address(state: SavedNodeState, address: str, node_file: str) -
 def describe_pending_restart(address: str) -> NodeProblem:
     """Return the problem to report when a manager postpones replacing a lost address.
 
-    The change requires a restart, which would leave the manager locked (autolock).
+    Replacing the address requires a restart, which would lock the manager if autolock is enabled.
     """
     return NodeProblem(
         reason="address-lost",
@@ -170,7 +170,7 @@ def _find_replacement(machine: MachineNetwork, name: str, lost: str) -> str:
 
 
 def _choose_fallback_address(state: SavedNodeState, machine: MachineNetwork) -> str:
-    """Return an address on another interface, or "".
+    """Return an address on another interface to advertise instead, or "" if there is none.
 
     The original interface may just be slow to come up, or may briefly lose its DHCP lease. So
     switch only if the new interface has a route to another manager, or if this node is the only

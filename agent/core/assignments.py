@@ -20,7 +20,7 @@ AssignmentKey: TypeAlias = tuple[type[Assignment], str]
 
 
 class AssignmentsMessage(Struct, frozen=True):
-    """One message of an update. `more_follows` is set on all but its last message.
+    """One message of an update. `more_follows` is false only in the update's last message.
 
     `is_complete` marks a full set of assignments, as opposed to an incremental update.
     """
@@ -64,7 +64,7 @@ class Assignments:
 
 
 class RunningTask(Struct, frozen=True):
-    """A running task that should keep running; `networks` includes its networks, keyed by id."""
+    """A task whose actual and desired states are running. `networks` is keyed by network id."""
 
     task: AssignedTask
     container_id: str

@@ -19,7 +19,7 @@ Bindings = dict[str, list[PortBinding] | None]
 
 
 def build_port_bindings(task: AssignedTask) -> Bindings:
-    """Return the bindings of the ports in host mode. A HostIp may still be a subnet."""
+    """Return the bindings of a task's host-mode ports. `HostIp` may be an unresolved subnet."""
     bindings: Bindings = {}
     for port in task.Ports:
         if port.PublishMode == PublishMode.HOST:
@@ -36,16 +36,16 @@ def build_port_bindings(task: AssignedTask) -> Bindings:
 
 
 def has_subnets(bindings: Mapping[str, list[PortBinding] | None]) -> bool:
-    """Return whether any binding needs `resolve_subnets`."""
+    """Return whether any binding has a subnet as its `HostIp`; see `resolve_subnets`."""
     return any("/" in binding.HostIp for entries in bindings.values() for binding in entries or ())
 
 
 def resolve_subnets(
     bindings: Mapping[str, list[PortBinding] | None], addresses: Sequence[Address]
 ) -> Bindings:
-    """Replace each subnet with the node's addresses in it.
+    """Expand each binding to a subnet into one binding per node address in that subnet.
 
-    Errors:  InvalidArgument if that leaves a port without any address.
+    Errors:  InvalidArgument if none of the node's addresses matches the bindings of a port.
     """
     resolved: Bindings = {}
     for target, entries in bindings.items():

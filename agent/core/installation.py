@@ -22,7 +22,7 @@ DOCKER_CONTAINERS_PATH = "var/lib/docker/containers"
 DOCKER_UNITS = ("docker.socket", "docker.service")
 # The content of packaging/deb/daemon.json, used to detect whether the user has edited the file.
 _PACKAGED_CONFIGURATION = {"log-opts": {"max-size": "100m", "max-file": "3"}}
-# Use an environment variable: the user's daemon.json stays untouched, and older releases ignore it.
+# An environment variable enables docker-paths: older releases ignore it, and daemon.json is intact.
 _DROP_IN = f"""\
 [Unit]
 # A log shipper that starts before the logs are mounted may forget its positions.
@@ -180,7 +180,7 @@ def describe_step(step: InstallStep) -> str:
 
 
 def _merge_configuration(packaged: Mapping[str, Any], docker: Mapping[str, Any]) -> str:
-    """Return daemon.json with Docker's settings.
+    """Return the content of Skep's daemon.json, with Docker's settings merged in.
 
     The packaged log rotation options are kept unless Docker's settings choose a log driver.
     """
