@@ -1,7 +1,7 @@
 """Convert changes of the cluster's objects into events for `docker events`.
 
-Source:  the types, actions and attributes of Docker's swarm-scoped events. Internal changes (an
-         agent registers again, an endpoint is allocated) produce no event.
+The types, actions and attributes match those of Docker's swarm-scoped events. Internal changes,
+such as an agent re-registering or an endpoint being allocated, produce no event.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _ACTIONS = {Action.CREATE: "create", Action.UPDATE: "update", Action.REMOVE: "re
 
 
 class ObjectEvent(Struct, frozen=True, omit_defaults=True):
-    """An event of a node, service, network, secret or config. Owner is the object's stack."""
+    """An event about a node, service, network, secret or config. `Owner` is the object's stack."""
 
     Type: str
     Action: str

@@ -1,7 +1,7 @@
 """The success criteria of canary analysis, and its absolute limits on error rate and latency.
 
-A limit fails as soon as the sequential test shows that it is exceeded. It also fails at the end of
-a step if the observed ratio for that step exceeds it.
+The canary fails as soon as a sequential test (`EValue`) shows that it exceeds a limit. It also
+fails at the end of a step if the step's percentage of failed or slow requests is above the limit.
 """
 
 from __future__ import annotations
