@@ -12,7 +12,7 @@ from skep.api.types.contents import Cause
 from skep.api.types.secrets import SecretSpec
 
 NO_DATA_REASON = "has a value for each task, which the managers never store"
-"""The error text used when a label needs the data of a leased or driver-provided secret."""
+"""The error text for a label that must read a leased or driver-provided secret."""
 
 
 class VersionRecord(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):

@@ -100,7 +100,7 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     snapshot:  the stack as deployed; empty once the deploy has failed.
     errors:    the errors of the tasks that made the deploy fail.
     failed_tasks:  some of those tasks, with their last output.
-    defaults:  the stack's defaults from this revision on, even if the deploy fails.
+    defaults:  the release whose default settings now apply to the stack, even if the deploy fails.
     project:   client-supplied metadata about the stack's files; also kept if the deploy fails.
     step:      the step that the deploy is in, or ended in; None for a single-step deploy, and
                before the first step of a multi-step deploy.
@@ -114,8 +114,8 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     created_ids:  the objects that the deploy has created, and that a rollback removes.
     inherited_names:  services written by a superseded deploy, which a rollback also restores.
     pruned_ids:   the objects to remove once the deploy has succeeded.
-    entitlements: the author's rights, which limit the deploy's later writes; None if unrestricted.
-    confinement:  the confinement to apply to the services that a restricted author writes.
+    entitlements: the author's permissions, checked at each later write; None if unrestricted.
+    confinement:  the task restrictions for services that a restricted user creates or updates.
     progress_ns:  when the state last changed, or a service became ready.
     deadline_ns:  the progress deadline: how long the deploy may go without progress.
     """
@@ -157,5 +157,5 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
         return any(step.writes is not None for step in self.next_steps)
 
     def advance_to_next_step(self) -> StackRevision:
-        """Return the revision at the start of its next step."""
+        """Return a copy of the revision in which the next step is the current step."""
         return replace(self, step=self.next_steps[0], next_steps=self.next_steps[1:])

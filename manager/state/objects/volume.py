@@ -34,7 +34,7 @@ class CsiCall(Struct, frozen=True):
 
 
 class OpenCsiCall(Struct, frozen=True):
-    """An in-flight call. If `is_repeat`, an earlier identical call may also still take effect."""
+    """An in-flight call. `is_repeat` marks a retry, whose earlier attempt may still take effect."""
 
     id: str
     call: CsiCall
@@ -66,9 +66,9 @@ class Publication(Struct, frozen=True, kw_only=True):
 class Volume(StoredObject, frozen=True, kw_only=True):
     """A cluster volume: its name, labels and driver, and the state that its CSI plugin reported.
 
-    publish_status:  always empty; earlier releases declared it.
-    publications:    by node id.
-    error:           why the plugin has not created or deleted the volume.
+    publish_status:  always empty; kept for compatibility with earlier releases.
+    publications:    the volume's attachments to nodes, keyed by node id.
+    error:           the reason why the plugin could not create or delete the volume.
     """
 
     annotations: Annotations = field(default_factory=Annotations)

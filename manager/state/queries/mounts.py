@@ -15,7 +15,7 @@ from skep.api.types.tasks import TaskSpec
 
 _PROBE_SLOTS: Final = (1, 2)
 _PROBE_VALUES: Final = ("a", "b")
-"""Dummy values for unknown placeholders. A source that uses one expands differently with each."""
+"""Two dummy values for unknown placeholders; if the expansions differ, the source uses one."""
 
 
 class SourceExpander(Struct, frozen=True):
@@ -47,7 +47,7 @@ class SourceExpander(Struct, frozen=True):
         )  # fmt: skip
         try:
             return build_expander(context, Budget(is_stored=True))(source)
-        except SkepError:  # the node rejects the task, and says why
+        except SkepError:  # the node will reject the task and report the error
             return ""
 
 

@@ -25,7 +25,7 @@ def get_access_policy(state: View | Transaction) -> AccessPolicy | None:
 
 
 class _IndexCache:
-    """Caches the latest policy's scope index. Policies are unhashable, so identity is compared."""
+    """Caches the latest policy's scope index, by identity, since policies are unhashable."""
 
     last: ClassVar[tuple[AccessPolicy, ScopeIndex] | None] = None
 
@@ -39,8 +39,8 @@ def find_scope(state: View | Transaction, item: object) -> AccessScope | None:
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
     """Return whether `stack` may mount a volume that belongs to the stack `owner`.
 
-    A service outside all scopes may mount any volume. The exception is a scoped volume with an
-    unreserved name: any user could squat on that name to divert the service from its own data.
+    A service outside all scopes may mount any volume, except one that a scope owns under a name it
+    has not reserved: any user could squat on that name to divert the service from its own data.
     """
     scopes = _find_scopes(state)
     if scopes is None:

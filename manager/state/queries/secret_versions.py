@@ -42,7 +42,7 @@ def format_old_version_name(name: str, object_id: str) -> str:
 
 
 def check_version_label(name: str, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
-    """Reject a label that would make an object a version of another name. Errors: InvalidSpec.
+    """Reject a label that passes an object off as another's version. Errors: InvalidSpec.
 
     The label is allowed on a copy of an older version, which is recognized by its name prefix.
     """
@@ -82,12 +82,12 @@ def find_secret(view: View | Transaction, labels: Mapping[str, str], name: str) 
 
 
 def list_older_versions(rows: Rows[T], name: str) -> list[T]:
-    """Return the stored older versions of a name, sorted by id."""
+    """Return the stored older versions of the named secret or config, sorted by id."""
     return rows.by(label=f"{VERSION_OF_LABEL}={name}")
 
 
 def list_versions(rows: Rows[T], name: str) -> list[T]:
-    """Return all versions of a name, oldest first. Each has at least one record."""
+    """Return all versions of the named secret or config, oldest first; each has a record."""
     stored = list_older_versions(rows, name)
     stored += [v for v in rows.by(name=name) if v.spec.Name == name and not is_older_version(v)]
     numbered = [version for version in stored if version.records]
@@ -105,7 +105,7 @@ def get_last_number(versions: Sequence[T]) -> int:
 
 
 def get_number(rows: Rows[T], version: T) -> int:
-    """Return a stored version's number; a restored version has several, so use the latest."""
+    """Return a stored version's number, or its latest number if it has been restored."""
     if not version.records:
         versions = list_versions(rows, get_original_name(version))
         version = next(other for other in versions if other.id == version.id)

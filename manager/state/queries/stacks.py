@@ -1,6 +1,6 @@
 """Look up a stack's services, revisions and defaults.
 
-A stack's *defaults* name the release whose default settings apply to its services.
+A stack's *defaults* value identifies the release whose default settings apply to its services.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def list_revisions(view: View | Transaction, stack: str) -> list[StackRevision]:
 
 
 def find_latest(view: View | Transaction, stack: str) -> StackRevision | None:
-    """Return a stack's newest revision, whatever its result."""
+    """Return a stack's newest revision, whether or not its deploy succeeded."""
     return next(reversed(list_revisions(view, stack)), None)
 
 
@@ -43,7 +43,7 @@ def get_defaults(view: View | Transaction, stack: str) -> StackDefaults:
 
 
 def has_new_defaults(view: View | Transaction, spec: ServiceSpec) -> bool:
-    """Return whether a service belongs to a stack with the defaults of 0.4.0."""
+    """Return whether a service belongs to a stack that uses the defaults of release 0.4.0."""
     stack = spec.Labels.get(NAMESPACE_LABEL)
     return stack is not None and get_defaults(view, stack) is StackDefaults.V0_4
 

@@ -54,7 +54,7 @@ TRANSITIONS: dict[TaskState, frozenset[TaskState]] = {
 def apply_status(task: Task, status: TaskStatus, now_ns: int) -> Task:
     """Return the task with its reported status; the same object if nothing changes.
 
-    Units:   now_ns is the leader's time, recorded when the task first runs, and when it ends.
+    `now_ns` is the leader's time. It is recorded when the task starts running and when it ends.
     """
     before, after = task.status.State, status.State
     if after is before and before not in _TERMINAL:
@@ -92,7 +92,7 @@ def reject_task(tx: Transaction, task_id: str, reason: str) -> None:
 
 
 def counts_as_running(task: Task, node: Node | None) -> bool:
-    """Return whether a task's desired and actual state are running, on a node that is up."""
+    """Return whether a task is running as desired, on a node that is up."""
     is_desired = task.desired_state <= TaskState.COMPLETE
     return is_desired and task.status.State is TaskState.RUNNING and is_up(node)
 
@@ -115,5 +115,5 @@ def is_active_on_node(task: Task) -> bool:
 
 
 def keeps_running(task: Task) -> bool:
-    """Return whether a task runs, and has not been told to stop."""
+    """Return whether a task is running and has not been told to stop."""
     return task.status.State is TaskState.RUNNING and task.desired_state <= TaskState.RUNNING
