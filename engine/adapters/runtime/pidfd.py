@@ -20,13 +20,13 @@ def start_time(pid: int) -> int | None:
 
 
 def parent(pid: int) -> int | None:
-    """Return the pid of a process's parent; None if there is no process."""
+    """Return the pid of a process's parent, or None if the process does not exist."""
     fields = _read_stat_fields(pid)
     return int(fields[1]) if fields else None
 
 
 def _read_stat_fields(pid: int) -> list[bytes]:
-    """Return the fields of /proc/PID/stat from the third (state) on; [] if the process exited."""
+    """Return the /proc/PID/stat fields after the command name, or [] if the process has exited."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
             content = file.read()
@@ -68,7 +68,7 @@ async def wait_for_exit(pidfd: int) -> None:
 
 
 def exit_code(pidfd: int) -> int:
-    """Reap an exited child; return its exit code, or the negated signal that killed it."""
+    """Reap an exited child; return its exit code, or -N if it was killed by signal N."""
     info = os.waitid(linux.P_PIDFD, pidfd, os.WEXITED)
     assert info is not None
     return info.si_status if info.si_code == os.CLD_EXITED else -info.si_status

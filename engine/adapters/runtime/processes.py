@@ -26,7 +26,7 @@ class HostProcesses:
     """Implements `ProcessLister`."""
 
     async def list_pids(self, pid: int) -> frozenset[int]:
-        """Return the processes in the cgroup of `pid` and below."""
+        """Return the pids of all processes in the cgroup of `pid` and its descendant cgroups."""
         return await asyncio.to_thread(_list_pids, pid)
 
     async def run_ps(self, arguments: Sequence[str]) -> str:
@@ -71,7 +71,7 @@ def _list_pids(pid: int) -> frozenset[int]:
 
 
 def _find_cgroup(pid: int) -> Path | None:
-    """Return the directory of the cgroup of a process's container."""
+    """Return the cgroup directory of the container that a process belongs to."""
     try:
         lines = (_PROC / str(pid) / "cgroup").read_text(encoding="utf-8").splitlines()
     except (FileNotFoundError, ProcessLookupError):
