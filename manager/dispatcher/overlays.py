@@ -5,8 +5,8 @@ applied. A change has *settled* when all nodes have confirmed it. A *target* is 
 a service's traffic; its weight determines the split between stable and canary tasks.
 
 Changes are sent in *rounds*. A round updates each changed network once, and then wakes the streams
-of its nodes, a few at a time. Changes that arrive meanwhile share the next round, so the number of
-messages to a node falls as the cluster grows.
+of the subscribed nodes, a few at a time. Changes that arrive meanwhile are batched into the next
+round, so each node receives fewer messages as the cluster grows.
 
 An *outdated* node has lost its session but may still route traffic, using stale state. A task that
 it routes to *lingers*: the task's shutdown is delayed for a limited time.
@@ -151,7 +151,7 @@ class OverlayLoop:
                 self._update_node_state(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
             case Cluster() as cluster if _has_new_compatibility_level(cluster, event.old):
-                self._ensure_next_round().is_resync = True  # it affects the gateway's retries
+                self._ensure_next_round().is_resync = True  # the level affects gateway retries
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._ensure_next_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
@@ -182,9 +182,9 @@ class OverlayLoop:
             outbox.confirm(sequence)
 
     async def linger(self, task_id: str, timeout_s: float) -> bool:
-        """Delay a task's stop while an outdated node routes to it; return whether it waited.
+        """Wait while an outdated node routes to a stopping task; return whether a wait was needed.
 
-        If it returns True, call it again: another node may be outdated too.
+        If the result is True, call this method again, because another node may be outdated too.
         """
         view, now_s = self._store.view(), self._clock.now_s()
         task = view.tasks.get(task_id)
@@ -350,7 +350,7 @@ class OverlayLoop:
             if node_id in self._outboxes:
                 self._networks.subscribe(node_id, self._store.view())
                 await time_slice.yield_if_over()
-        # A new task's node comes first: it drops packets from nodes that it does not know yet.
+        # Wake the nodes of new tasks first, because a node drops packets from unknown peers.
         return [*current.node_ids, *(node_ids - current.node_ids)]
 
     async def _wake(self, node_ids: Iterable[str], round_number: int) -> None:

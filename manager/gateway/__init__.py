@@ -1,11 +1,11 @@
 """The manager side of the HTTP gateway: routes, certificates, and external proxies.
 
-    core/admission.py         checks a service's hosts and ports; core/warnings.py warns of mistakes
+    core/admission.py         validates a service's hosts and ports (see also core/warnings.py)
     core/routes.py            builds the route that nodes receive
     drain.py                  lets a task finish its requests before it stops
-    core/certificates.py      chooses the certificate of a host, from a secret or by ACME
+    core/certificates.py      selects a host's certificate, from a secret or issued through ACME
     certificate_loop.py       orders and renews ACME certificates (core/orders.py, acme_client.py)
-    core/traefik_provider.py  serves Traefik's HTTP provider, and lists its tasks
+    core/traefik_provider.py  builds the configuration and task lists for Traefik's HTTP provider
 
-The allocator gives gateways their addresses, and `rollouts/` splits and analyses their requests.
+Gateway addresses come from the allocator. Traffic splitting and analysis are in `rollouts/`.
 """
