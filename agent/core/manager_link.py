@@ -70,7 +70,7 @@ class ManagerPeers(Struct, frozen=True):
     def choose(self, fraction: float, tried: Sequence[str] = ()) -> str | None:
         """Pick an address at random by weight; return None if no manager is known.
 
-        `fraction` is a random number in [0, 1). Addresses in `tried` are only a last resort.
+        `fraction` is a random number in [0, 1). Addresses in `tried` are chosen only as a fallback.
         """
         candidates = [peer for peer in self.entries if peer.address not in tried]
         candidates = candidates or list(self.entries)
@@ -121,7 +121,7 @@ class LeaderLink(Struct, frozen=True):
 
     @property
     def is_relayed(self) -> bool:
-        """Whether the attempt goes through a follower."""
+        """Whether the current connection attempt is relayed through a follower."""
         return self.state is LinkState.RELAYED
 
     def start_attempt(self, address: str) -> LeaderLink:
@@ -152,7 +152,7 @@ _STATE_BY_FAILURE = {
 # attempts over that period, and the leader waits longer for them.
 
 _PING_INTERVAL_S = 1.5
-# The ping interval as a multiple of the reconnect window. With this factor, the nodes together send
+# The ping interval as a multiple of the reconnect window. With this factor, all nodes combined send
 # about as many pings as the leader would if it pinged them instead.
 _PING_INTERVAL_FACTOR = 2
 _INITIAL_DELAY_S, _FAST_MAX_DELAY_S, _SLOW_MAX_DELAY_S = 0.1, 1.0, 8.0
@@ -164,8 +164,8 @@ class RegistrationFailure(Enum):
     """The stage at which an attempt to register failed."""
 
     UNREACHABLE = auto()  # no manager accepted a connection, so retries add no load
-    NOT_REGISTERED = auto()
-    REFUSED = auto()  # requires operator intervention
+    NOT_REGISTERED = auto()  # a manager was reached, but no session was established
+    REFUSED = auto()  # the node was rejected, which requires operator intervention
 
 
 def get_ping_interval_s(reconnect_window_s: float) -> float:

@@ -33,11 +33,11 @@ class Switchover(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
-    """The accumulated progress of all migration runs from one daemon.
+    """The progress of the migration from one Docker daemon, accumulated over all runs.
 
     `images` maps old image ids to new ids, which differ if Docker uses the containerd image store.
-    `volumes` maps each copied volume to its `get_last_start_time` at the time of the copy, or to
-    None if the copy is incomplete. `switch` is the switchover in progress, if any.
+    `volumes` maps each copied volume to the latest start time of its containers when it was copied,
+    or to None if the copy is incomplete. `switch` is the switchover in progress, if any.
     """
 
     images: dict[str, str] = {}
@@ -48,7 +48,7 @@ class MigrationJournal(msgspec.Struct, frozen=True, kw_only=True):
 def get_last_start_time(inventory: Inventory, volume: str) -> str:
     """Return the latest start time of the containers that use a volume.
 
-    A copy of the volume is stale if one of them has started since the copy was made.
+    A copy of the volume is stale if any of these containers has started since the copy was made.
     """
     states = (container["State"] for container in inventory.containers_using(volume))
     return max((state.get("StartedAt", "") for state in states), default="")
