@@ -76,8 +76,8 @@ def _collect_permitted_sources(
                 sources[endpoint.link] = PermittedSource(
                     endpoint.settings.MacAddress,
                     endpoint.addresses,
-                    # All access scopes share the ingress network, so their containers may only
-                    # accept connections on it.
+                    # The ingress network is shared by all scopes of the access policy, so a scoped
+                    # container may accept connections on it, but may not initiate them.
                     may_connect=not (sandbox.is_in_scope and network.is_ingress),
                 )
     return sources

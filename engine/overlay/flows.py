@@ -1,7 +1,7 @@
 """Delete conntrack entries (flows) that would pin clients to removed load-balancing targets.
 
 A target is a task that receives a service's traffic.
-Conntrack keeps a flow on its target for as long as the client sends packets. There are two cases:
+Conntrack pins a flow to its target for as long as the client sends packets. There are two cases:
 
 - A *deleted* target has left the network. Its flows are deleted immediately.
 - A *retired* target has left its service but is still on the network, for example a task in its
@@ -45,7 +45,7 @@ _GRACE_AGE = 1
 
 
 async def delete_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Delete flows to targets that left a network, so that clients are rebalanced or reset.
+    """Delete flows to targets that left a network, to rebalance or reset their connections.
 
     This function skips idle TCP connections and namespaces that have no open UDP socket;
     `age_flows` deletes their flows later.
@@ -95,7 +95,7 @@ async def retire_published_targets(
     live_addresses = {
         address for sandbox in env.store.all_sandboxes() for address in _list_addresses(sandbox)
     }
-    # A container that still exists finishes or closes its TCP connections itself.
+    # TCP flows are not retired: a container that still exists closes its own connections.
     if protocol == "udp":
         _retire(env, (target for target in removed_targets if target.address in live_addresses))
     elif via_ingress := [
@@ -118,7 +118,7 @@ async def retire_published_targets(
 
 
 async def rebalance_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Rebalance the clients of unreachable targets by deleting UDP and unanswered TCP flows."""
+    """Rebalance the clients of unreachable targets: delete UDP and half-open TCP flows."""
     await _delete_on_network(env, network_id, addresses, FlowKind.DATAGRAMS | FlowKind.UNANSWERED)
     if not addresses or (mesh := env.state.host_mesh) is None:
         return
@@ -135,7 +135,7 @@ async def rebalance_flows(env: OverlayEnv, network_id: str, addresses: Collectio
 
 
 async def delete_stuck_flows(env: OverlayEnv, network_id: str, addresses: Collection[str]) -> None:
-    """Delete TCP flows that get no reply from these targets, so that their clients are reset."""
+    """Delete TCP flows that get no reply from these targets, which resets the connections."""
     await _delete_on_network(env, network_id, addresses, FlowKind.STUCK, skip_idle=True)
 
 
@@ -247,13 +247,13 @@ async def _delete_in_namespaces(
         log.warning("network.flows_remain", place=path, error=error.message)
 
 
-# Reset connections to load-balancing targets whose weight has dropped to 0.
+# The rest of this module resets connections to targets whose weight has dropped to 0.
 #
 # A rollout sets the weight of its canary or stable tasks to 0 to take them out of service.
 #
 # Clients with long-lived connections would otherwise stay on a failed canary, or on the old
 # version, for as long as those tasks run. Only connections through a VIP or a published port are
-# reset. Direct connections to a task's IP (previews, Prometheus, the HTTP gateway) are left open.
+# reset. Direct connections to a task's IP (preview traffic, Prometheus, HTTP gateway) stay open.
 
 GRACE_PERIOD_TICKS: Final = 5
 """The grace period for in-flight requests, counted in `reset_zero_weight_connections` calls.
