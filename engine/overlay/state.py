@@ -52,7 +52,7 @@ class EncryptionSpec(Struct, frozen=True):
 
     @property
     def ports(self) -> set[int]:
-        """The UDP ports of the tunnels; in practice a single one."""
+        """The UDP ports of the tunnels. In practice, all tunnels use the same port."""
         return {port for _, port in self.tunnels}
 
 
@@ -145,7 +145,7 @@ class OverlayState:
     """State that is rebuilt from the managers' updates at each startup. Not thread-safe."""
 
     def __init__(self) -> None:
-        # Distinguishes this node's members from other nodes'.
+        # This node's id, which distinguishes local members from remote members.
         self.node_id = ""
         self._networks: dict[str, NetworkState] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -172,13 +172,13 @@ class OverlayState:
         self.gateway: NodeGateway | None = None
         self.create_gateway: Callable[[], NodeGateway] | None = None
         self.tunnel_filter: TunnelFilter | None = None
-        # The age, in `age_flows` calls, of targets that left their service (retired) or the
-        # network (deleted). See `flows.py`.
+        # The number of `age_flows` calls since a target left its service (retired) or the network
+        # (deleted). See `flows.py`.
         self.retired_ages: dict[FlowTarget, int] = {}
         self.deleted_ages: dict[FlowTarget, int] = {}
         # The number of `reset_zero_weight_connections` calls since a target's weight became 0.
         self.zero_weight_ages: dict[FlowTarget, int] = {}
-        # Probe results, and a callback that probes immediately. See `engine/paths/report.py`.
+        # Path probe results, and a callback that probes on demand. See `engine/paths/report.py`.
         self.broken_paths: tuple[BrokenPath, ...] = ()
         self.broken_paths_changed = Notifier()
         self.probe_paths: Callable[[], Awaitable[None]] | None = None

@@ -1,9 +1,9 @@
 """Schedule probes of the tunnel paths to other nodes within a fixed budget, and match the replies.
 
-Regular probes are sent together, in *rounds*. The budget is `PATHS_PER_ROUND`: up to that number,
-each round probes every path in use. If there are more paths, paths with recent traffic have
-priority and the rest are probed round-robin.
-Observed traffic counts as a reply, and moves its path to the back of the queue. Time is counted in
+Regular probes are sent together, in *rounds*. If at most `PATHS_PER_ROUND` paths are in use, each
+round probes all of them. Otherwise, paths with recent traffic have priority, and the remaining
+paths are probed round-robin.
+Traffic on a path counts as a reply, and moves it to the back of the probe queue. Time is counted in
 ticks of the prober; a *withdrawn* path is excluded from load balancing (see `path.py`).
 """
 
@@ -69,7 +69,7 @@ class PathMonitor:
 
     @property
     def withdrawn(self) -> frozenset[PathKey]:
-        """The paths whose targets must not receive new connections."""
+        """The paths to nodes whose tasks must not receive new connections."""
         return frozenset(path.key for path in self._withdrawn)
 
     @property
@@ -109,7 +109,7 @@ class PathMonitor:
         return path.withdrawn_at is not None and self.tick - path.withdrawn_at >= delay
 
     def set_paths(self, specs: Mapping[PathKey, PathSpec]) -> None:
-        """Replace the paths. Existing paths keep their state and their place in the queue."""
+        """Replace the paths. Existing paths keep their state and their round-robin position."""
         for key in self._paths.keys() - specs.keys():
             self._forget(self._paths.pop(key))
         for key, spec in specs.items():

@@ -53,7 +53,7 @@ class MtuDiscovery:
           ▲         │                               │                                (with limit)
           └─────────┴───── the full size arrives ───┘
 
-    limit_bytes: the largest size that arrives; 0 if full-sized packets arrive, or if unknown.
+    limit_bytes: the discovered path MTU; 0 if it is unknown or full-sized packets get through.
     """
 
     def __init__(self, full_bytes: int) -> None:
@@ -79,7 +79,7 @@ class MtuDiscovery:
             self._largest_bytes, self._attempts = _MTU_FLOOR_BYTES, 1
         if not (largest := self._largest_bytes):
             return [self.full_bytes]
-        # Add every power of two, so that each attempt at least halves the distance to the limit.
+        # Probe at power-of-two offsets, so that each attempt at least halves the remaining gap.
         sizes = {largest + (1 << bit) for bit in range(self.full_bytes.bit_length())}
         sizes |= {self.limit_bytes, self.full_bytes}
         return sorted(size for size in sizes if largest < size <= self.full_bytes)
@@ -135,7 +135,7 @@ class Probe(NamedTuple):
 
 
 class Path:
-    """The probing state machine of one path. Methods take the current tick."""
+    """The probing state machine of one path. A `tick` argument is the current time."""
 
     def __init__(self, key: PathKey, spec: PathSpec) -> None:
         self.key = key
@@ -207,7 +207,7 @@ class Path:
         return [preferred._replace(size_bytes=size) for size in sizes]
 
     def check_timeouts(self, tick: int) -> list[Probe]:
-        """Return retries on other routes if a probe is overdue, or finally mark the path failed."""
+        """Return retries on other routes if a probe is overdue; fail the path after 4 rounds."""
         overdue = sum(tick - sent_at >= self._timeout_ticks for sent_at in self._unanswered)
         if not self.spec.routes:
             self._unanswered.clear()

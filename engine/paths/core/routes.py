@@ -4,10 +4,10 @@ A *path* leads to another node, over either plaintext or encrypted tunnels. A *r
 probe it: from the address of a local member to a *responder*, a member on the peer. A member is an
 endpoint on an overlay network, and a *target* is a member that receives a service's traffic.
 
-A tunnel only carries frames between members that both nodes know. All nodes on a network know its
-tasks. A node learns of other nodes' ingress sandboxes and HTTP gateways once it runs a task on the
-network. It always knows the sandboxes and gateways of its *probe partners*: the peers that it
-probes even when there are no tasks.
+A tunnel only carries frames between members that are known to both nodes. Tasks are known to every
+node on their network. Ingress sandboxes and HTTP gateways are members too, but a node only learns
+of remote ones once it runs a task on the network. The exception is its *probe partners*, the peers
+that it probes even when there are no tasks: their sandboxes and gateways are always known to it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from skep.api.addresses import get_ip_version
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import Member, probe_partner_id
 
-# Send probes from the oldest local tasks: a peer whose daemon is down has not learned of new tasks.
+# Probe from the oldest local tasks, because a peer whose daemon is down does not know newer tasks.
 _MAX_SOURCE_TASKS: Final = 2
 
 
