@@ -34,9 +34,9 @@ class Quota(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class AccessScope(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A set of stacks, and the external resources that they may use.
 
-    Stacks:      defaults to the stack named like the scope. A stack is in at most one scope.
+    Stacks:      defaults to the stack with the scope's name. A stack is in at most one scope.
     Nodes:       placement constraints, all of which must hold.
-    Managers:    whether its tasks, containers and builds may run on managers.
+    Managers:    whether the scope's tasks, containers and builds may run on managers.
     Hosts:       host names of the HTTP gateway; `*.DOMAIN` matches subdomains.
     Ports:       published ports and ranges, as in `8000-8099`.
     VaultPaths:  paths in Vault; `PATH/*` matches the paths below PATH.
@@ -121,8 +121,8 @@ class CredentialKind(StrEnum):
 
     CERTIFICATE = "certificate"
     TOKEN = "token"  # noqa: S105 - not a password
-    ONE_TIME_TOKEN = "one-time-token"  # noqa: S105 - only good for one login
-    SESSION = "session"  # a login's token, for a client that cannot use a certificate
+    ONE_TIME_TOKEN = "one-time-token"  # noqa: S105 - valid for a single login
+    SESSION = "session"  # a token issued at login to a client that cannot use a certificate
 
 
 class Credential(Struct, frozen=True, kw_only=True):
@@ -168,7 +168,7 @@ class WhoAmI(Struct, frozen=True, kw_only=True):
     Method:          how the user was identified, such as `unix-user`, `login` or `token`.
     Expires:         when the credential expires, in seconds since the epoch; 0 if it does not.
     IsUnrestricted:  the user is an administrator, or the cluster has no policy.
-    Rights:          the verbs on each kind, by scope; `*` is the whole cluster.
+    Rights:          the allowed verbs, by scope and object kind; scope `*` is the whole cluster.
     """
 
     User: str

@@ -1,6 +1,6 @@
 """Assignments from managers to a node: its tasks, with their secrets and configs.
 
-Only managers and agents use these types; they follow the API's spelling.
+Only managers and agents use these types; their field names follow the style of the Engine API.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus, VolumeAttachme
 
 
 class Confinement(StrEnum):
-    """The access boundary of a service that a restricted user wrote outside any policy scope.
+    """The access boundary of a service that a restricted user deployed outside any policy scope.
 
-    STACK applies to services written through a limited socket in a cluster without a policy.
+    STACK applies if a task's restricted API socket was used and the cluster has no access policy.
     """
 
     NONE = ""
@@ -70,7 +70,7 @@ class AssignedTask(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class AssignedSecret(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A secret with its data. If Templating is set, the data is a template to expand.
 
-    A leased secret has no data. The node fetches its value using its `skep.vault.*` labels.
+    A secret leased from Vault has no data; the node fetches it using the `skep.vault.*` labels.
     """
 
     ID: str

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 from skep.api.types.containers import Mount
 
 CLAIMED_VOLUMES_LABEL: Final = "internal.skep.claimed-volumes"
-"""A task label that lists the claimed mount sources, separated by commas. They must exist."""
+"""A task label with a comma-separated list of claimed mount sources, which must already exist."""
 
 CLAIMS_LABEL: Final = "internal.skep.claims"
 """A task label: `CLAIM=SOURCE` for each claimed mount. If absent, the slot's claim applies."""
@@ -21,7 +21,7 @@ KEEPS_ANONYMOUS_LABEL: Final = "internal.skep.keeps-unnamed-volumes"
 
 
 WARNING_HEADER: Final = "Skep-Warning"
-"""The response header with the warnings of a claim move or release: percent-encoded lines."""
+"""The response header for warnings about moving or releasing a claim, as percent-encoded lines."""
 
 
 class VolumeUse(StrEnum):
@@ -36,7 +36,7 @@ class VolumeUse(StrEnum):
 
 
 class ClaimState(StrEnum):
-    """Whether a claim's task is running or waiting to run, or no service uses the claim."""
+    """The state of a claim: its task is running or waiting to run, or no service uses it."""
 
     RUNNING = "running"
     WAITING = "waiting"

@@ -14,7 +14,7 @@ from skep.api.types.networks import ConfigReference
 from skep.api.types.objects import Annotations, ClusterObject, Driver, Uint
 
 MAX_HOST_NETWORKS: Final = 64
-"""The maximum length of each list in `HostNetworks`. A node merges adjacent networks to fit it."""
+"""The maximum length of each list in `HostNetworks`. Nodes merge adjacent networks to fit."""
 
 
 class PublishMode(StrEnum):
@@ -32,7 +32,7 @@ class ResolutionMode(StrEnum):
 
 
 class PortConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A port that a service publishes; 0 lets the managers choose."""
+    """A port that a service publishes. If PublishedPort is 0, a port is assigned automatically."""
 
     Name: str = ""
     Protocol: str = ""
@@ -123,7 +123,7 @@ class HostNetworks(Struct, frozen=True, gc=False, kw_only=True, omit_defaults=Tr
 
     subnets:  the subnets of its addresses.
     routes:   the destinations of its other routes, without default routes.
-    bridges:  the subnets of the engine's own bridges, when the node last registered.
+    bridges:  the subnets of the engine's own bridges, as of the node's last registration.
     """
 
     subnets: tuple[str, ...] = ()

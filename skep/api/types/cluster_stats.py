@@ -41,7 +41,7 @@ class UsageHistory(Struct, frozen=True, kw_only=True):
 
 
 class ObjectStats(Struct, frozen=True, kw_only=True):
-    """An object's usage. `Reason` says why `Usage` is null or incomplete; otherwise it is ""."""
+    """An object's usage. If `Usage` is null or incomplete, `Reason` explains why."""
 
     ID: str
     Name: str
@@ -59,7 +59,7 @@ class NodeStats(ObjectStats, frozen=True, kw_only=True):
 
 
 class ServiceStats(ObjectStats, frozen=True, kw_only=True):
-    """The sums over a service's running tasks. A limit is 0 if any task has none."""
+    """The total usage of a service's running tasks. A limit is 0 if any task is unlimited."""
 
     Limit: ResourceAmount
     Stack: str
@@ -83,7 +83,7 @@ StatsT = TypeVar("StatsT", bound=ObjectStats)
 
 
 class StatsPage(Struct, Generic[StatsT], frozen=True, kw_only=True):
-    """One page of the `Total` objects that match. Samples go back to `CollectedSince`."""
+    """A page of results. `Total` counts all matches; samples start at `CollectedSince`."""
 
     Items: list[StatsT]
     Total: int

@@ -104,7 +104,7 @@ class ThrottleDevice(Struct, frozen=True):
 
 
 class Ulimit(Struct, frozen=True):
-    """A resource limit by its getrlimit name without RLIMIT_, lower case."""
+    """A resource limit. Name is the lowercase getrlimit name without the RLIMIT_ prefix."""
 
     Name: str = ""
     Hard: int = 0
@@ -278,7 +278,7 @@ class ContainerUpdateResponse(Struct, frozen=True):
 
 
 class HealthcheckResult(Struct, frozen=True):
-    """One probe: RFC 3339 times, exit code, at most 4096 bytes of output."""
+    """The result of one probe. Times are in RFC 3339 format; Output is limited to 4096 bytes."""
 
     Start: str
     End: str
@@ -295,7 +295,7 @@ class Health(Struct, frozen=True):
 
 
 class ContainerState(Struct, frozen=True, kw_only=True):
-    """The state as inspect shows it; times are RFC 3339 with nanoseconds."""
+    """A container's state in the inspect response; times are RFC 3339 with nanoseconds."""
 
     Status: str = "created"
     Running: bool = False
@@ -312,7 +312,7 @@ class ContainerState(Struct, frozen=True, kw_only=True):
 
 
 class MountPoint(Struct, frozen=True, kw_only=True):
-    """A mount as inspect and list show it."""
+    """A mount in the inspect and list responses."""
 
     Type: str = ""
     Name: str | UnsetType = UNSET
@@ -332,7 +332,7 @@ class DriverData(Struct, frozen=True):
 
 
 class NetworkSettings(Struct, frozen=True, kw_only=True):
-    """Endpoints and ports as inspect shows them; the flat fields are the default bridge's."""
+    """A container's endpoints and ports. Top-level address fields describe the default bridge."""
 
     Bridge: str = ""
     SandboxID: str = ""
@@ -405,7 +405,7 @@ class ContainerInspectResponse(Struct, frozen=True, kw_only=True):
 
 
 class Port(Struct, frozen=True, kw_only=True):
-    """A port in a listing; PublicPort is left out when only exposed."""
+    """A port in a container listing. PublicPort is omitted if the port is not published."""
 
     IP: str | UnsetType = UNSET
     PrivatePort: int
@@ -427,7 +427,7 @@ class SummaryNetworkSettings(Struct, frozen=True):
 
 
 class HealthSummary(Struct, frozen=True):
-    """Health in a listing (API 1.52 and newer)."""
+    """A container's health status in a listing (API 1.52 and newer)."""
 
     Status: str = "none"
     FailingStreak: int = 0
@@ -476,7 +476,7 @@ class ContainerTopResponse(Struct, frozen=True):
 
 
 class FilesystemChange(Struct, frozen=True):
-    """A path that differs from the image: kind 0 modified, 1 added, 2 deleted."""
+    """A path that differs from the image. Kind is 0 (modified), 1 (added) or 2 (deleted)."""
 
     Path: str
     Kind: int

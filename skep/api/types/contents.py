@@ -31,9 +31,9 @@ class ContentVersion(Struct, frozen=True, kw_only=True):
 
 
 class RotateResponse(Struct, frozen=True, kw_only=True):
-    """The id and number of the newest version, and the services that are updated to it.
+    """The id and number of the newest version, and the services that are updated to use it.
 
-    RestoredVersion: after a rollback, the previous version number of the restored content.
+    RestoredVersion: after a rollback, the number of the version that was restored.
     Jobs: the job services among Services, which use the new version only for new tasks.
     Unchanged: the newest version already had this content.
     """
@@ -119,7 +119,7 @@ class RotationStatus(Struct, frozen=True, kw_only=True):
 class HistoryEntry(Struct, frozen=True, kw_only=True):
     """One version of a secret or config. A rollback reuses an earlier ID under a new number.
 
-    RestoredVersion: the ID's version number before the rollback.
+    RestoredVersion: for a rollback, the number of the version that was restored.
     UsedBy: the services that use this version now.
     KeptFor: the services and stacks for which the version is retained, so that they can roll back.
     SyncProblem: why the current version is out of sync with Vault.

@@ -1,4 +1,4 @@
-"""HTTP routes as managers describe them to nodes, the gateways' reports, and their status.
+"""The HTTP routes that managers send to nodes, and the reports and status of the HTTP gateways.
 
 Only managers and agents use these types. Their strings come from users' labels, and must never be
 interpreted as proxy configuration syntax. A target is a task to which a gateway forwards requests.
@@ -15,7 +15,7 @@ from msgspec import Struct
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 COLD_START_TIMEOUT_S: Final = 60
-"""How long a request waits for a task, if its route has `waits_for_task`."""
+"""How long a request waits for a task to start, if its route sets `waits_for_task`."""
 
 MAX_PEM_BYTES: Final = 24 * 1024
 """Maximum size of a certificate chain plus its key, which must fit in HAProxy's command buffer."""
@@ -31,7 +31,7 @@ LATENCY_BOUNDS_MS: Final = (
 
 
 def gateway_id(node_id: str) -> str:
-    """Return the id of a node's gateway as a member of overlay networks."""
+    """Return the member id of a node's gateway on overlay networks."""
     return f"{node_id}+gateway"
 
 
@@ -114,7 +114,7 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
 
     `hosts`, `certificates` and `acme_thumbprint` are set on only one of the service's networks.
     certificates:    plain HTTP requests for a host that has a certificate are redirected to HTTPS.
-    acme_thumbprint: the gateway answers HTTP challenges for the hosts with this account key.
+    acme_thumbprint: the ACME account key thumbprint, used to answer the hosts' HTTP challenges.
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
     is_counted:      the gateway reports the service's request counts even outside a rollout.
     waits_for_task:  requests wait while there is no target, since the service scales to zero.
@@ -149,9 +149,9 @@ class RequestCount(Struct, frozen=True, gc=False):
     """Request and error counts, with a histogram of response latencies.
 
     A request has failed if its status is 5xx, its gRPC status is a server error, or its task did
-    not respond. Latency is the time until the response headers; missing buckets are empty.
+    not respond. Latency is the time until the response headers arrive; omitted buckets are 0.
     abandoned: requests whose clients disconnected before the response; not part of `requests`.
-    statuses:  the tasks' responses by `StatusClass`; empty from nodes before release 0.4.0.
+    statuses:  the tasks' responses by `StatusClass`; nodes older than 0.4.0 leave it empty.
     """
 
     requests: int = 0
@@ -191,7 +191,7 @@ class SideRequestCount(Struct, frozen=True, kw_only=True):
 class ServiceRequests(Struct, frozen=True, gc=False):
     """A running total of a service's requests, and the number that are waiting or in progress.
 
-    The total may fall, for example when a rollout ends: only its increases are meaningful.
+    The total may decrease, for example when a rollout ends, so only increases are meaningful.
     """
 
     service_id: str
@@ -204,7 +204,7 @@ class GatewayReport(Struct, frozen=True, kw_only=True):
 
     instance: changes whenever the counters are reset.
     problem:  the gateway's error message; "" if it is healthy.
-    requests: the totals of the services whose routes have `is_counted`.
+    requests: the request totals of the services whose routes set `is_counted`.
     """
 
     instance: str = ""
