@@ -1,4 +1,4 @@
-"""Report a container's resource usage for `docker stats`: once, or as a stream every second."""
+"""Report a container's resource usage for `docker stats`, as a single sample or as a stream."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def stats_once(
     """Return a snapshot of a container's resource usage.
 
     Unless `one_shot` is set, an extra sample is taken half a second earlier for `precpu_stats`.
-    All counters are empty if the container is not running. `os_type` includes the OS type field.
+    A stopped container has empty counters. If `os_type` is true, the response includes that field.
 
     Errors:  NoSuchContainer.
     """
@@ -44,7 +44,7 @@ def stats_stream(
 ) -> AsyncGenerator[ContainerStatsResponse, None]:
     """Stream a container's resource usage once per second, until the container is removed.
 
-    Errors:  NoSuchContainer, before the first response.
+    Errors:  NoSuchContainer (raised before the stream starts).
     """
     return _stream(env, env.store.resolve(ref), os_type=os_type)
 

@@ -38,7 +38,7 @@ class StreamConfig(Struct, frozen=True, kw_only=True):
     detach_keys: bytes = b""
 
     def includes(self, stream_id: int) -> bool:
-        """Return whether output of this stream goes to the client."""
+        """Return whether the client is attached to the given output stream."""
         return self.stdout if stream_id == Stream.STDOUT else self.stderr
 
 
@@ -50,7 +50,7 @@ class StdioSession(Struct, frozen=True):
 
 
 async def read_output(stream: MonitorStream, config: StreamConfig) -> AsyncGenerator[bytes, None]:
-    """Yield the requested streams of a process's output; read and drop the others."""
+    """Yield a process's output from the requested streams, and discard all other output."""
     while (chunk := await stream.read()) is not None:
         stream_id, payload = chunk
         if not config.includes(stream_id):
@@ -70,11 +70,11 @@ async def copy_streams(
     stream: MonitorStream | None,
     config: StreamConfig,
 ) -> StreamEndReason:
-    """Copy output to the client and its input to `stream`; return why copying stopped.
+    """Copy `output` to the client, and the client's input to `stream`; return why copying ended.
 
     The output counts as ended once all of it is in the client socket's buffer. A client that
     half-closes its connection still receives the output; the process's stdin is then closed, unless
-    it is a terminal. Without `stream`, input is read and discarded.
+    it is a terminal. If `stream` is None, input is read and discarded.
     """
     output_task = asyncio.create_task(_copy_output(client, output))
     input_task = asyncio.create_task(_copy_input(client, stream, config))

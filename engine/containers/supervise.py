@@ -50,7 +50,7 @@ async def _wait_for_exit(
         rotate_in_background(env, container_id, monitored),
         env.monitor.watch_oom(monitored, on_oom) as had_oom,
     ):
-        # Report an OOM that predates the watch: right after the start, or during daemon downtime.
+        # Report an earlier OOM kill, from just after the start or while the daemon was down.
         if had_oom and not env.store.get(container_id).state.oom_killed:
             on_oom()
         exit_status = await env.monitor.wait(monitored)
@@ -86,7 +86,7 @@ async def handle_exit(
     """Handle an exit: wake waiting clients, save the record, and tear down in the background.
 
     The caller holds the container's lock. A crash before the record is written loses nothing: the
-    monitor's exit file stays in the bundle until then.
+    exit file, which the container's monitor (conmon) writes, stays in the bundle until then.
     """
     tracked = env.tracker.get_or_create(record.id)
     if exit_status.exit_code is None:
@@ -102,7 +102,7 @@ async def handle_exit(
         record.host_config.AutoRemove and not tracked.skip_auto_remove and not will_restart
     )
     if will_remove and uptime_s < RETENTION_S and not tracked.removed.has_waiters:
-        # Do this before publishing the exit, after which clients expect the name to be free.
+        # Do this first: once the exit is published, clients expect the name to be free.
         await _cache_recent_exit(env, record)
     env.store.set(record)
     tracked.monitored = None

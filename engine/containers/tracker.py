@@ -25,9 +25,9 @@ OpenStream = Callable[[], Awaitable[MonitorStream]]
 
 # How long to keep the exit code and the log of a short-lived, auto-removed container.
 #
-# Docker SDKs start a container and only then request logs, inspect and wait. With `--rm`, a
-# container that exits quickly is removed before these requests arrive, so its data is kept for a
-# few seconds.
+# Docker SDKs call the logs, inspect and wait endpoints only after they have started a container.
+# With `--rm`, a container that exits quickly is removed before these requests arrive, so its data
+# is kept for a few seconds.
 
 RETENTION_S = 10.0
 _MAX_ENTRIES = 256
@@ -38,8 +38,8 @@ class RecentExit:
     """A recently auto-removed container. `log` holds the deleted log file open until it is read.
 
     `expects_inspect` is set after a client requests the log, because the client then inspects the
-    container to learn the log's format. Other inspect requests get 404, since clients poll
-    inspect to await the removal.
+    container to learn the log's format. All other inspect requests get a 404, because clients poll
+    that endpoint to detect the removal.
     """
 
     record: ContainerRecord
@@ -49,7 +49,7 @@ class RecentExit:
 
 
 class RecentExits:
-    """A cache of the most recently removed containers by full id, with a TTL of RETENTION_S."""
+    """A cache of recently removed containers, keyed by full id, with a TTL of `RETENTION_S`."""
 
     def __init__(self) -> None:
         self._by_id: dict[str, tuple[RecentExit, asyncio.TimerHandle]] = {}
@@ -83,7 +83,7 @@ class Attacher(Protocol):
     """A client that attaches before the start, to receive all output."""
 
     async def on_created(self, open_stream: OpenStream) -> None:
-        """Open the stream; called between create and start, so that no output is missed.
+        """Open the stream after the process is created but before it starts, to miss no output.
 
         An error here does not prevent the start.
         """
@@ -93,14 +93,14 @@ class LogSender(Protocol):
     """A background task that sends a container's log to a log server."""
 
     def recheck(self) -> None:
-        """Read the log once more before finishing: the container may have restarted."""
+        """Make the task read the log once more, in case the container has restarted."""
 
     async def finish(self) -> None:
         """Stop once the log is sent or the server is found to be unreachable."""
 
 
 class JsonLogs(Protocol):
-    """Copies logs to Docker's JSON files; see `engine.docker_files`."""
+    """Maintains copies of the logs in Docker's `json-file` format; see `engine.docker_files`."""
 
     def get_path(self, record: ContainerRecord) -> str:
         """Return the path of a container's JSON log; "" for other log drivers."""
