@@ -53,7 +53,7 @@ class ImageManifestSummary(Struct, frozen=True, kw_only=True):
 
 
 class AttestationStatement(Struct, frozen=True, kw_only=True):
-    """An in-toto statement of GET /images/{name}/attestations, with its OCI descriptor."""
+    """An in-toto statement returned by GET /images/{name}/attestations, with its OCI descriptor."""
 
     Descriptor: Any
     PredicateType: str
@@ -81,7 +81,7 @@ class ImageSummary(Struct, frozen=True, kw_only=True):
 
 
 class ImageConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An image's settings for its containers, as in API 1.52 and newer: no empty values."""
+    """An image's container settings in API 1.52 and newer, which omit empty values."""
 
     User: str = ""
     ExposedPorts: dict[str, Any] | None = None
@@ -99,7 +99,7 @@ class ImageConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class FullImageConfig(Struct, frozen=True, kw_only=True):
-    """An image's settings in API 1.50 and 1.51: null or "" where clients expect the field."""
+    """An image's settings in API 1.50 and 1.51. Fields that clients expect are sent when empty."""
 
     User: str = ""
     ExposedPorts: dict[str, Any] | UnsetType = UNSET

@@ -70,7 +70,7 @@ class ConfigReference(Struct, frozen=True):
 
 
 class EndpointResource(Struct, frozen=True, kw_only=True):
-    """A container on a network, as the network's inspect shows it; addresses in CIDR form."""
+    """A container's endpoint in a network inspect response. Addresses are in CIDR form."""
 
     Name: str
     EndpointID: str
@@ -87,7 +87,7 @@ class PeerInfo(Struct, frozen=True):
 
 
 class NetworkTaskInfo(Struct, frozen=True, kw_only=True):
-    """A task behind a service's address on a network."""
+    """A task that backs a service's address on a network."""
 
     Name: str = ""
     EndpointID: str = ""
@@ -96,7 +96,7 @@ class NetworkTaskInfo(Struct, frozen=True, kw_only=True):
 
 
 class ServiceInfo(Struct, frozen=True, kw_only=True):
-    """A service on a network of the cluster, as the verbose inspect shows it."""
+    """A service on a swarm network, as shown by `docker network inspect --verbose`."""
 
     VIP: str = ""
     Ports: list[str] = field(default_factory=list)

@@ -1,6 +1,6 @@
 """A node's health report: its broken network paths to other nodes, and its local problems.
 
-A node sends a report to the leader whenever it changes. A healthy node's report is empty, so the
+A node sends its report to the leader after every change. A healthy node's report is empty, so the
 leader's load grows with the number of faults, not with the size of the cluster.
 """
 
@@ -17,7 +17,7 @@ from skep.process.printable import sanitize_line
 
 MAX_REPORT_BYTES: Final = 256 * 1024
 MIN_LINK_MTU: Final = 1000
-"""Overlay networks never adapt to a smaller MTU, which limits the harm of a wrong measurement."""
+"""The lowest link MTU that overlay networks adapt to. It limits the harm of a bad measurement."""
 MAX_BROKEN_PATHS: Final = 64
 _MAX_NETWORKS: Final = 32
 _MAX_PROBLEMS: Final = 16
@@ -44,7 +44,7 @@ class BrokenPath(Struct, frozen=True, kw_only=True):
     """A tunnel to another node that fails its probes.
 
     address:     the peer's tunnel endpoint address.
-    port:        the tunnel's UDP port. An encrypted path needs ESP instead.
+    port:        the tunnel's UDP port. An encrypted path uses IPsec ESP instead.
     network_ids: the networks that the reporting node shares with the peer over this path.
     mtu_bytes:   the path MTU between the machines; 0 if it is not known.
     """

@@ -1,6 +1,6 @@
-"""Overlay networks as managers describe them to nodes: members, services, keys and updates.
+"""The overlay network state that managers send to nodes: members, services, keys and updates.
 
-Only managers and agents use these types: `protos/overlay.py` has their messages.
+Only managers and agents use these types; `protos/overlay.py` defines their wire format.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     targets:       the weight of each member that may receive traffic.
     ports:         the ports published on all nodes; set only on the ingress network.
     port_subnets:  maps each address-restricted (protocol, port) to the subnets it listens on.
-    is_local_only: a node forwards its clients only to targets on the same node.
+    is_local_only: a node forwards incoming connections only to its local targets.
     health_port:   the port on which each node reports its number of local targets; 0 for none.
     http:          a route that the gateway serves; nodes without a gateway use the weights.
     """
@@ -61,7 +61,7 @@ class OverlayService(Struct, frozen=True, kw_only=True):
 
 
 class TargetsChange(Struct, frozen=True, kw_only=True):
-    """An incremental change of a service's targets: new or reweighted, and removed."""
+    """An incremental update that adds, reweights or removes some of a service's targets."""
 
     service_id: str
     targets: Mapping[str, int] = {}
@@ -76,7 +76,7 @@ class TargetsChange(Struct, frozen=True, kw_only=True):
 
 
 class NetworkUpdate(Struct, frozen=True, kw_only=True, weakref=True):
-    """An update of one network: full if `network` is set, a deletion if `is_gone` is set.
+    """An update of one network: a full snapshot if `network` is set, a deletion if `is_gone` is.
 
     `targets` holds changes to otherwise unchanged services; apply it after `services`.
     """
@@ -109,7 +109,7 @@ class OverlayUpdate(Struct, frozen=True, kw_only=True):
 
     is_complete: this is a full snapshot, so the node removes all other networks.
     keys:        replaces all encryption keys, unless it is None.
-    sequence:    the number with which the node acknowledges the update.
+    sequence:    the sequence number, which the node returns to acknowledge the update.
     """
 
     is_complete: bool = False

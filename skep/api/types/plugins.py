@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 
 class PluginOption(Struct, frozen=True, kw_only=True):
-    """A part of config.json. `Settable` lists the fields that `docker plugin set` may change."""
+    """An option in config.json. `Settable` lists the fields that `docker plugin set` may change."""
 
     Name: str = ""
     Description: str = ""
@@ -41,7 +41,7 @@ class PluginArgs(PluginOption, frozen=True, kw_only=True):
 
 
 class PluginInterface(Struct, frozen=True, kw_only=True):
-    """The name of a plugin's socket, and its types, such as `docker.volumedriver/1.0`."""
+    """The name of a plugin's socket, and its interface types, such as `docker.volumedriver/1.0`."""
 
     Types: list[str] = field(default_factory=list)
     Socket: str = ""
@@ -49,14 +49,14 @@ class PluginInterface(Struct, frozen=True, kw_only=True):
 
 
 class PluginUser(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A user. As in Docker, it is informational only: plugins run as root."""
+    """The user that a plugin declares. As in Docker, it is informational: plugins run as root."""
 
     UID: int = 0
     GID: int = 0
 
 
 class PluginNetwork(Struct, frozen=True, kw_only=True):
-    """A plugin's network. Any type but `host` has only a loopback interface."""
+    """A plugin's network. Unless Type is `host`, the plugin has only a loopback interface."""
 
     Type: str = ""
 

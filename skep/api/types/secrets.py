@@ -10,7 +10,7 @@ _Driver = Driver
 
 
 class SecretSpec(Annotations, frozen=True, kw_only=True, omit_defaults=True):
-    """A secret. Data (base64 in JSON) is accepted by create, and never returned."""
+    """The definition of a secret. Data (base64 in JSON) is set at creation and never returned."""
 
     Data: bytes = b""
     Driver: _Driver | None = None
@@ -36,7 +36,7 @@ class FileTarget(Struct, frozen=True, kw_only=True):
 
 
 class SecretReference(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A service's reference to a secret; the id identifies it, the name is informative."""
+    """A service's reference to a secret. The id identifies the secret; the name is for display."""
 
     File: FileTarget | None = field(default_factory=always_null)
     SecretID: str = field(default_factory=str)

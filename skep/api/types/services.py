@@ -39,19 +39,19 @@ class UpdateState(StrEnum):
 
 
 class ReplicatedService(Struct, frozen=True, omit_defaults=True):
-    """The mode with a fixed number of replicas; None means 1."""
+    """A service that runs a fixed number of replicas. Replicas defaults to 1."""
 
     Replicas: Uint | None = None
 
 
 class GlobalService(Struct, frozen=True):
-    """The mode with one task on every eligible node."""
+    """A service that runs one task on every eligible node."""
 
 
 class ReplicatedJob(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A job with a number of completions.
+    """A job that runs until a given number of tasks have completed.
 
-    MaxConcurrent None means 1; TotalCompletions None means as many as MaxConcurrent.
+    MaxConcurrent defaults to 1, and TotalCompletions defaults to MaxConcurrent.
     """
 
     MaxConcurrent: Uint | None = None
@@ -72,7 +72,7 @@ class ServiceMode(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class UpdateConfig(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The policy of updates or rollbacks; Parallelism 0 replaces all tasks at once."""
+    """An update or rollback policy. A Parallelism of 0 replaces all tasks at once."""
 
     Parallelism: Uint = field(default_factory=int)
     Delay: int = 0
@@ -116,7 +116,7 @@ class ServiceStatus(Struct, frozen=True, kw_only=True):
 class JobStatus(Struct, frozen=True, kw_only=True):
     """A job's current iteration, and its start time.
 
-    NextExecution: when its schedule starts it next. Only a scheduled job has it; not in Docker.
+    NextExecution: the time of the next run; set only for scheduled jobs. Not in Docker's API.
     """
 
     JobIteration: ObjectVersion = ObjectVersion()
