@@ -44,7 +44,7 @@ from skep.api.types.services import UpdateState, UpdateStatus
 from skep.api.types.tasks import TaskState
 from skep.process.times import to_api_time
 
-# A Raft entry has room to stop about 12,000 tasks. The orchestrator stops those beyond this limit.
+# About 12,000 task updates fit in a Raft entry. The orchestrator stops any tasks beyond this limit.
 _MAX_STOPS_PER_ENTRY = 5000
 
 
@@ -58,7 +58,7 @@ def record_service_change(
     rollout = active_rollout(tx, after.id)
     old_revisions = revisions_of(tx, after.id)
     record_revision(tx, before, after, author)
-    if skips_rollout:  # the updater then replaces the tasks
+    if skips_rollout:  # an ordinary rolling update replaces the tasks instead
         if rollout is not None:
             supersede_rollout(tx, after, rollout)
         return
@@ -68,7 +68,7 @@ def record_service_change(
             _publish_update_status(tx, after, _update_analysis(tx, rollout, policy))
         return
     if rollout is None and is_reload(before.spec, after.spec):
-        return  # no rollout: a canary needs new tasks, but this service reloads in place
+        return  # the service reloads in place, so there are no new tasks to serve as canaries
     stable = revisions[-2].number if rollout is None else supersede_rollout(tx, after, rollout)
     if policy.strategy is not Strategy.ROLLING and stable:
         if rollout is not None and stable == rollout.stable and keeps_secrets(tx, after):
@@ -220,8 +220,8 @@ def _stop_discarded_tasks(
     canary_tasks, stable_tasks = split_canary_and_stable(tx, canary)
     tasks = stable_tasks if state is RolloutState.COMPLETED else canary_tasks
     if rollout.is_global:
-        # For a global service, stop tasks here only on an abort with few canaries. Otherwise the
-        # orchestrator replaces them in batches, so that every node keeps a task.
+        # Stop tasks here only if the rollout is aborted while the canaries are a minority.
+        # Otherwise the orchestrator replaces them in batches, so that every node keeps a task.
         stable = stable_service(tx, service, rollout)
         if state is not RolloutState.ABORTED or not is_canary_minority(canary_tasks, stable_tasks):
             return

@@ -6,7 +6,7 @@ limits. Requests are counted by period: a new period starts whenever the canary 
 routed by a header, cookie or preview host instead of by weight.
 
 The gateways report cumulative counts, grouped by period and by `Side` (canary or stable).
-An instance identifies one run of a node's proxy, whose counters start at zero.
+Each run of a node's proxy has its own id (`instance`), and its counters start at zero.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class RequestCounter:
             del instances[next(iter(instances))]
         batches: defaultdict[str, RolloutRequestCounts] = defaultdict(RolloutRequestCounts)
         for entry in counts:
-            key = entry.period, entry.side, entry.is_chosen  # `is_chosen`: it matched a rule
+            key = entry.period, entry.side, entry.is_chosen  # "chosen" means matched by a rule
             previous = reported.get(key, _ZERO_COUNT)
             if (
                 entry.count.requests > previous.requests
@@ -102,7 +102,7 @@ class RequestAnalyzer:
     Only requests of the current period are evaluated, so an earlier failure does not count again
     after a user resumes the rollout. A new leader starts from the counts of the current period.
 
-    on_increase: called after each report with the node's id and its increase in each period.
+    on_increase: called after each report with the node's id and its new requests in each period.
     """
 
     def __init__(self, rollout: Rollout, labels: Mapping[str, str]) -> None:
@@ -192,7 +192,7 @@ class RequestAnalyzer:
 
     def _start_period(self) -> None:
         self._limits = build_limits(self._criteria)
-        # Each node's requests accumulate here until it has seen both canary and stable requests.
+        # Each node's counts accumulate here until they include both canary and stable requests.
         self._unpaired_batches: dict[str, RolloutRequestCounts] = {}
         self._latency_batch = RolloutRequestCounts()
         self._latency_due_ns = 0
