@@ -39,9 +39,9 @@ R = TypeVar("R")
 
 _MAX_VOID_INDEXES: Final = 64
 _MAX_FILL_FACTOR: Final = 10
-# When detecting write bursts, a client's write counts as much as three batches from the control
-# loops, which wait for each other. Otherwise, the overhead of waking the watchers could hold a
-# client below the write rate at which wake-ups are coalesced.
+# For burst detection, a client's write counts as three batches from the control loops, which wait
+# for each other. Without this weight, the overhead of waking the watchers could slow a client so
+# much that it never reaches the write rate at which wake-ups are coalesced.
 _UPDATE_WEIGHT: Final = 3
 
 
@@ -211,7 +211,7 @@ class ReplicatedStore:
             await asyncio.sleep(0)  # a single manager confirms reads without yielding
 
     async def _run_in_thread(self, batch: ChangeBatch) -> EntryBuilder:
-        """Begin an entry with a slow update. Reads continue meanwhile; other writes wait."""
+        """Run a slow update as the first change of a new entry, blocking writes but not reads."""
         builder = self.create_draft()
         try:
             await asyncio.to_thread(batch.run_next, builder)
@@ -223,7 +223,7 @@ class ReplicatedStore:
     async def _propose_entry(
         self, proposer: Proposer, builder: EntryBuilder, base: StoreState
     ) -> bool:
-        """Propose the entry; return whether it took effect, False if its base was outdated."""
+        """Propose the entry; return False if it had no effect because `base` was stale."""
         if builder.is_empty:
             await proposer.read_barrier()
             return self._state is base
@@ -268,7 +268,7 @@ class ReplicatedStore:
             return apply(self._state, command, index, self._reader)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Return the current state in possibly empty chunks, which any thread may iterate over."""
+        """Return a snapshot as an iterator of chunks, some empty, that any thread may consume."""
         return encode_snapshot(self._state)
 
     def load(self, chunks: Iterable[bytes]) -> Callable[[int], None]:
@@ -298,7 +298,7 @@ class StoreWatch:
     """Committed changes; each item is the list of one command's events.
 
     `with store.watch(...) as changes: async for events in changes: ...`
-    Errors:  the iteration raises LaggedBehind: read the state and watch again.
+    Errors:  LaggedBehind during iteration; the caller must then reread the state and watch again.
     """
 
     def __init__(

@@ -76,8 +76,8 @@ def reveal_unlock_key(
 ) -> tuple[UnlockKeyResponse, Callable[[], Awaitable[None]] | None]:
     """Return the unlock key, which is "" if autolock is off.
 
-    If the key is new, also return the function that locks the managers with it. Call that after the
-    key is sent to the client.
+    If the key is new, also return a callback that locks the managers with the new key. Invoke the
+    callback only after the key has been sent to the client.
     """
     key = get_cluster(env.store.view().clusters).unlock_key
     response = UnlockKeyResponse(UnlockKey=format_unlock_key(key) if key else "")

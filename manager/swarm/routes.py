@@ -59,7 +59,7 @@ async def post_swarm(
 
 @router.get("/swarm/unlockkey")
 async def get_unlock_key(env: Env) -> Response:
-    """Show the key that unlocks managers."""
+    """Show the swarm's unlock key."""
     key, lock_managers = reveal_unlock_key(env)
     response = JsonResponse(key)
     if lock_managers is None:
@@ -75,7 +75,7 @@ async def get_unlock_key(env: Env) -> Response:
 
 @router.post("/swarm/leave")
 async def post_leave(env: Env, call_api: LocalApi, query: Query) -> EmptyResponse:
-    """Prepare this manager to leave the swarm: 503 without `force`."""
+    """Prepare this manager to leave the swarm; respond with 503 unless `force` is set."""
     await leave(env, call_api, force=query.boolean("force"))
     return EmptyResponse(200)
 

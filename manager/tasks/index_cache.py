@@ -49,8 +49,8 @@ class TaskIndexCache:
     async def try_update(self, store: Store) -> bool:
         """Update the index by a bounded number of steps, and return whether it is up to date.
 
-        If it is, `open` is cheap. Status reports use this method because they also work without
-        the index: one report does not justify building it, but frequent reports build it gradually.
+        After a True result, `open` is cheap. This is for status reports, which can do without the
+        index: one report does not justify building it, but frequent reports build it gradually.
         """
         now_s, previous_s = asyncio.get_running_loop().time(), self._last_report_s
         self._last_report_s = now_s

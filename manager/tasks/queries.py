@@ -117,7 +117,7 @@ class TaskFilters:
         return page
 
     def _iter_candidates(self, request: PageRequest) -> Iterator[StoredTask]:
-        """Use the most selective index. An unpaginated list is grouped by service or node."""
+        """Scan the most selective index. Unpaginated results are grouped by service or node."""
         index, ids = (
             ("service", self._service_ids) if self._service_ids else ("node", self._node_ids)
         )
@@ -167,7 +167,7 @@ class TaskFilters:
         )
 
     def _has_labels(self, task: StoredTask) -> bool:
-        """Match service labels, which select stacks. Like `service`, exclude one-off tasks."""
+        """Match service labels (e.g. the stack's), excluding one-off tasks as `service` does."""
         return task.one_off is None and has_labels(task.service_labels, self._labels)
 
     def _is_up_to_date(self, task: StoredTask) -> bool:

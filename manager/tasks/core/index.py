@@ -36,7 +36,7 @@ class IndexedTasks:
         self.running_count = self.desired_count = 0
         self.reserved_nano_cpus = self.reserved_memory_bytes = 0
         self._running_error_count = 0
-        # Maps each slot to (task count, steady task count); see `is_steady`.
+        # Maps each slot to (task count, steady task count). A steady task needs no attention.
         self._slots: dict[int, tuple[int, int]] = {}
         self._unsteady_slots: set[int] = set()
 
@@ -131,7 +131,7 @@ class TaskIndex:
         return {s.id: self.get(s.id).count_slots() for s in services if s.spec.Mode.Replicated}
 
     def switch_view(self, view: View) -> None:
-        """Switch to `view`, and mark changed entries as stale. Safe to call during an update."""
+        """Switch to `view` and mark changed entries as stale, even if a refresh is in progress."""
         previous, self._view = self._view, view.unfiltered
         self._stale_ids.update(view.list_changed_ids(TASKS, previous))
         if len(previous.tasks):  # otherwise all tasks are marked already
