@@ -1,7 +1,7 @@
 """Write a tar: ustar headers, with PAX records only for values that do not fit.
 
-The output is reproducible: whole seconds, no user names, numbers of fixed width.
-Source:  POSIX.1-2008 pax; SCHILY.xattr records as all container tools read them.
+The output is reproducible: it uses whole seconds and fixed-width numbers, and omits user names.
+Source:  POSIX.1-2008 pax; xattrs use SCHILY.xattr records, which all container tools support.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _BUFFER_BYTES = 256 << 10
 
 
 class TarMember:
-    """The header of one entry; times in seconds since the epoch."""
+    """The header of one tar entry. `mtime_s` is in seconds since the epoch."""
 
     __slots__ = (
         "device", "gid", "kind", "link", "mode", "mtime_s", "name", "size", "uid", "xattrs",
@@ -135,7 +135,7 @@ class TarWriter:
             self.flush()
 
     def add_file(self, member: TarMember, descriptor: int) -> None:
-        """Write a member with the content of an open file: always `member.size` bytes.
+        """Write a member's header, followed by exactly `member.size` bytes from an open file.
 
         If the file changes size during the copy, its content is padded with zeros or truncated.
         """

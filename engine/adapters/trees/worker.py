@@ -11,11 +11,11 @@ Operations:
       uid:gid or "", and ZSTD is the import path of the zstandard package. Unless BODY is "", the
       tar continues on a client's socket: see `SocketBody`.
   changes PLACEHOLDERS UPPER LOWER...
-      Write the changes of the layer UPPER to stdout, each as kind, path and NUL.
+      Write the changes in the layer UPPER to stdout: a kind digit and a NUL-terminated path each.
   layer IDS PLACEHOLDERS UPPER LOWER...
       Write these changes to stdout as a layer tar.
 
-IDS holds the serialized ID maps of the container's user namespace, or "" for the host's. For
+IDS holds the serialized ID maps of the container's user namespace, or "" if it has none. For
 `place` it may instead be ns:N, where N is a descriptor of the namespace, which the process enters
 as root. ROOT is a descriptor of the directory to chroot into. PLACEHOLDERS lists the mount points
 that the engine created, one per line.
@@ -142,7 +142,7 @@ def _extract(
 
 
 def _enter_user_namespace(namespace: int) -> None:
-    """Enter a user namespace, and drop all capabilities that its own root lacks."""
+    """Enter a user namespace as its root user, dropping all capabilities that this user lacks."""
     from skep.process import linux  # noqa: PLC0415 the other operations do not need ctypes
 
     try:
@@ -191,7 +191,7 @@ def _open_layers_and_chroot(upper: str, lowers: tuple[str, ...]) -> tuple[int, l
 
 
 def chroot_into(root: int) -> None:
-    """Chroot the process, or a thread with its own working directory, into an open directory."""
+    """Chroot into an open directory; if the thread has unshared CLONE_FS, only it is affected."""
     os.fchdir(root)
     os.chroot(".")
     os.chdir("/")
