@@ -20,11 +20,11 @@ _IMMEDIATE_DRAIN_NS = 2 * SECOND_NS
 
 
 class DrainPolicy(Struct, frozen=True):
-    """The drain policy of a task. Durations start when its node first requests to stop it.
+    """The drain policy of a task. Durations count from its node's first request to stop it.
 
     delay_s: the minimum duration, since an external proxy may still send requests to the task.
     timeout_s: the maximum time to wait for the gateways' in-flight requests.
-    waits_for_streams: WebSockets and event streams count as in-flight requests.
+    waits_for_streams: whether WebSockets and event streams count as in-flight requests.
     """
 
     delay_s: float = 0.0
@@ -39,8 +39,8 @@ class DrainPolicy(Struct, frozen=True):
 def compute_drain_policy(view: View, task_id: str) -> DrainPolicy:
     """Return a task's drain policy.
 
-    A task whose desired state is still RUNNING is not drained: its node is stopping it because it
-    is unhealthy.
+    A task whose desired state is still RUNNING is being stopped for failing its health check, so
+    it is not drained.
     """
     task = view.tasks.get(task_id)
     service = None if task is None else view.services.get(task.service_id)

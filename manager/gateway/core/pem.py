@@ -45,7 +45,7 @@ _PARSE_ERRORS: Final = (
 class UnusablePem(ValueError):
     """The PEM data is unusable.
 
-    The message is a predicate ("has no private key"). Callers prepend the data's name.
+    The message has no subject ("has no private key"); callers prepend the name of the source.
     """
 
 
@@ -152,8 +152,8 @@ def _build_chain(
 ) -> list[x509.Certificate]:
     """Return the chain from the leaf towards the root, omitting unrelated certificates.
 
-    If several issuers share a name, as with cross-signing, any that verify the signature come
-    first, ordered by latest expiry.
+    If several issuers share a name, as with cross-signing, issuers whose key verifies the signature
+    come first, in descending order of expiry.
     """
     chain, rest = [leaf], list(others)
     for certificate in chain:  # the list grows during iteration
@@ -181,7 +181,7 @@ def _build_bundle(
     for certificate in chain:
         _check_strength(certificate)
     leaf = chain[0]
-    # The key would be written as plain RSA, which OpenSSL on the nodes does not match to the leaf.
+    # The key would be serialized as plain RSA, so OpenSSL on the nodes would report a key mismatch.
     if leaf.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.RSASSA_PSS:
         raise UnusablePem("has an RSA-PSS key, which nodes cannot serve: use RSA or ECDSA")
     pem = b"".join(certificate.public_bytes(Encoding.PEM) for certificate in chain)
@@ -200,7 +200,7 @@ def _build_bundle(
 
 
 def _check_strength(certificate: x509.Certificate) -> None:
-    """Reject a certificate that OpenSSL refuses at the default security level of distributions."""
+    """Reject a certificate too weak for OpenSSL's default security level on Linux distributions."""
     key = certificate.public_key()
     if not (
         (isinstance(key, rsa.RSAPublicKey) and key.key_size >= _MIN_RSA_BITS)

@@ -73,7 +73,7 @@ ROUTER_OPTIONS: Final[_OptionTable] = {
     "entrypoints": ("entryPoints", _parse_names),
     "middlewares": ("middlewares", _parse_references),
     "tls": ("tls", _parse_section),
-    # The original router obtains the certificate, and Traefik shares it among all routers.
+    # A copied router needs no resolver: Traefik shares the certificate that the original obtains.
     "tls.certresolver": ("tls", lambda _: {}),
     "tls.domains": ("tls", lambda _: {}),
     "tls.options": (

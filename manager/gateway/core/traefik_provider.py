@@ -100,12 +100,12 @@ def _add_service(http: Document, view: View, service: Service, default_network: 
 
 
 def _choose_network(view: View, service: Service, name: str) -> str:
-    """Return the id of the service's network `name`. Like Traefik, fall back to the first."""
+    """Return the id of the network `name` or, as Traefik does, of the service's first network."""
     networks = [
         view.unfiltered.networks.get(network_id)
         for network_id in list_service_networks(service.spec, "")
     ]
-    # With `--config-from`, only the nodes know the tasks' addresses.
+    # Skip `--config-from` networks, on which only the nodes know the tasks' addresses.
     ids_by_name = {
         network.spec.Name: network.id
         for network in networks
@@ -152,7 +152,7 @@ def _build_load_balancer(
     )
     balancer = {"passHostHeader": True, **translate(options, SERVICE_OPTIONS)[0]}
     if "sticky" in balancer:
-        # Traefik derives the default name from the service name, which changes during a rollout.
+        # Traefik's default cookie name depends on the service name, which changes during a rollout.
         balancer["sticky"]["cookie"].setdefault("name", f"skep-task-{name}")
     if addresses:
         hosts = (f"[{address}]" if ":" in address else address for address in addresses)
@@ -163,7 +163,7 @@ def _build_load_balancer(
 def _build_weighted_service(name: str, canary_weight: int, salt: str) -> Document:
     """Return a weighted round robin service over the stable and the canary service.
 
-    A non-empty `salt` enables a sticky cookie, which keeps each user on one of the two.
+    A non-empty `salt` enables a sticky cookie, which pins each user to one of the two services.
     """
     weights = {"stable": FULL_SHARE - canary_weight, "canary": canary_weight}
     # Omit a service with weight 0, so that users with its sticky cookie move to the other one.
@@ -190,8 +190,8 @@ def _build_canary_routers(
             rule = router["rule"]
             routers[f"{name}.{router_name}"] = router | {
                 "rule": f"({rule.strip()}) && ({condition})",
-                # Rank the copy just above the original. The default priority is the length of the
-                # rule, which could also put the copy above unrelated routers. 0 means the default.
+                # Rank the copy just above the original. Avoid 0, which selects the default priority
+                # (the rule's length) and could rank the copy above unrelated routers too.
                 "priority": (router.get("priority") or len(rule.encode())) + 1 or 1,
                 "service": f"{name}.canary",
             }
