@@ -79,7 +79,7 @@ class Prober:
         self._withdrawn_changed = Notifier()
 
     async def run(self) -> None:
-        """Probe until cancelled, after restoring any previously withdrawn targets."""
+        """Restore any previously withdrawn targets, then probe until cancelled."""
         self._apply_needed.set()
         self._env.state.probe_paths = self._probe_now
         try:
@@ -119,7 +119,7 @@ class Prober:
             self._monitor.set_paths(paths)
             self._refresh_ticks = self._networks.member_count // _MEMBERS_PER_REFRESH_TICK
             if self._withdrawn:
-                # Reapply the withdrawals, because a new network starts with none.
+                # Reapply the withdrawals, so that they also cover any new networks.
                 self._apply_needed.set()
 
     def _publish_results(self) -> None:
@@ -146,7 +146,7 @@ class Prober:
         self._ticked.notify()
 
     def _describe(self, path: Path) -> BrokenPath | None:
-        """Describe a broken path. Return None if it failed and its host is not yet checked."""
+        """Describe a broken path; return None for a failed path until its host has been checked."""
         key, mtu_bytes = path.key, 0
         is_withdrawn = self._monitor.is_outage_reportable(path)
         if path.loss.is_high and not (is_withdrawn and path.is_failed):

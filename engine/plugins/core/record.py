@@ -19,7 +19,7 @@ _MAX_SYMLINKS: Final = 40
 
 
 class PluginContent(Struct, frozen=True, kw_only=True):
-    """One version of a plugin, replaced on upgrade. `directory` is its directory's base name."""
+    """One version of a plugin, replaced on upgrade. `directory` names its content subdirectory."""
 
     directory: str
     reference: str
@@ -32,7 +32,7 @@ class PluginRecord(Struct, frozen=True, kw_only=True):
 
     values:      the values set with `docker plugin set`, keyed by option name.
     service_id:  the swarm service that installed the plugin, if any.
-    variables:   that service's environment (`NAME=value`), applied even if not marked as settable.
+    variables:   that service's environment variables (`NAME=value`), which need not be settable.
     """
 
     id: str
@@ -109,5 +109,5 @@ def resolve_host_path(
                 pending[:0] = target.split("/")
         return current
 
-    mount_point = str(resolve(mount_point))  # it may be behind a symlink, such as /var/run
+    mount_point = str(resolve(mount_point))  # its path may contain a symlink, such as /var/run
     return translate(resolve(path))
