@@ -1,4 +1,4 @@
-"""Skep's requirements on a system: programs, libraries and kernel features."""
+"""Skep's system requirements: programs, libraries and kernel features."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ PROGRAMS = (
         ("ps",), "docker top", _packages("procps-ng", **{"apt-get": "procps", "apk": "procps"})
     ),
     HostRequirement(
-        # The init must be statically linked to run in any image.
+        # The init binary must be statically linked to run in any image.
         ("docker-init", "catatonit", "tini-static"),
         "docker run --init",
         _packages("catatonit", **{"apt-get": "tini", "apk": "tini-static"}),
@@ -63,7 +63,7 @@ KERNEL_FEATURES = (
     HostRequirement(("nf_tables",), "the firewall", {}),
     HostRequirement(("vxlan",), "networks over several hosts", {}, is_required=False),
 )
-# Parts of the standard library that depend on how Python was built: a module, or a name in one.
+# Standard library modules and attributes whose availability depends on how Python was built.
 PYTHON_FEATURES = tuple(
     HostRequirement((name,), f"{purpose}; this build of Python lacks it, so use another", {})
     for purpose, names in {

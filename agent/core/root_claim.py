@@ -21,7 +21,7 @@ LOCK_FILE = "daemon.lock"
 # A failed startup leaves the lock file behind, and new file systems contain lost+found.
 _IGNORED_ENTRIES = frozenset({LOCK_FILE, "lost+found"})
 _MAX_LISTED_ENTRIES = 6
-# With userns-remap, a data root has one directory per mapping: 100000.100000.
+# With userns-remap, a data root has one subdirectory per UID.GID mapping, such as 100000.100000.
 REMAPPED_ROOT_NAME = re.compile(r"[0-9]+\.[0-9]+")
 PLUGINS_DIRECTORY = "plugins"
 _PLUGIN_SUFFIXES = (".sock", ".spec", ".json")
@@ -50,8 +50,8 @@ def find_foreign_entries(names: Iterable[str], marker: str) -> list[str]:
 def is_own_plugins_directory(exec_root_name: str, file_names: Iterable[str]) -> bool:
     """Return whether `plugins` in an exec root only holds the files of Skep's plugins.
 
-    A plugin may start before the daemon. Docker's exec root looks the same before dockerd starts,
-    so only its name distinguishes it.
+    A plugin may create its files before the daemon starts. Docker's exec root has the same layout
+    until dockerd starts, so it can be recognized only by its directory name.
     """
     is_docker_root = exec_root_name == _DOCKER_DIRECTORY
     return not is_docker_root and all(name.endswith(_PLUGIN_SUFFIXES) for name in file_names)

@@ -22,7 +22,7 @@ class ManagerPhase(Enum):
     """The state of the local manager."""
 
     ABSENT = auto()  # no manager should run on this node
-    STARTING = auto()  # or restarting after an exit
+    STARTING = auto()  # also while the manager is restarting after an exit
     LOCKED = auto()
     SERVING = auto()
 
@@ -48,7 +48,7 @@ class SwarmStatus(Struct, frozen=True, kw_only=True):
 
     @property
     def is_worker(self) -> bool:
-        """Whether the node is a worker. A demoted node counts only once its manager stops."""
+        """Whether the node is a worker. False for a demoted node until its manager has stopped."""
         return self.role is NodeRole.WORKER and self.manager is ManagerPhase.ABSENT
 
 

@@ -37,7 +37,7 @@ _MODE_MASK = 0o7777
 
 @dataclass(frozen=True, slots=True)
 class TaskFile:
-    """A file for a task at `target`. The content never appears in a `repr`."""
+    """A file to mount at `target` in a task's container. The content is omitted from `repr`."""
 
     target: str
     uid: int
@@ -50,7 +50,7 @@ class TaskFile:
 class TaskFileMount:
     """A bind mount of the host file `source` at `target` in the container.
 
-    If `link` is set, that symbolic link on the host is mounted on top.
+    If `link` is set, it is the host path of a symbolic link that is then mounted over `target`.
     """
 
     source: str
@@ -109,13 +109,13 @@ def build_task_files(
             unexpanded_files.append((config_ref.File, path, config))
     context = build_template_context(task, node).to_record()
     inputs = _TemplateInputs(context, task_secrets, task_configs, _parse_env(spec.Env))
-    zero_mode = FileTarget().Mode if FILE_MODE_ZERO.is_disabled_at(level) else 0
+    fallback_mode = FileTarget().Mode if FILE_MODE_ZERO.is_disabled_at(level) else 0
     return [
         TaskFile(
             target=path,
             uid=_parse_id("UID", file_target.UID),
             gid=_parse_id("GID", file_target.GID),
-            mode=(file_target.Mode or zero_mode) & _MODE_MASK,
+            mode=(file_target.Mode or fallback_mode) & _MODE_MASK,
             content=_expand(content, inputs),
         )
         for file_target, path, content in unexpanded_files

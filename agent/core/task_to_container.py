@@ -49,7 +49,7 @@ class TemplateNodeInfo(Struct, frozen=True):
 class TaskContainer(Struct, frozen=True):
     """A container's name, its create request, and the stack that owns it.
 
-    prefers_init: the spec does not set `Init`, so add an init process if one is available.
+    prefers_init: whether to add an init process if one is available; false if the spec sets `Init`.
     """
 
     name: str
@@ -66,7 +66,7 @@ def build_task_container(
     networks: Mapping[str, ClusterNetwork],
     allowed_privileges: Collection[str] = (),
 ) -> TaskContainer:
-    """Return the container of a task, without its secrets, configs and socket.
+    """Build a task's container, without the mounts for its secrets, configs and API socket.
 
     Errors:  InvalidArgument and others for an invalid spec, TemplateError; Unsupported for features
              that this node lacks; PrivilegeNotAllowed; NoSuchNetwork.
@@ -95,7 +95,7 @@ def build_task_container(
         HostConfig=host_config,
         NetworkingConfig=_build_networking_config(task, networks),
     )
-    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # older managers omit it
+    owner = task.Owner or task.ServiceLabels.get(NAMESPACE_LABEL, "")  # old managers omit Owner
     container = TaskContainer(task_name(task), request, owner, task.Confinement, tuple(task.Ports))
     console_size = task.ServiceLabels.get(ONE_OFF_LABEL)
     return container if console_size is None else _as_one_off(container, host_config, console_size)

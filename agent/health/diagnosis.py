@@ -35,7 +35,7 @@ class DiagnosisEnv:
     address:            the address of this node's overlay tunnel endpoint.
     manager_addresses:  host:port of the other managers.
     check_port:         raises SkepError unless host:port accepts a connection.
-    session_error:      the reason why the node has no session, or "" if it has one.
+    session_error:      why the node has no session with the leader, or "" if it has one.
     """
 
     health: HealthMonitor
@@ -109,7 +109,7 @@ async def _check_manager(env: DiagnosisEnv, address: str) -> list[NodeProblem]:
 async def raise_after(clock: Clock, timeout_s: float = _TIMEOUT_S) -> None:
     """Raise NoAnswer after a timeout.
 
-    The wait is split into short sleeps, so that a stall of this process counts as only one of them.
+    The wait is split into short sleeps, so that a stall of this process cannot use up the timeout.
     """
     for _ in range(round(timeout_s / _SLEEP_STEP_S)):
         await clock.sleep(_SLEEP_STEP_S)
