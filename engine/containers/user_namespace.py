@@ -1,4 +1,4 @@
-"""Choose a container's user namespace: its own under `userns-remap`, otherwise the host's."""
+"""Choose a container's user namespace, which is the host's unless `userns-remap` is enabled."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def find_joined_user_namespace(env: ContainersEnv, record: ContainerRecord) -> s
 
 
 def _find_namespace_owner(env: ContainersEnv, record: ContainerRecord) -> ContainerRecord:
-    """Return the container that owns this container's user namespace: itself, or a joined one."""
+    """Follow `container:<id>` modes, and return the container that owns the user namespace."""
     host_config = record.host_config
     for mode in (host_config.NetworkMode, host_config.PidMode, host_config.IpcMode):
         ref = joined_container(mode)

@@ -18,9 +18,9 @@ _CONDITIONS = frozenset({"", "not-running", "next-exit", "removed"})
 def wait(
     env: ContainersEnv, ref: str, condition: str = ""
 ) -> Callable[[], Awaitable[ContainerWaitResponse]]:
-    """Register a wait; return a function that awaits the condition and returns the response.
+    """Subscribe to the condition, and return a function that awaits it and builds the response.
 
-    Registering first ensures that a client that has read the response headers misses no exit.
+    Subscribing first ensures that a client cannot miss an exit after reading the response headers.
     Output is flushed to attached clients before the exit code is sent. Clients treat the output as
     complete once they have the exit code, even if the daemon is killed right afterwards.
 

@@ -27,7 +27,7 @@ _PORT_COUNT = 65536
 class FilterAttributes(Struct, frozen=True, kw_only=True):
     """The container attributes that filters are matched against.
 
-    `images` are the ids of its image and of that image's ancestors. `volumes` are the names,
+    `images` are the ids of the container's image and of its ancestors. `volumes` are the names,
     sources and destinations of mounts. `exposed` lists container ports and `published` lists host
     ports, both in the form "80/tcp".
     """
@@ -84,7 +84,7 @@ def includes_stopped(filters: ContainerFilters) -> bool:
 def matches(
     container: FilterAttributes, filters: ContainerFilters, ancestor_ids: Collection[str] = ()
 ) -> bool:
-    """Return whether a container matches all filters; values are ORed, but labels are ANDed.
+    """Return whether a container matches all filters. A key's values are ORed, except for `label`.
 
     As in Docker, `expose` and `publish` count as one key. The caller compares `before` and `since`,
     because it has the creation times, and resolves the `ancestor` values to `ancestor_ids`.

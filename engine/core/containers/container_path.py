@@ -41,14 +41,14 @@ class ContainerPathNotFound(NotFound):
 
 
 class NotADirectoryPath(InvalidArgument):
-    """A parent in the path is not a directory."""
+    """An intermediate component of the path is not a directory."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"{path}: not a directory")
 
 
 class TargetReadOnly(Forbidden):
-    """The target is read-only. The message is for volumes; see `RootfsReadOnly` for the rootfs."""
+    """The destination is read-only. For the rootfs, callers raise `RootfsReadOnly` instead."""
 
     def __init__(self) -> None:
         super().__init__("mounted volume is marked read-only")
@@ -103,6 +103,6 @@ def to_go_file_mode(mode: int) -> int:
 
 
 def encode_stat_header(name: str, size: int, mode: int, mtime_ns: int, link_target: str) -> str:
-    """Return the header's value: base64 of JSON. `mode` is st_mode."""
+    """Return the header's value, which is base64-encoded JSON. `mode` is a POSIX `st_mode`."""
     path_stat = PathStat(name, size, to_go_file_mode(mode), f"{format_utc(mtime_ns)}Z", link_target)
     return base64.b64encode(msgspec.json.encode(path_stat)).decode()

@@ -16,7 +16,7 @@ _CONTROL_KEYS = {f"ctrl-{key}": code for code, key in enumerate(f"@{ascii_lowerc
 
 
 def parse_detach_keys(text: str) -> bytes:
-    """Return the bytes of a sequence such as "ctrl-p,ctrl-q"; "" gives the default.
+    """Convert a sequence such as "ctrl-p,ctrl-q" to bytes. An empty string selects the default.
 
     Errors:  InvalidArgument naming the unknown key.
     """
@@ -43,7 +43,7 @@ class DetachFilter:
         self._pending = b""
 
     def feed(self, data: bytes) -> tuple[bytes, bool]:
-        """Return (input to pass on, whether the sequence was typed); input after it is dropped."""
+        """Return the input up to the sequence, and whether it was found. The rest is dropped."""
         data = self._pending + data
         end = data.find(self._sequence)
         if end >= 0:
