@@ -1,4 +1,4 @@
-"""Stacks: services, networks, secrets and configs that are deployed as one."""
+"""Stacks: services, networks, secrets and configs that are deployed as a unit."""
 
 from __future__ import annotations
 
@@ -152,7 +152,7 @@ class TaskForecast(Struct, frozen=True, kw_only=True):
 
 
 class StackChange(Struct, frozen=True, kw_only=True):
-    """A change of one `service`, `network`, `secret` or `config`: `create`, `update` or `remove`.
+    """A `create`, `update` or `remove` action on a `service`, `network`, `secret` or `config`.
 
     Strategy: `canary` or `blue-green` if the update is a rollout.
     """
@@ -201,7 +201,7 @@ class StackPlan(Struct, frozen=True, kw_only=True):
 
 
 class StackRollbackPlan(Struct, frozen=True, kw_only=True):
-    """The changes of a rollback to `Revision`. The rollback is refused if there are `Errors`.
+    """The changes that a rollback to `Revision` would make. It is refused if there are `Errors`.
 
     IsAborted: the rollback would undo `Revision`, which is still being deployed.
     """
@@ -219,7 +219,7 @@ class StackRollbackPlan(Struct, frozen=True, kw_only=True):
 class StackDeployResponse(Struct, frozen=True, kw_only=True):
     """The revision whose deploy has started, or the current revision if IsUnchanged is set.
 
-    IsAborted: the request aborted this revision's deploy, which is rolled back.
+    IsAborted: the request aborted this revision's deploy, which is now being rolled back.
     """
 
     Revision: int
@@ -276,7 +276,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Errors: the errors of the tasks that made the deploy fail.
     Commit: for a rollback, the commit of the restored revision.
     Images: each service's image; empty if the deploy failed.
-    Phase: the phase that the deploy is in, or ended in; null if it has only one.
+    Phase: the phase that the deploy is in, or ended in; null for a single-phase deploy.
     """
 
     Number: int

@@ -1,7 +1,7 @@
 """Statistics of a container (Engine API 1.56).
 
-Times are RFC 3339, CPU times nanoseconds, memory and traffic bytes. Values that one version of
-cgroups lacks are omitted.
+Timestamps are in RFC 3339 format, CPU times in nanoseconds, and memory and traffic in bytes.
+Values that the host's cgroup version does not provide are omitted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ class PidsStats(Struct, frozen=True, kw_only=True):
 
 
 class BlkioStatEntry(Struct, frozen=True):
-    """The operations on one device."""
+    """A block I/O counter for one device and operation."""
 
     major: int
     minor: int
@@ -90,7 +90,7 @@ class NetworkStats(Struct, frozen=True, kw_only=True):
 
 
 class StorageStats(Struct, frozen=True):
-    """For Windows only: empty."""
+    """Windows storage statistics; always empty."""
 
 
 class ContainerStatsResponse(Struct, frozen=True, kw_only=True):

@@ -24,7 +24,7 @@ class LocalNodeState(StrEnum):
 
 
 class OrchestrationConfig(Struct, frozen=True, omit_defaults=True):
-    """The number of finished tasks to keep per slot; negative keeps all, None is the default."""
+    """How many finished tasks to keep per slot: unlimited if negative, or the default if None."""
 
     TaskHistoryRetentionLimit: int | None = None
 
@@ -92,7 +92,7 @@ def _empty_pools() -> list[str]:
 
 
 class ClusterInfo(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):
-    """The swarm as `docker info` shows it: without tokens."""
+    """The swarm as shown by `docker info`, without the join tokens."""
 
     Spec: SwarmSpec = field(default_factory=SwarmSpec)
     TLSInfo: TLSInfo = field(default_factory=TLSInfo)
@@ -116,7 +116,7 @@ class Swarm(ClusterInfo, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class SwarmInitRequest(Struct, frozen=True, kw_only=True):
-    """The body of POST /swarm/init; addresses as host, host:port or interface."""
+    """The body of POST /swarm/init. An address is a host, a host:port or an interface name."""
 
     ListenAddr: str = ""
     AdvertiseAddr: str = ""

@@ -90,16 +90,16 @@ class AddressPoolInfo(Struct, frozen=True):
 
 
 class FirewallInfo(Struct, frozen=True):
-    """The firewall's backend, with label and value pairs about it."""
+    """The firewall backend, with its details as label-value pairs."""
 
     Driver: str
     Info: list[list[str]] | UnsetType = UNSET
 
 
 class SystemInfo(Struct, frozen=True, kw_only=True):
-    """GET /info; memory in bytes, time RFC 3339 with nanoseconds.
+    """The response to GET /info. Memory is in bytes; the time is in RFC 3339 with nanoseconds.
 
-    `BridgeNfIptables` and `BridgeNfIp6tables` are in responses before API 1.50.
+    `BridgeNfIptables` and `BridgeNfIp6tables` are included only before API 1.50.
     """
 
     ID: str
@@ -165,7 +165,7 @@ class SystemInfo(Struct, frozen=True, kw_only=True):
 
 
 class DiskUsageSummary(Struct, frozen=True, kw_only=True):
-    """Disk usage of one kind of object, in bytes; a verbose response has the items."""
+    """Disk usage of one kind of object, in bytes; only verbose responses include Items."""
 
     ActiveCount: int = 0
     TotalCount: int = 0
@@ -198,7 +198,7 @@ class SystemDataUsage(LegacyDataUsage, frozen=True, kw_only=True):
 
 
 class BuildCache(Struct, frozen=True, kw_only=True):
-    """An entry of the build cache: size in bytes, times RFC 3339."""
+    """A build cache record. Size is in bytes, and times are in RFC 3339 format."""
 
     ID: str
     Parents: list[str] | None = None
