@@ -37,7 +37,7 @@ from skep.api.types.rollouts import (
 from skep.process.times import to_api_time
 
 STATE_ID_SCHEMA: Final = 4
-"""The first schema with state ids. An older leader would ignore the precondition."""
+"""The first store schema with `StateID`, a precondition for commands that older leaders ignore."""
 
 _STATE_ID_LENGTH: Final = 16
 
@@ -92,7 +92,7 @@ def list_rollout_results(env: RolloutsEnv, ref: str) -> list[RolloutResult]:
 
 
 def get_rollout_series(env: RolloutsEnv, ref: str) -> RolloutSeries:
-    """Return the traffic of a service's last rollout; no points if this manager has recorded none.
+    """Return the traffic series of a service's last rollout; empty if this manager has no data.
 
     Errors:  NoSuchService.
     """
@@ -120,9 +120,9 @@ async def control_rollout(
 ) -> RolloutStatus:
     """Apply a user's command to a rollout.
 
-    revision, step: the expected current values, 0 for any. If two users promote concurrently,
-    only one of them succeeds.
-    state_id: the `StateID` that the user saw, "" for any. It also detects new check failures.
+    revision, step: the expected current values, or 0 to skip the comparison. These ensure that
+    only one of two concurrent promotions succeeds.
+    state_id: the expected `StateID`, if any. Unlike the step, it also changes when a check fails.
     Errors:  NoSuchService, NoRollout, InvalidTransition, StaleRollout, UnseenRolloutState,
              SmokeTestIncomplete.
     """

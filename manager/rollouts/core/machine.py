@@ -7,7 +7,7 @@
 Each step *holds* a *share* (the canary weight) for its duration. A *gate* is a step without a
 duration, which waits for manual promotion. The canary tasks keep their traffic at a gate, so they
 are still monitored. While *baking*, the canary has all traffic, and the stable tasks keep running.
-With a smoke test, the first step has no traffic, and holds until the test has completed.
+If there is a smoke test, the first step sends the canary no traffic, and lasts until it passes.
 The functions are pure: the leader's loop passes in the task counts, and stores the result.
 """
 
@@ -62,9 +62,9 @@ class RolloutCommand(StrEnum):
     """A user's command to a rollout."""
 
     PROMOTE = "promote"
-    """Continue with the next step."""
+    """Advance to the next step."""
     PROMOTE_FULL = "promote-full"
-    """Continue with the last step."""
+    """Skip to the last step."""
     COMPLETE = "complete"
     """Stop the stable tasks immediately, instead of keeping them for a rollback."""
     PAUSE = "pause"
@@ -142,7 +142,7 @@ def may_fail_on_checks(rollout: Rollout) -> bool:
 
 
 def needs_smoke_test(rollout: Rollout) -> bool:
-    """Return whether the rollout has a smoke test, and this attempt has not yet passed it."""
+    """Return whether the first step's smoke test has yet to pass; resuming requires a new run."""
     has_test = rollout.analysis is not None and bool(rollout.analysis.smoke)
     has_passed = rollout.checked_ns > 0 and rollout.checked_ns >= rollout.attempt_started_ns
     return has_test and rollout.step == 0 and not has_passed

@@ -166,7 +166,7 @@ def parse_rollout_policy(spec: ServiceSpec) -> RolloutPolicy:
 def _parse_analysis(labels: Mapping[str, str]) -> Analysis | None:
     """Return the analysis to run during a rollout; None if there is nothing to check."""
     limit = ROLLOUT_MAX_FAILED_CONNECTIONS.read(labels)
-    # Do not require a minimum for HTTP services: connections via the gateway are not counted.
+    # HTTP services need no minimum connection count: connections via the gateway are not counted.
     is_http = HTTP_TARGET_PORT.is_set(labels)
     is_required = ROLLOUT_MAX_FAILED_CONNECTIONS.is_set(labels) and not is_http
     analysis = Analysis(
