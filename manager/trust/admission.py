@@ -131,7 +131,7 @@ class ImageAdmission(Struct, frozen=True):
         return with_image(spec, self.check.image)
 
     def check_image_unchanged(self, service: Service | None) -> None:
-        """Check that a service still uses the unchecked image. Errors: ImageChanged."""
+        """Raise ImageChanged if the service no longer uses the image whose check was skipped."""
         if self.unchanged_image and (
             service is None or get_image(service.spec) != self.unchanged_image
         ):
@@ -224,7 +224,7 @@ async def check_user_registry(env: TrustEnv, image: Reference) -> None:
 async def try_verify(
     verifier: ImageVerifier, image: Reference, auth: str, rule: RuleMatch, deadline_s: float
 ) -> SignedImage | str:
-    """Return an image's signer, or the reason why none of the rule's signers was found."""
+    """Return the verified image, or the reason why it has no signature that the rule accepts."""
     try:
         async with asyncio.timeout_at(deadline_s):
             return await verifier.verify(image, auth, rule.signers)
@@ -242,7 +242,7 @@ def has_new_image(change: ImageChange) -> bool:
 async def run_verifier_standby(
     store: ReplicatedStore, keep_ready: Callable[[], Awaitable[None]]
 ) -> None:
-    """Keep the keyless verifier process running while the policy has a keyless signer.
+    """Keep the process that verifies keyless signatures running while the policy needs it.
 
     keep_ready: runs that process until it is cancelled.
     """

@@ -1,4 +1,4 @@
-"""Verify the signatures of images, which are fetched from their registries."""
+"""Fetch image signatures from registries, and verify them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from skep.signatures.verifier import Verifier
 
 
 class RegistryImageVerifier:
-    """Implements `ImageVerifier`. `current` has the settings that were last read from the file."""
+    """Implements `ImageVerifier`. `current` holds the registry settings from `config_file`."""
 
     def __init__(self, config_file: Path, cache_dir: Path, clock: Clock) -> None:
         self._config_file = config_file

@@ -47,7 +47,7 @@ def inspect_policy(env: TrustEnv) -> TrustPolicy:
 async def apply_policy(
     env: TrustEnv, policy: TrustPolicy, *, is_dry_run: bool = False
 ) -> TrustPolicyResponse:
-    """Replace the policy, then verify the images of all services, which keep running.
+    """Replace the policy, then verify the images of all services without stopping their tasks.
 
     Errors:  InvalidArgument; Unsupported if a signer needs a library that is not installed.
     """
@@ -94,7 +94,7 @@ async def remove_policy(env: TrustEnv) -> None:
 
 
 async def explain_verdict(env: TrustEnv, image: str, auth: str) -> ImageVerdict:
-    """Verify an image as for a new service. Errors: NoTrustPolicy, InvalidReference."""
+    """Verify an image as if a new service used it. Errors: NoTrustPolicy, InvalidReference."""
     policy, reference = inspect_policy(env), parse_normalized(image).with_default_tag()
     verifier = await env.open_image_verifier()
     rule = find_rule(policy, reference, verifier.mirrors)

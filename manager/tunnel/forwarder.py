@@ -62,7 +62,7 @@ class TunnelForwarder:
         return (self._checked_app if is_tunnelled else self._app)(scope, receive, send)
 
     async def _forward(self, scope: Scope, receive: Receive, send: Send) -> None:
-        # The access check may have replaced the client's reference by the id of its task.
+        # The access check may have replaced the client's reference with the task id.
         match = find_operation(scope["method"], scope["path"])
         assert match is not None
         operation, resolved_ref = match
@@ -109,9 +109,9 @@ class TunnelForwarder:
     async def _inspect_task(self, request: Request, task: Task, head: RequestHead) -> Response:
         """Return a response with the fields of both the container and the task.
 
-        `docker inspect TASK_ID` asks for a container first, and only after a 404 for a task.
-        Scripts expect the task's fields from it, even if the node is down. `docker exec TASK_ID`
-        sends the same request, and needs the container.
+        `docker inspect TASK_ID` looks up a container first, and falls back to a task on a 404.
+        Scripts expect that command to print the task's fields, even if the node is down.
+        `docker exec TASK_ID` sends the same request, but needs the container's fields.
         """
         try:
             with closing(await self._open(request, task, head)) as stream:
@@ -124,7 +124,7 @@ class TunnelForwarder:
             return EncodedJsonResponse(body, status)
         if status != HTTPStatus.OK:
             raise NoSuchContainer(task.id)
-        # Go matches JSON keys case-insensitively and the last wins, so the CLI sees the task `ID`.
+        # Go ignores the case of JSON keys and keeps the last match, so the CLI sees the task `ID`.
         fields = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
         rendered = redact(request.scope, to_api(task, self._get_view()))
         for name, value in msgspec.to_builtins(rendered).items():

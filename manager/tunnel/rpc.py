@@ -40,7 +40,7 @@ class TunnelService:
         self._idle_timeout_s = idle_timeout_s
 
     async def OrderDial(self, request: OrderDialRequest, context: ServerCall) -> OrderDialResponse:
-        """Order a node to dial the caller. Errors: NotLeader, NodeNotListening, NodeCannotDial."""
+        """Tell a node to dial the caller. Errors: NotLeader, NodeNotListening, NodeCannotDial."""
         broker = self._get_broker()
         if broker is None:
             raise NotLeader
@@ -50,7 +50,7 @@ class TunnelService:
     async def Connect(
         self, packets: AsyncIterator[Packet], context: ServerCall
     ) -> AsyncIterator[Packet]:
-        """Carry the streams to the node that the caller's certificate names.
+        """Serve a tunnel to the calling node, which is identified by its certificate.
 
         Errors:  TunnelProtocolError.
         """

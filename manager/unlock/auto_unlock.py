@@ -36,7 +36,7 @@ _FILE_VERSION = 1
 
 
 class UnlockFile(Struct, frozen=True, kw_only=True):
-    """The content of unlock.json: the encrypted unlock key by digest (two during a rotation)."""
+    """The content of unlock.json: encrypted unlock keys by digest. It has two during a rotation."""
 
     version: int = _FILE_VERSION
     ciphertexts: dict[str, bytes]
@@ -119,7 +119,7 @@ class AutoUnlock:
 
     @asynccontextmanager
     async def change_key(self, key: bytes) -> AsyncIterator[None]:
-        """Store a new unlock key beside the current one, before the block switches to it."""
+        """Store a new unlock key alongside the current one; switch to it in the `with` block."""
         async with self._lock:
             if key:
                 await self._store(key, keep_current=True)

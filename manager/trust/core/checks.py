@@ -34,7 +34,7 @@ def get_image(spec: ServiceSpec) -> str:
 
 
 def parse_image(spec: ServiceSpec) -> Reference | None:
-    """Return a spec's image; None if its name is invalid, which the spec's validation reports."""
+    """Parse a spec's image reference; return None if it is invalid (validation reports that)."""
     try:
         return parse_normalized(get_image(spec)).with_default_tag()
     except InvalidReference:
@@ -42,7 +42,7 @@ def parse_image(spec: ServiceSpec) -> Reference | None:
 
 
 def with_image(spec: ServiceSpec, image: str) -> ServiceSpec:
-    """Return a spec with another image."""
+    """Return the spec with its image replaced."""
     container = spec.TaskTemplate.ContainerSpec
     if container is None or container.Image == image:
         return spec
@@ -51,7 +51,7 @@ def with_image(spec: ServiceSpec, image: str) -> ServiceSpec:
 
 
 def find_check(service: Service, image: str) -> ImageCheck | None:
-    """Return the last result for one of a service's images."""
+    """Return the latest verification result for one of a service's images."""
     return next((check for check in service.image_checks if check.image == image), None)
 
 
@@ -76,7 +76,7 @@ def describe_expiry(check: ImageCheck, now_ns: int) -> str:
 
 
 def record_check(tx: Transaction, service_id: str, check: ImageCheck) -> None:
-    """Store a result with a service, unless the service's image has changed meanwhile."""
+    """Store a verification result in a service, unless its image has changed in the meantime."""
     service = tx.services.get(service_id)
     if service is None or get_image(service.spec) != check.image:
         return
