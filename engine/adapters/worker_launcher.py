@@ -54,7 +54,7 @@ class RunnerKilled(Exception):
 
 
 class ProcessRunner:
-    """Runs low-priority processes one at a time from a thread; the event loop may `kill` them.
+    """Runs low-priority processes one at a time. `kill` may be called from the event loop.
 
     Processes are spawned from a thread because asyncio would fork on the event loop, which blocks
     all clients for 10 ms.
@@ -78,7 +78,7 @@ class ProcessRunner:
             process = self._process = Popen(command, stdout=PIPE, stderr=PIPE, **options)
             self._has_own_group = options.get("process_group") == 0
         with process:
-            # API requests take priority. The process may have exited already.
+            # Lower its priority in favor of API requests. This fails if it has already exited.
             with contextlib.suppress(OSError):
                 os.setpriority(os.PRIO_PROCESS, process.pid, _NICE)
             yield process

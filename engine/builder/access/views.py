@@ -16,8 +16,8 @@ from skep.api.access.unrestricted import UNRESTRICTED
 def restrict_builds(env: BuildEnv, rights: Rights, verb: Action) -> BuildEnv:
     """Return the environment for an operation on builds. Errors: MissingRight.
 
-    All of a user's operations share one cache and history. Both belong to the scopes (groups of
-    stacks) in which the user may build or, if there are none, in which the user may inspect builds.
+    All of a user's operations share one cache and history, selected by the scopes (groups of
+    stacks) where the user may build. If there are none, the scopes with `inspect` rights are used.
     """
     verbs: tuple[Action, ...] = ("create", "inspect", verb)
     candidates = [list_scopes(rights, candidate, "build") for candidate in verbs]

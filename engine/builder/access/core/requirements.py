@@ -1,6 +1,6 @@
 """List the entitlements that a build's options and steps require.
 
-The rule tables are allowlists that map each field of an option set or a RUN step to its rule.
+The rule tables are allowlists that map each option or RUN field to the entitlements it requires.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ LIMIT_RULES: Final[Mapping[str, FieldRule]] = {
         HARMLESS,
     ),
     "cgroup_parent": lambda *_: [Requirement("--cgroup-parent", Entitlement.NO_LIMITS)],
-    "ulimits": HARMLESS,  # see `list_option_requirements`
+    "ulimits": HARMLESS,  # checked separately in `list_option_requirements`
 }  # fmt: skip
 
 OPTION_RULES: Final[Mapping[str, FieldRule]] = {
