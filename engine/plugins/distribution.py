@@ -36,7 +36,7 @@ _decode_config = build_json_decoder(PluginConfig)
 
 @dataclass(frozen=True, slots=True)
 class ResolvedPlugin:
-    """A plugin in a registry. `digest` is the reference's digest, so it may identify an index."""
+    """A plugin in a registry. `digest` identifies its index if it has one, else its manifest."""
 
     reference: Reference
     digest: str
@@ -136,7 +136,7 @@ async def push(
 ) -> None:
     """Push a plugin as it was created or pulled, without its settings.
 
-    Errors:  NotFound, also if the plugin is removed or upgraded meanwhile; registry errors.
+    Errors:  NotFound, including if the plugin is removed or upgraded mid-push; registry errors.
     """
     async with env.store.lock(ref) as record:
         blobs = await open_blobs(env.disk.locate(record).content)

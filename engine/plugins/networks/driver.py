@@ -83,7 +83,7 @@ class RemoteDriver(PluginDriver):
         self._env = env
         self._plugins = plugins
         self._undo_log = UndoLog(plugins, records, clock)
-        # The arguments of `Plugins.acquire`, by network id.
+        # The (plugin name, consumer) pairs that were passed to `Plugins.acquire`, by network id.
         self._acquired: dict[str, list[tuple[str, str]]] = {}
 
     async def resolve_plugins(self, request: NetworkCreateRequest) -> NetworkCreateRequest:
@@ -150,7 +150,7 @@ class RemoteDriver(PluginDriver):
                 for subnet in store.subnets(network.id):
                     if address := find_address_in_subnet(subnet, settings):
                         undo.callback(subnet.release, subnet.claim(address))
-            network = store.get(network.id)  # it may have been removed meanwhile
+            network = store.get(network.id)  # fail if the network was removed in the meantime
             settings = self._env.drivers.for_network(network).assign_addresses(network, settings)
             undo.callback(release_addresses, store, network.id, settings)
             endpoint = replace(endpoint, settings=settings)
@@ -290,7 +290,7 @@ def get_ports_owner(endpoint: EndpointRecord) -> str:
 async def program_connectivity(
     undo_log: UndoLog, network: NetworkRecord, endpoint: EndpointRecord, sandbox: SandboxRecord
 ) -> None:
-    """Call `ProgramExternalConnectivity` once for a default-route endpoint. Errors: as `send`."""
+    """Call `ProgramExternalConnectivity` once for the gateway endpoint. Errors: as `send`."""
     owner = get_ports_owner(endpoint)
     if undo_log.has_owner(owner):
         return
