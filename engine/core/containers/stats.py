@@ -1,7 +1,7 @@
 """Parse a container's cgroup v1 or v2 counters into the API's stats.
 
-Source:  Engine API 1.56, ContainerStatsResponse. Files map to fields as in Docker, so that clients'
-         own computations agree.
+Source:  Engine API 1.56, ContainerStatsResponse. Files map to fields as in Docker, so that clients
+         compute the same usage figures for both engines.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def parse_sample(
 
 
 def parse_net_dev(text: str) -> dict[str, NetworkStats]:
-    """Return traffic by interface from /proc/PID/net/dev, without the loopback."""
+    """Parse /proc/PID/net/dev into traffic counters for each interface except `lo`."""
     networks = {}
     for line in text.splitlines():
         name, colon, counters = line.partition(":")
@@ -101,7 +101,7 @@ def _parse_host_cpu(text: str) -> tuple[int, int]:
 
 
 def _parse_pids(files: Mapping[str, str], version: int) -> PidsStats:
-    """Return the PID count and limit; "max" is omitted under cgroup v1, and is 2^64-1 under v2."""
+    """Return the PID count and limit. If unlimited, the limit is unset (cgroup v1) or 2^64-1."""
     limit = files.get("pids.max", "max").strip()
     no_limit = _NO_LIMIT if version == 2 else UNSET
     return PidsStats(

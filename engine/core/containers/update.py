@@ -12,7 +12,7 @@ from skep.api.newer_fields import without_newer_fields
 from skep.api.types.containers import ContainerUpdateRequest, HostConfig, Resources
 from skep.api.versions import Version
 
-# 0 and "" leave the limit unchanged.
+# For these fields, a value of 0 or "" in the request leaves the limit unchanged.
 _SCALAR_FIELDS = (
     "BlkioWeight",
     "CpuShares",
@@ -47,7 +47,7 @@ _FIELDS_ADDED_IN = {"PidsLimit": (1, 40), **dict.fromkeys(_DEVICE_FIELDS, (1, 55
 def without_ignored_fields(
     request: ContainerUpdateRequest, version: Version
 ) -> tuple[ContainerUpdateRequest, list[str]]:
-    """Return the request without fields that its API version ignores, and warnings about them."""
+    """Drop the fields that the client's API version ignores; return the request and warnings."""
     _, warnings = without_newer_fields(request, version, _FIELDS_ADDED_IN)
     # Reset empty values too, because in an update an empty value removes a limit.
     newer = [name for name, since in _FIELDS_ADDED_IN.items() if version < since]
@@ -55,7 +55,7 @@ def without_ignored_fields(
 
 
 def list_ignored_changes(host_config: HostConfig, request: ContainerUpdateRequest) -> list[str]:
-    """Return a warning for each requested change to a setting that is immutable after create."""
+    """Return a warning for each requested change to a setting that cannot be updated."""
     return [
         f"{name} is ignored: it cannot be changed after the container is created"
         for name in _IMMUTABLE_FIELDS

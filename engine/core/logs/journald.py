@@ -1,8 +1,8 @@
 """The `journald` log driver: encodes lines in the journal's native protocol.
 
-Message format:       `KEY=value` and a newline for each field; a value with newlines is written as
-                     KEY, newline, its length (uint64, little-endian), value, newline.
-Source:              systemd, "Native Journal Protocol"; Docker's field names.
+Each field is a `KEY=value` line. If the value contains a newline, the field is written as the key,
+a newline, the value's length as a little-endian uint64, the value, and a final newline.
+Source:  systemd, "Native Journal Protocol". The field names are Docker's.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _PRIORITIES = {b"stdout": b"PRIORITY=6\n", b"stderr": b"PRIORITY=3\n"}
 
 
 def list_servers(_: Mapping[str, str]) -> tuple[LogServer, ...]:
-    """Return the socket of the journal."""
+    """Return journald's socket as the only server."""
     return (LogServer(network="unixgram", path=SOCKET, accepts_memfd=True),)
 
 
