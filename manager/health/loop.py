@@ -1,4 +1,4 @@
-"""The leader's loop that tracks which nodes are cut off (partitioned) from their peers."""
+"""The leader's loop that tracks which nodes are partitioned from their peers."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def track_partitioned_nodes(
                 partitioned_nodes = await asyncio.to_thread(find_partitioned_nodes, view, latest)
             else:
                 partitioned_nodes = find_partitioned_nodes(view, latest)
-            del view  # it would keep an old version of the store in memory
+            del view  # do not pin an old version of the store in memory while sleeping
             before = tracker.confirmed
             tracker.update(partitioned_nodes, clock.now_s())
             if (after := tracker.confirmed) != before:

@@ -1,8 +1,8 @@
 """Workload identity: short-lived JWTs for tasks and for the leader, and the keys that sign them.
 
-    core/claims.py     a task's tokens and claims   keys.py   issue tokens; list and rotate keys
-    core/keyring.py    a key's states               loop.py   rotate on schedule
-    core/documents.py  JWKS and OIDC discovery      vault.py  checks a key with Vault
+    core/claims.py     authorization and claims     keys.py   token issuance, manual key rotation
+    core/keyring.py    signing key life cycle       loop.py   scheduled key rotation
+    core/documents.py  JWKS and OIDC discovery      vault.py  the check that Vault trusts a key
 
 Invariants:
 - A key is published before it signs any token, and stays published until its last token expires.

@@ -42,13 +42,13 @@ def iter_canary_weight_warnings(
 ) -> Iterator[str]:
     """Yield a warning, with a remedy, for each reason why traffic will ignore the canary weight.
 
-    previous: the service's last rollout before the update, which may have started a new one.
+    previous: the service's latest rollout before this update, used to detect a newly started one.
     """
     rollout = find_started_rollout(tx, service.id, previous)
     if rollout is None:
         return
     spec, stable_spec = service.spec, stable_service(tx, service, rollout).spec
-    if not rollout.is_global:  # a global rollout applies the share to nodes as well
+    if not rollout.is_global:  # in a global rollout, the weight also selects the nodes
         yield from _iter_host_port_warnings(tx, spec, stable_spec)
     traefik = traefik_labels(spec.Labels)
     if traefik is not None and traefik.uses_http_provider:

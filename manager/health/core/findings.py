@@ -98,7 +98,7 @@ def check_node_problems(
 ) -> Iterator[Finding]:
     """Report each node's problems, merging a problem that many nodes share into one finding.
 
-    may_read_messages: the user may read the nodes' messages, which can name any scope's objects.
+    may_read_messages: if False, redact the messages, which may name objects in any access scope.
     """
     names_by_problem: dict[NodeProblem, list[str]] = {}
     for node_id, report in _attribute_clock_offset(view, reports, leader_id).items():
@@ -107,7 +107,7 @@ def check_node_problems(
                 names_by_problem.setdefault(problem, []).append(node.display_name)
     for problem, names in names_by_problem.items():
         if problem.reason == "network-starting" and not _has_public_service(view):
-            continue  # irrelevant without public services, which the node cannot know
+            continue  # the node cannot tell that there is no public service to be affected
         level = Level.ERROR if problem.is_error else Level.WARNING
         if len(names) > _MAX_SEPARATE_NODES:
             message = f"{join_names(names)}: {problem.message}"
@@ -143,24 +143,24 @@ def _attribute_clock_offset(
     ready_count = sum(node.status.State == NodeState.READY for node in view.nodes.scan())
     if count < 2 or 2 * count <= ready_count:
         return reports
-    blamed = {
+    adjusted_reports = {
         node_id: replace(report, problems=tuple(p for p in report.problems if p != offset))
         for node_id, report in reports.items()
     }
-    leader_report = blamed.get(leader_id, HealthReport())
-    return blamed | {
+    leader_report = adjusted_reports.get(leader_id, HealthReport())
+    return adjusted_reports | {
         leader_id: replace(leader_report, problems=(*leader_report.problems, _LEADER_CLOCK_PROBLEM))
     }
 
 
 def _redact_problems(report: HealthReport) -> list[NodeProblem]:
-    hidden = (
+    redacted = (
         replace(p, message=f"it has a problem ({p.reason}): ask the cluster's administrator")
         for p in report.problems
     )
-    return [*dict.fromkeys(hidden)]
+    return [*dict.fromkeys(redacted)]
 
 
 def format_doctor_command(hostname: str) -> str:
-    """Return the command that checks a node. The node chose its name, so it is quoted."""
+    """Return the `skep doctor` command for a node. The host name is untrusted, so it is quoted."""
     return f"skep doctor -H {shlex.quote(f'ssh://{sanitize_line(hostname)}')}"

@@ -17,7 +17,7 @@ from skep.api.types.nodes import NodeRole
 from skep.api.types.tasks import TaskState
 
 BrokenLinks = dict[str, dict[str, BrokenPath]]
-"""Node id -> peer id -> broken path. Each path is listed under both ends, whichever reported it."""
+"""Node id -> peer id -> broken path. A path is listed under both ends, even if only one reports."""
 
 
 def build_links(

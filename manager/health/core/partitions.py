@@ -16,7 +16,7 @@ from skep.api.types.nodes import NodeState
 
 CONFIRM_DELAY_S: Final = 3.0
 CLEAR_DELAY_S: Final = 5.0
-"""Delay before a node stops counting as cut off, so that a new session can resend its report."""
+"""Delay before a partition is cleared, so that a node that reconnects can resend its report."""
 
 
 def find_partitioned_nodes(view: View, reports: Mapping[str, HealthReport]) -> PartitionedNodes:
@@ -42,9 +42,9 @@ def find_partitioned_nodes(view: View, reports: Mapping[str, HealthReport]) -> P
 
 
 class PartitionTracker:
-    """Tracks which nodes are cut off, both currently and with hysteresis.
+    """Tracks the set of partitioned nodes, both as last observed and with hysteresis.
 
-    suspected:  the nodes that are cut off now. An update does not complete on them.
+    suspected:  the currently partitioned nodes. A service update does not complete on these nodes.
     confirmed:  the same set, debounced in both directions so that a brief fault does not affect
                 placement. The scheduler avoids these nodes.
     """
@@ -54,7 +54,7 @@ class PartitionTracker:
         self._unencrypted, self._encrypted = _DebouncedSet(), _DebouncedSet()
 
     def update(self, current: PartitionedNodes, now_s: float) -> None:
-        """Record the nodes that are cut off at this time."""
+        """Record the nodes that are currently partitioned."""
         self.suspected = current
         encrypted_ids = self._encrypted.update(current.encrypted_node_ids, now_s)
         network_ids = current.encrypted_network_ids or self.confirmed.encrypted_network_ids

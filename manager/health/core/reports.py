@@ -26,7 +26,7 @@ class LinkMtus:
         return min(self._counts, default=0)
 
     def put(self, node_id: str, link_mtu: int) -> bool:
-        """Replace a node's value, or remove it with 0; return whether `smallest` has changed."""
+        """Set a node's MTU, or remove it if `link_mtu` is 0; return whether `smallest` changed."""
         before = self.smallest
         if previous := self._by_node.pop(node_id, 0):
             self._counts -= Counter([previous])
@@ -37,10 +37,10 @@ class LinkMtus:
 
 
 class HealthReports:
-    """The latest report of each node that has a session and a fault.
+    """The latest health report of each connected node that reports a fault.
 
     latest:     the reports by node id. Healthy nodes and release 0.3.0 nodes have no entry.
-    listeners:  each is called with a node's id after its report has changed.
+    listeners:  callbacks that receive a node's id after its report has changed.
     """
 
     def __init__(self) -> None:

@@ -44,7 +44,7 @@ def build_reply(view: View, node_id: str) -> InventoryReply:
 
 
 def find_inventory(state: View | Transaction, node_id: str) -> VolumeInventory | None:
-    """Return a node's last report; None unless its current engine version sent it."""
+    """Return a node's last report; None if there is none, or the engine version has changed."""
     node, inventory = state.nodes.get(node_id), state.volume_inventories.get(node_id)
     if node is None or inventory is None:
         return None
@@ -72,7 +72,7 @@ def plan_changes(
 
 
 def forget_node(tx: Transaction, node_id: str) -> None:
-    """Remove the volumes of a node that is being removed."""
+    """Delete the inventory records of a node that is being removed."""
     for volume in tx.node_volumes.by(node=node_id):
         tx.node_volumes.remove(volume.id)
     if node_id in tx.volume_inventories:
