@@ -87,7 +87,7 @@ class StackDeployRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
     PlanID: deploy only if the changes still match this plan.
     Defaults: switch the stack to these defaults. If unset, a new stack gets the newest defaults.
     RestoreSecrets: whether a secret may revert to a value that a rotation has replaced. If
-    unset, the stack's defaults apply. If false, even a failed deploy keeps its new values.
+    unset, the stack's defaults apply. If false, new secret values survive a failed deploy.
     DeniedServices: the services whose registry denied access because the client is not logged in.
     Project: the settings that later clients use to load the files; null keeps the stored settings.
     """
