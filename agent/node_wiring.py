@@ -86,7 +86,7 @@ def new_node(
     app: ASGIApp,
     access: AccessReplica,
 ) -> SwarmNode:
-    """Create a node with this state, without starting it. `app` serves tunnels and sockets."""
+    """Create a node without starting it. `app` serves the API over tunnels and task sockets."""
     random = SystemRandom().random
     certificates = NodeCertificates(
         DiskCertificates(file.directory),
@@ -179,7 +179,7 @@ def _create_dispatchers(get_node: Callable[[], SwarmNode]) -> GrpcDispatchers:
         address: str,
         credentials: Credentials,
     ) -> AnyChannel:
-        # Use a local channel, so that a swarm's only manager node never loads grpcio (17 MB).
+        # Reach the local manager without grpcio (17 MB), so that a sole manager never loads it.
         if get_node().is_own_manager(address):
             return open_local_session_channel(address, credentials)
         return open_remote(address, credentials)

@@ -1,6 +1,6 @@
 """Print the OpenAPI document of the daemon's and the manager's routes.
 
-The daemon runs this as a child process, to avoid importing FastAPI and the manager itself.
+The daemon runs this in a child process, so that it does not have to import FastAPI or the manager.
 """
 
 from __future__ import annotations

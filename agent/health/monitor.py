@@ -88,7 +88,7 @@ class HealthMonitor:
     def add_problem_source(
         self, name: str, list_problems: Callable[[], Iterable[NodeProblem]]
     ) -> None:
-        """Register a function that lists problems. `name` is its subject, such as "the disk"."""
+        """Register a function that lists the problems of component `name`, e.g. "the disk"."""
         self._problem_sources[name] = list_problems
 
     def add_check(self, name: str, check: Callable[[], Awaitable[Iterable[NodeProblem]]]) -> None:
@@ -126,13 +126,13 @@ class HealthMonitor:
         for name, probe_now in self._probes.items():
             try:
                 await probe_now()
-            except Exception as error:  # as in `_collect`
+            except Exception as error:  # a failed probe is reported as a problem
                 failures.append(describe_failed_check(name, error))
         report = self.build_report()
         return replace(report, problems=(*report.problems, *failures))
 
     async def repeat_checks(self) -> Never:
-        """Run the checks until cancelled, even without a session."""
+        """Run the checks periodically until cancelled, even while disconnected from the leader."""
         while True:
             has_problems = any(self._check_results.values())
             await self._clock.sleep(_RECHECK_INTERVAL_S if has_problems else _CHECK_INTERVAL_S)
@@ -143,7 +143,7 @@ class HealthMonitor:
             try:
                 async with asyncio.timeout(_CHECK_TIMEOUT_S):
                     self._check_results[name] = [*await check()]
-            except Exception as error:  # as in `_collect`
+            except Exception as error:  # a failed check is reported as a problem
                 self._check_results[name] = [describe_failed_check(name, error)]
 
     async def run(self, dispatcher: DispatcherClient, session_id: str) -> Never:

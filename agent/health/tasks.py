@@ -65,7 +65,7 @@ def _list_disconnected_networks(running: RunningTask, record: ContainerRecord) -
 
 
 def _has_endpoint(record: ContainerRecord, attachment: AssignedNetwork) -> bool:
-    # On a network such as a macvlan, the node chooses the address.
+    # The attachment has no addresses if the node assigns them itself, as on a macvlan network.
     addresses = {address.partition("/")[0] for address in attachment.Addresses}
     return any(
         endpoint.NetworkID == attachment.NetworkID
@@ -107,7 +107,7 @@ def _find_stopped(pids: Mapping[str, int]) -> list[NodeProblem]:
             state, monitor_pid = _read_stat(pid)
             monitor_state, _ = _read_stat(monitor_pid)
         except OSError:
-            continue  # it has just exited
+            continue  # the process has just exited
         if monitor_state == _STATE_STOPPED:
             message = (
                 f"a signal has stopped the monitor (conmon) of task {task_id}, so the task blocks "
@@ -122,7 +122,7 @@ def _find_stopped(pids: Mapping[str, int]) -> list[NodeProblem]:
 
 
 def _read_stat(pid: int) -> tuple[bytes, int]:
-    """Return a process's state and parent pid. The preceding `comm` field is arbitrary text."""
+    """Return a process's state and parent pid, skipping `comm`, which may contain any text."""
     state, parent, _ = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split(None, 2)
     return state, int(parent)
 

@@ -176,7 +176,7 @@ def _update_node(skep_api: DaemonClient, saved_node: Json) -> str:
 
 
 def _ensure_ingress(skep_api: DaemonClient, saved_network: Json) -> str:
-    """Create the ingress network if the swarm has none; otherwise report how the two differ."""
+    """Create the ingress network, or report the saved settings that the existing one lacks."""
     request = build_overlay_request(saved_network)
     existing = [network for network in skep_api.get("/networks") if network.get("Ingress")]
     if not existing:
@@ -218,7 +218,7 @@ def _create_service(skep_api: DaemonClient, saved_spec: Json, saved: SavedSwarm)
     spec = build_service_spec(saved_spec, saved, ids)
     response = skep_api.post("/services/create", spec)
     stored_spec = skep_api.get(f"/services/{response['ID']}")["Spec"]
-    # The swarm stores an id for the networks `host` and `bridge`.
+    # Ignore network targets, because the manager replaces the names `host` and `bridge` with ids.
     lost_settings = [
         setting
         for setting in find_lost_settings(spec, stored_spec)

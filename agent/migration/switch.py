@@ -106,7 +106,7 @@ def _capture_state(container: Json) -> MovedContainer:
 
 
 def _stop_on_docker(docker_api: DaemonClient, members: Sequence[MovedContainer]) -> None:
-    """Stop containers concurrently: each may take its whole stop timeout."""
+    """Stop the containers concurrently, because each may use its full stop timeout."""
     targets = [f"/containers/{member.old_id}/stop" for member in members if member.was_running]
     with ThreadPoolExecutor(_MAX_CONCURRENT_STOPS) as pool:
         list(pool.map(docker_api.post, targets))
@@ -124,7 +124,7 @@ def _discard_replacements(env: MigrationEnv, switchover: Switchover) -> None:
     """Remove the replacements. Copied volumes stay until the next attempt replaces them."""
     states = env.skep_api.fetch_container_states()
     for member in reversed(switchover.members):
-        # If the new id was not recorded, match by name, but only a container that never ran.
+        # If the new id was not recorded, match by name, provided that the container never ran.
         if member.new_id in states or states.get(member.name) == "created":
             env.skep_api.delete(f"/containers/{member.name}?force=1")
     for name in switchover.volumes & env.journal.current.volumes.keys():
@@ -164,7 +164,7 @@ def _wait_healthy(skep_api: DaemonClient, member: MovedContainer) -> None:
         if not state["Running"] and state["ExitCode"] == 0:
             return
         if not state["Running"] and not has_retried:
-            # Retry once: it may depend on a container of its group that was not yet healthy.
+            # Retry once: the container may depend on another in its group that was not yet healthy.
             has_retried = True
             skep_api.post(f"/containers/{member.new_id}/start")
             time.sleep(_MIN_UPTIME_S)

@@ -45,7 +45,7 @@ def find_bridge_conflicts(
             if not overlaps(record.subnet, node_blocks):
                 continue
             block = next((block for block in node_blocks if contains(record.subnet, block)), "")
-            # Skip a bridge whose address this node advertises: the other nodes are its containers.
+            # If this node advertises the bridge's address, the other nodes are containers on it.
             if block and record.gateway != own_address:
                 yield NodeProblem(
                     reason="bridge-hides-nodes",
