@@ -1,7 +1,7 @@
 """The table of all commands, from which help and completion are generated.
 
 A command's module is imported only when the command is used, which keeps startup fast, and lets
-`skep` run on systems that cannot import the node's code.
+`skep` run on systems that cannot import the server packages (`agent`, `engine` and `manager`).
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Entry(Struct, frozen=True):
 
     @property
     def needs_linux(self) -> bool:
-        """Whether the command imports node code, which runs only on Linux."""
+        """Whether the command imports server code, which runs only on Linux."""
         return not self.target.startswith("skep.client.") and bool(self.target)
 
 
@@ -216,7 +216,7 @@ def load_command(entry: Entry) -> Command:
 
 
 def import_node_module(name: str, feature: str) -> ModuleType:
-    """Import a Linux-only node module. Errors: Unsupported, naming `feature`, on other systems."""
+    """Import the server module that `feature` needs. Errors: Unsupported, except on Linux."""
     if sys.platform != "linux":
         raise Unsupported(
             f"{feature} needs Linux: run it on a node. The commands that use the API work here; "
