@@ -40,9 +40,9 @@ class SessionClient:
     """Implements `BuildClient` over a session.
 
     `uploaded_context` serves the build context if the client sent it as a tar archive.
-    `other_sessions` and `shared_key_hints` are keyed by local directory name. The first holds the
-    sessions of directories that `session` does not serve, and the second holds cache keys that
-    distinguish directories with the same name.
+    `other_sessions` maps the name of each local directory that `session` does not serve to the
+    session that does. `shared_key_hints` maps a directory name to a cache key that distinguishes
+    it from other directories with the same name.
     """
 
     session: Session

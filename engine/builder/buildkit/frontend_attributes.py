@@ -55,9 +55,9 @@ class _CacheImport(msgspec.Struct):
 class FrontendRequest:
     """A parsed frontend request. `subrequest` is set for `--check` and `--call`.
 
-    `sessions` and `shared_key_hints` are keyed by local directory name. The first holds the session
-    IDs of directories that the build's own session does not serve, and the second holds cache keys
-    that distinguish directories with the same name.
+    `sessions` maps the name of each local directory that the build's own session does not serve to
+    the ID of the session that does. `shared_key_hints` maps a directory name to a cache key that
+    distinguishes it from other directories with the same name.
     `upload_path` is the URL path of a build context that was piped to the client's stdin. With
     `is_multi_platform`, the result is keyed by platform even if there is only one platform.
     """
