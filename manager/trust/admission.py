@@ -82,7 +82,7 @@ class PolicyChanged(NotDone):
 
 
 class ImageChanged(NotDone):
-    """An image was not checked because its service already used it, but the service has changed."""
+    """An unchanged image was not verified, but the service has since switched to another image."""
 
     def __init__(self) -> None:
         super().__init__("another request changed the image of a service meanwhile: try again")

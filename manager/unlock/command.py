@@ -1,4 +1,4 @@
-"""Encrypt the unlock key with the operator's programs, such as a cloud's KMS client."""
+"""Encrypt the unlock key with operator-supplied commands, such as a cloud KMS client."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class CommandCipher:
 
 
 async def _run(command: Sequence[str], stdin: bytes) -> bytes:
-    """Run a command; a cancellation kills it with its children. Errors: Unavailable."""
+    """Run a command, and kill its process group if cancelled. Errors: Unavailable."""
     program = command[0]
     try:
         process = await asyncio.create_subprocess_exec(

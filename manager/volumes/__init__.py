@@ -1,7 +1,7 @@
-"""Cluster volumes, which CSI plugins provide. A *publication* is a volume's use on one node.
+"""Cluster volumes, provided by CSI plugins. A *publication* is a volume's attachment to one node.
 
     core/spec.py          validate a new volume, or an update
-    core/placement.py     choose and reserve a task's volumes, or explain why it waits
+    core/placement.py     choose and reserve a task's volumes, or explain why the task must wait
     core/publications.py  the state machine of a publication, and what its node receives
     core/calls.py         choose and record the calls to the plugin's controller
     loop.py, plugin.py    make the calls, on the leader
@@ -10,9 +10,9 @@
 
 Invariants:
 - The transaction that assigns a task also reserves its volumes.
-- Only the node or an operator ends a reservation. Neither a timeout nor a task's stored state does,
-  because containers outlive their daemon.
-- A call is replicated before it is made. No other call is made until it returns or expires.
+- Only the node or an operator ends a reservation. A timeout or a task's stored state is not
+  enough, because containers outlive their daemon.
+- A controller call is recorded in Raft first, and blocks other calls until it returns or expires.
 
 The node side is in agent/volumes.
 """

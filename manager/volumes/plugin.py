@@ -108,7 +108,7 @@ class CsiController:
 
 
 def _build_create_request(volume: Volume, secrets: dict[str, str]) -> csi.CreateVolumeRequest:
-    """Build the request. CSI forbids the empty range and requirements that the CLI sends."""
+    """Build the request, omitting the CLI's empty capacity and topology, which CSI forbids."""
     request = csi.CreateVolumeRequest(
         name=volume.name,
         volume_capabilities=[to_capability(volume.mode)],

@@ -1,7 +1,7 @@
 """Feature gates: features that require a minimum release on all managers.
 
-An older leader ignores labels that it does not know, so the manager that receives a request must
-reject it. The schema version of the cluster's state is raised once all managers support it.
+An older leader ignores unknown labels, so the manager that receives a request must enforce the
+gates. A gate opens when the cluster's schema version is raised, after all managers are upgraded.
 
 Labels and write routes are gated by their `since` field in the label and operation tables.
 To gate anything else, add an entry to `FEATURES`. Increment `CLUSTER_SCHEMA` once per release.
@@ -43,8 +43,8 @@ _SCHEMA_BY_RELEASE: Final = {release: schema for schema, release in MIN_RELEASE_
 class WriteRequest(Struct, frozen=True):
     """A write request: its path, the spec that it sends, and the stored spec that it replaces.
 
-    lacks_data: a rotation without data; the secret's source supplies the new value.
-    keeps_secrets: a service rollback that keeps the current secrets.
+    lacks_data: the request is a rotation without data; the secret's source supplies the new value.
+    keeps_secrets: the request is a service rollback that keeps the current secrets.
     stack_fields: the fields that are set in a stack deploy, plan or rollback request.
     members: one nested request per service, secret and config in a stack deploy or plan.
     """
@@ -64,7 +64,7 @@ class Feature(Struct, frozen=True, kw_only=True):
 
     label:    the label, or label prefix, that enables the feature on objects of `scopes`.
     driver:   the secret driver that also enables the feature; `*` for any.
-    is_used:  if set, decides whether a service spec uses the feature, instead of the label.
+    is_used:  an optional predicate that detects the feature in a service spec, overriding `label`.
               An update that changes the return value is gated like a first use.
     is_used_by_secret:  like `is_used`, but for a secret spec.
     stack_fields:  the fields of a stack request that enable the feature.
@@ -261,7 +261,7 @@ def _select_labels(feature: Feature, spec: Spec) -> dict[str, str]:
 
 
 def _triggers_feature(feature: Feature, spec: Spec, stored: Spec) -> bool:
-    """Return whether an update triggers a rollout or rotation, which older leaders lack."""
+    """Return whether an update starts a rollout or rotation, which older leaders cannot run."""
     if isinstance(spec, ServiceSpec) and isinstance(stored, ServiceSpec):
         return feature.has_label(ROLLOUT_STRATEGY.name) and not has_same_tasks(spec, stored)
     if isinstance(spec, SecretSpec | ConfigSpec) and isinstance(stored, SecretSpec | ConfigSpec):

@@ -1,7 +1,7 @@
 """Choose and record the calls to a CSI plugin's controller service for a cluster volume.
 
-CSI has no fencing token, so a plugin cannot tell that its caller was deposed. A late attach could
-therefore follow the next leader's detach. To rule that out, `Volume.open_call` acts as a lease:
+CSI has no fencing token, so a plugin cannot detect a deposed leader, whose delayed attach could
+arrive after the next leader's detach. To prevent that, `Volume.open_call` acts as a lease:
 
     none ── begin ──► open ── response, or CALL_EXPIRY_S ──► none
                         └── begin the same call ──► repeated ── CALL_EXPIRY_S ──► none
@@ -32,7 +32,7 @@ _METHODS: Final = {
 
 
 class CsiResult(Struct, frozen=True, kw_only=True):
-    """The result of a call. Unless `is_final`, the call may still take effect."""
+    """The result of a call. If `is_final` is false, the call may still take effect."""
 
     error: str = ""
     is_final: bool = True
@@ -50,7 +50,7 @@ def list_calls(volume: Volume) -> list[CsiCall]:
 
 
 def begin(volume: Volume, call: CsiCall, call_id: str) -> Volume:
-    """Return the volume with an open call; unchanged if the call may not begin."""
+    """Record a call as the volume's open call; do nothing if the call is not allowed now."""
     if call not in list_calls(volume):
         return volume
     return replace(volume, open_call=OpenCsiCall(call_id, call, volume.open_call is not None))

@@ -9,7 +9,7 @@
                                                                    ▼
     (deleted) ◄── ControllerUnpublishVolume ───────── pending-controller-unpublish
 
-States only advance, and an id is never reused, so late or repeated reports do no harm.
+States only advance, and publication ids are never reused, so late or repeated reports do no harm.
 `abandon` skips the node-side steps if the node will not return.
 """
 
@@ -65,7 +65,7 @@ def reserve(
 
 
 def apply_report(volume: Volume, node_id: str, report: VolumeReport) -> Volume:
-    """Return the volume after a node's report on its own publication."""
+    """Apply a node's report about its own publication, and return the updated volume."""
     publication = volume.publications.get(node_id)
     if publication is None or publication.id != report.ID:
         return volume
@@ -82,8 +82,8 @@ def apply_report(volume: Volume, node_id: str, report: VolumeReport) -> Volume:
 def abandon(volume: Volume, nodes: Rows[Node], *, is_confirmed: bool) -> Volume:
     """Abandon the publications on nodes that were removed from the swarm.
 
-    Such a node may still run its containers. So an exclusive publication stays, unless an operator
-    has confirmed that the node is off.
+    Such a node may still be running its containers, so a publication with exclusive access is
+    kept until an operator confirms that the node is powered off.
     """
     for publication in volume.publications.values():
         if publication.node_id not in nodes and (
