@@ -1,6 +1,6 @@
-"""FastAPI dependencies that give routes their environments, and a request's query and body.
+"""FastAPI dependencies that provide a route with its environment, query parameters and body.
 
-All are coroutine functions, since FastAPI runs other dependencies in a thread pool.
+All are coroutine functions, since FastAPI runs synchronous dependencies in a thread pool.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ DIFF_QUERY = {
 async def get_cluster_env(request: Request) -> ClusterEnv:
     """Return the environment, restricted to the caller's permissions.
 
-    It is an instance of every feature's subclass of `ClusterEnv`: see manager/app.py.
+    Its class inherits from the `ClusterEnv` subclasses of all features; see manager/app.py.
     """
     state = request.app.state
     env: ClusterEnv = state.build_request_env(state.cluster_env, request)

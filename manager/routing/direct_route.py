@@ -12,7 +12,7 @@ from skep.api.http.dispatch import analyze_route
 
 
 class DirectRoute(APIRoute):
-    """Calls its endpoint as the daemon's router does. See decision 0081 for the time saved.
+    """Calls its endpoint directly, like the daemon's router. Decision 0081 has the measurements.
 
     The endpoint may take only the request, path parameters as strings, and dependencies that
     take only the request. FastAPI's own handler is used while the application overrides a

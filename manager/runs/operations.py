@@ -24,13 +24,13 @@ from skep.api.types.tasks import TaskState
 
 @dataclass(frozen=True, kw_only=True)
 class RunsEnv(ClusterEnv):
-    """A `ClusterEnv` with the leader's function that renews the lease of a one-off task."""
+    """Extends `ClusterEnv` with lease renewal for one-off tasks, which only the leader provides."""
 
     renew_one_off: Callable[[], Callable[[str], None] | None] = lambda: None
 
 
 async def create_one_off(env: RunsEnv, ref: str, request: OneOffRequest) -> RunTask:
-    """Create a one-off task, which waits for `start_one_off` once its container exists.
+    """Create a one-off task. Its node creates the container, but does not start it yet.
 
     Errors:  NoSuchService, InvalidArgument, PermissionDenied; Conflict if the data is unreachable.
     """
@@ -105,6 +105,6 @@ async def run_job(env: RunsEnv, ref: str) -> JobRunResponse:
 
 
 def inspect_job_run(env: RunsEnv, ref: str, iteration: int | None) -> JobRunStatus:
-    """Return a job's run, by default the current one. Errors: NoSuchService, InvalidArgument."""
+    """Return the status of a job run (default: current). Errors: NoSuchService, InvalidArgument."""
     view = env.store.view()
     return describe_run(view, resolve_service(view.services, ref), iteration, env.store.now_ns())

@@ -14,7 +14,7 @@ from skep.api.types.rollouts import RolloutSeries, SideSeries
 
 
 class Traffic(Struct, frozen=True, gc=False):
-    """Stable or canary request or connection counts; fractional if a report spans two intervals.
+    """The request or connection counts of one version; fractional if a report spans intervals.
 
     by_weight: the part of `total` routed by weight, not by a header, cookie or preview host.
     """
@@ -109,5 +109,5 @@ def _compute_rates(
 
 
 def _compute_percent(part: float, total: float) -> float | None:
-    # Clamp to 100 %: a connection may time out in a later interval than it began in.
+    # Clamp to 100 %: a connection may be opened in one interval and time out in a later one.
     return round(min(100 * part / total, 100.0), 2) if total else None
