@@ -58,8 +58,8 @@ def _show_status(args: argparse.Namespace) -> int:
     api = connect(args)
     if args.json:
         args.format = "json"
-    has_new_flags = args.format or args.quiet or args.until_paused or args.timeout is not None
-    if not has_new_flags and is_change_disabled(api, ROLLOUT_STATUS):
+    has_post_0_2_flags = args.format or args.quiet or args.until_paused or args.timeout is not None
+    if not has_post_0_2_flags and is_change_disabled(api, ROLLOUT_STATUS):
         return print_status_lines(api, args.service, should_watch=args.watch)
     if is_waiting(args) or args.until_paused:
         return watch_rollout(api, args)

@@ -1,4 +1,4 @@
-"""The `--watch` flag of rollouts and rollbacks: poll a service until its last update ends."""
+"""Implement `--watch` for rollouts and rollbacks: poll a service until its latest update ends."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import add_timeout_flag, wait
 
 NO_LEADER_MESSAGE = "the swarm does not have a leader"
-_LINE_POLL_S = 1.0
+_LEGACY_POLL_INTERVAL_S = 1.0
 _IN_PROGRESS_STATES = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
 _UPDATE_EXIT_CODES: Mapping[str, ExitCode] = {
     UpdateState.PAUSED: ExitCode.HALTED,
@@ -44,7 +44,7 @@ def is_waiting(args: argparse.Namespace) -> bool:
 
 
 def watch_rollout(api: ApiClient, args: argparse.Namespace) -> ExitCode:
-    """Show the progress of the update of `args.service`, and return its result."""
+    """Show the progress of the latest update to `args.service`, and return the exit code."""
     return wait(args, _RolloutWatch(api, args).poll, on_timeout="the update continues")
 
 
@@ -61,11 +61,11 @@ def print_status_lines(api: ApiClient, service: str, *, should_watch: bool) -> E
             return ExitCode.OK
         if status.State == "aborted":
             return ExitCode.FAILED
-        time.sleep(_LINE_POLL_S)
+        time.sleep(_LEGACY_POLL_INTERVAL_S)
 
 
 def watch_rollback(api: ApiClient, args: argparse.Namespace) -> ExitCode:
-    """Show the progress of a rollback that the user has requested, and return its result."""
+    """Show the progress of a rollback that the user has requested, and return the exit code."""
     poll = partial(_poll_rollback, api, api_path("services", args.service))
     return wait(args, poll, on_timeout="the rollback continues")
 
@@ -76,7 +76,7 @@ class _RolloutWatch:
     def __init__(self, api: ApiClient, args: argparse.Namespace) -> None:
         self._api = api
         self._path = api_path("services", args.service)
-        self._is_formatted = bool(args.format)
+        self._has_format_flag = bool(args.format)
         self._until_paused = args.until_paused
         self._revision: int | None = None
 
@@ -98,7 +98,7 @@ class _RolloutWatch:
             return ExitCode.OK if status.StableRevision == self._revision else ExitCode.FAILED
         exit_code = self._get_exit_code(status)
         # The metrics change constantly, so print them only with the final state.
-        should_print_metrics = exit_code is not None and not self._is_formatted
+        should_print_metrics = exit_code is not None and not self._has_format_flag
         metrics = format_metrics(status.Sides, status.Checks) if should_print_metrics else ()
         progress.report(status, format_summary(status), *metrics)
         return exit_code
