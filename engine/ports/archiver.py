@@ -15,8 +15,8 @@ from engine.core.runtime.id_maps import IdMaps
 class RunningRootfs(Struct, frozen=True):
     """The rootfs of a running container, as seen from its mount namespace.
 
-    `root` is its path on the host. `hidden` are the virtual file systems to skip, such as /proc.
-    `ids` are the id maps of its user namespace, if any; archives then use the container's ids.
+    `root` is its path on the host. `hidden` lists the virtual file systems to skip, such as /proc.
+    If it has a user namespace, `ids` holds the id maps, and archives use the container's ids.
     """
 
     pid: int
@@ -27,7 +27,7 @@ class RunningRootfs(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class BindMount:
-    """A mount of a stopped container: its path on the host and in the container."""
+    """A stopped container's bind mount: its source on the host and its path in the container."""
 
     source: str
     destination: str
@@ -120,7 +120,7 @@ class Archiver(Protocol):
     async def pack(self, view: RootfsView, path: str, name: str) -> tuple[FileInfo, ByteStream]:
         """Return a path's stat result, and a tar of it whose entries start with `name`.
 
-        Errors:  as `stat`; the chunks raise Internal if reading fails later.
+        Errors:  as `stat`; the stream raises Internal if a later read fails.
         """
 
     async def pack_rootfs(self, view: RootfsView) -> ByteStream:

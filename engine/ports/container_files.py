@@ -20,7 +20,7 @@ class ContainerFiles(Protocol):
         """Write world-readable files, creating the directory if needed. Errors: Internal."""
 
     async def edit(self, container_id: str, name: str, change: Callable[[str], str]) -> None:
-        """Change a file in place: a running container may have it mounted. Errors: Internal."""
+        """Edit a file in place, as a running container may have it mounted. Errors: Internal."""
 
     async def remove(self, container_id: str) -> None:
         """Delete the directory and its content, if it exists."""
@@ -32,7 +32,7 @@ class ContainerFiles(Protocol):
         """Undo `mount_shm`, if mounted."""
 
     def shm(self, container_id: str) -> Path:
-        """Return the mount path of `mount_shm`."""
+        """Return the path at which `mount_shm` mounts the tmpfs."""
 
     async def list_ids(self) -> set[str]:
         """Return the ids of the containers that have a directory."""
@@ -73,7 +73,7 @@ class ContainerFiles(Protocol):
         """Return the path of a static init binary for containers, "" if the host has none."""
 
     def hostname(self) -> str:
-        """Return the hostname of the host."""
+        """Return this machine's hostname."""
 
 
 class Rootfs(Protocol):
@@ -84,7 +84,7 @@ class Rootfs(Protocol):
     """
 
     async def read(self, root: Path, path: str, limit: int = 4 << 20) -> bytes:
-        """Return a regular file's content up to a limit; b"" if there is no such file.
+        """Return at most `limit` bytes of a regular file, or b"" if there is no such file.
 
         A directory, a device, a pipe or an unreadable file counts as missing.
         """
@@ -109,7 +109,7 @@ class Rootfs(Protocol):
 
 
 class PinnedPaths(Protocol):
-    """Bind mounts below the exec root, identified by container id and mount number.
+    """Pins mount sources by bind-mounting them under the exec root, by container id and number.
 
     The OCI runtime mounts by path. After the engine has validated a path, another container that
     shares the volume could replace it with a symlink. So the engine bind-mounts an open descriptor,

@@ -39,7 +39,7 @@ class HostInfo:
     """Host properties that do not change while the daemon runs; memory is in bytes.
 
     `architecture` uses the kernel's spelling (x86_64), and `platform` the OCI spelling (amd64).
-    `monitor` is conmon, `python` the interpreter's version, and `revision` the engine's commit.
+    `monitor` and `python` are the versions of conmon and Python; `revision` is the engine's commit.
     """
 
     engine_id: str
@@ -100,7 +100,7 @@ class Kernel(Protocol):
     async def find_devices(self, path: str) -> Sequence[Device]:
         """Return the device at a host path, or all devices below a directory.
 
-        The returned paths are the host's.
+        The returned devices have their paths on the host.
         Errors:  InvalidArgument if there is none: `error gathering device information while adding
                  custom device "PATH": no such file or directory`.
         """
@@ -116,7 +116,7 @@ class Kernel(Protocol):
 
 
 class ProcessLister(Protocol):
-    """Lists processes; process ids are the host's."""
+    """Lists processes. All pids refer to the host's PID namespace."""
 
     async def list_pids(self, pid: int) -> frozenset[int]:
         """Return the pids in the container whose init process is `pid`.
@@ -132,7 +132,7 @@ class ProcessLister(Protocol):
 
 
 class StatsTarget(Struct, frozen=True):
-    """A container whose counters to read; `pid` is its init process."""
+    """A container to collect stats from; `pid` identifies its init process."""
 
     container_id: str
     pid: int
@@ -144,7 +144,7 @@ class CounterFiles:
 
     `files` maps cgroup file names to their content, and omits missing files. `net_dev` is the
     container's /proc/net/dev, and `cpu_stat` comes from the host's /proc/stat. `version` is the
-    cgroup version, and `read_ns` the time of the read, since the epoch.
+    cgroup version, and `read_ns` is the time of the read, in nanoseconds since the epoch.
     """
 
     version: int

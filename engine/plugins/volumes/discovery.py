@@ -27,12 +27,12 @@ from skep.process.times import from_api_time
 
 log = structlog.get_logger(__name__)
 
-# Short, because these calls delay requests that may have nothing to do with the plugin.
+# Keep this short, because these calls delay requests that may have nothing to do with the plugin.
 _TIMEOUT_S: Final = 5.0
 
 
 async def discover(env: VolumesEnv, plugins: Sequence[Plugin], name: str) -> VolumeRecord | None:
-    """Ask all plugins for a volume that has no record. The caller holds the volume's lock."""
+    """Search all plugins for a volume that has no record. The caller holds the volume's lock."""
 
     async def probe(plugin: VolumePlugin) -> VolumeRecord | None:
         try:
@@ -70,7 +70,7 @@ async def list_mountpoints(
 ) -> tuple[dict[str, str], list[str]]:
     """Return the host paths of plugin volumes by name, and a warning for each failed plugin.
 
-    If a plugin is down, only the volumes that this node has created or used are returned for it.
+    For a plugin that is down, the result only includes volumes that this node has created or used.
     """
     paths: dict[str, str] = {}
     failures: dict[str, str] = {}

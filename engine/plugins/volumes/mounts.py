@@ -110,7 +110,7 @@ async def _try_repair(env: VolumesEnv, name: str, attempt: int) -> None:
         return
     plugin = await connect_to_plugin(env, record)
     await unmount_stale(env, plugin, record, may_retry=attempt <= _MAX_UNMOUNT_RETRIES)
-    if env.store.find(name) is None:  # it may have been marked for removal meanwhile
+    if env.store.find(name) is None:  # `find` hides volumes that are marked for removal
         try:
             await plugin.remove(name)
         except PluginRefused as error:
@@ -126,8 +126,8 @@ async def _unmount(
     *,
     must_succeed: bool = False,
 ) -> None:
-    with suppress(SkepError):  # the container's teardown repeats this, and reports a failure
-        await env.pins.release(container_id)  # a pinned subpath would keep the device busy
+    with suppress(SkepError):  # container teardown retries this and reports any error
+        await env.pins.release(container_id)  # a subpath bind mount would keep the device busy
     try:
         await plugin.unmount(name, container_id)
     except PluginRefused as error:
