@@ -34,8 +34,8 @@ log = structlog.get_logger(__name__)
 
 _ETHERNET_MTU: Final = 1500
 _POLL_INTERVAL_S: Final = 5.0
-# How long a lowered MTU is kept after it was last seen, as in the kernel's path MTU cache. A path
-# is only measured while it is in use, and a new leader has no reports yet.
+# How long a lowered MTU is kept after it was last seen, as in the kernel's path MTU cache. This
+# bridges gaps in the measurements: idle paths are not probed, and a new leader has no reports yet.
 _HOLD_TIME_S: Final = 600.0
 
 
@@ -75,9 +75,9 @@ class MtuTracker:
     async def run(self) -> Never:
         """Track the link MTU until cancelled."""
         while True:
-            seen = self._cluster_mtu, list_broken_paths(self._env)
+            inputs = self._cluster_mtu, list_broken_paths(self._env)
             await self.update()
-            if seen == (self._cluster_mtu, list_broken_paths(self._env)):
+            if inputs == (self._cluster_mtu, list_broken_paths(self._env)):
                 await wait_first(
                     self._clock.sleep(_POLL_INTERVAL_S),
                     self._changed.wait(),
@@ -144,7 +144,7 @@ class MtuTracker:
             return True
         limit = compute_inner_mtu(path.address, path.mtu_bytes, is_encrypted=path.is_encrypted)
         mtu = get_route_mtu(network, max(path.mtu_bytes, MIN_LINK_MTU)) or network.mtu
-        # Treat ingress as IPv4-only: it always has IPv6, which the user cannot turn off.
+        # Use the IPv4 minimum MTU for the ingress network, because users cannot disable its IPv6.
         return clamp_to_min_mtu(mtu, 6 if network.ipv6 and not network.is_ingress else 4) <= limit
 
 

@@ -137,9 +137,9 @@ class OverlaySync:
     async def wait_for_drain(self, task_id: str = "", *, serves_http: bool = False) -> None:
         """Wait until all nodes have removed a task from load balancing, and it has drained.
 
-        Call this before stopping a task; the managers enforce the timeout. If there is no session,
-        it returns immediately, except for a task that serves HTTP. For such a task it retries for
-        several seconds, in case a new leader is elected.
+        Call this before stopping a task; the managers enforce the drain timeout. Without a session
+        the method returns immediately, unless the task serves HTTP. In that case it retries for
+        several seconds, because a new leader may be elected.
         """
         failures = 0
         settle_budget_s = min(_SETTLE_HEARTBEATS * self.heartbeat_s, _MAX_SETTLE_S)
@@ -365,7 +365,7 @@ class OverlaySync:
         self._announced_ids.add(update.network_id)
         if update.network is not None and is_node_local(update.network.Spec):
             self._pending_removal.discard(update.network_id)
-            return  # it has no members or services, and so no further updates
+            return  # a node-local network has no members or services to update
         if update.network is not None:
             await self.put(update.network)
         await self._data_plane.apply(update, self._node_id())
@@ -475,7 +475,7 @@ class OverlaySync:
 
     async def _drop(self, network_id: str) -> None:
         async with self._drop_lock:
-            # Check again: a task may have claimed this network while another was being removed.
+            # Check again: a task may have claimed the network during an earlier network's removal.
             if network_id not in self._pending_removal or network_id in self._pin_counts:
                 return
             try:

@@ -1,1 +1,1 @@
-"""Run the tasks of plugin services, each of which keeps a managed plugin on its node."""
+"""Run the tasks of plugin services. Each task installs and manages one plugin on its node."""

@@ -34,7 +34,7 @@ class RunningContainer(Struct, frozen=True):
 
 
 class Executor(Protocol):
-    """Runs one container per task. All calls raise SkepError; NoSuchContainer if it was removed."""
+    """Runs one container per task. Any method may raise a SkepError, such as NoSuchContainer."""
 
     async def ensure_image(
         self,
