@@ -57,7 +57,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderEnv:
-    """The dependencies of the leader's services, which outlive a term.
+    """Dependencies of the leader's services. Unlike the services, they outlive a leadership term.
 
     unreachable_managers:  returns the nodes whose Raft members do not respond to the leader.
     is_host_up:            probes whether a host is up, even if its daemon is not running.
@@ -81,7 +81,7 @@ class LeaderEnv:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderServices:
-    """The components of one term that gRPC methods and routes call, and its loops by name."""
+    """One term's components, for use by gRPC methods and routes, and its control loops by name."""
 
     sessions: AgentSessions
     dispatch: DispatchLoop

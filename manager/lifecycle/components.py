@@ -46,8 +46,8 @@ _TRANSFER_TIMEOUT_S = 1.5
 # How long a removed manager keeps running. This gives the node's daemon time to stop it after a
 # demotion, and lets the manager respond to a pending leave request.
 _EXIT_DELAY_S = 10.0
-# A standalone manager rejoins when it is restarted. An operator who removes it permanently has
-# this long to stop it.
+# A removed standalone manager rejoins when it restarts. This delay gives an operator time to stop
+# it if the removal is meant to be permanent.
 _REJOIN_DELAY_S = 60.0
 
 
@@ -98,7 +98,7 @@ class ManagerComponents:
         """Run until `stop` is set. Calls `serve_api` with the HTTP application once it is ready."""
         try:
             async with asyncio.TaskGroup() as group:
-                # Raft restores the store from the snapshot, which everything else reads.
+                # Start Raft first: it restores the store, which all other components read.
                 tasks = [group.create_task(self.consensus.run())]
                 await self.consensus.wait_started()
                 tasks += [
@@ -113,7 +113,7 @@ class ManagerComponents:
                     group.create_task(collect_after_terms(self.status, self.clock)),
                     group.create_task(self._exit_when_removed()),
                 ]
-                # Serve gRPC before joining: the leader uses it to send its log to a new member.
+                # Serve gRPC before joining, so that the leader can send this member the Raft log.
                 async with serve_grpc(self.grpc_services, self.options.listen, self.tls, self.load):
                     await wait_first(self._join_or_init_cluster(), stop.wait())
                     if not stop.is_set():
@@ -165,7 +165,7 @@ class ManagerComponents:
         is_new = raft_log.is_joining or not options.peers
         if options.init or (options.join and is_new):
             await self._wait_for_cluster_object()
-        # Stale state may lack the access policy, and would make every user an administrator.
+        # Stale state may lack the access policy, which would make every user an administrator.
         await (self._catch_up() if raft_log.is_joining else self.consensus.wait_replayed())
 
     async def _catch_up(self) -> None:

@@ -39,7 +39,7 @@ class ReadyNotice(Struct, frozen=True):
 
 
 OpenManager = Callable[[ManagerOptions, InitConfig], Awaitable[ManagerComponents]]
-"""Creates or opens the state on disk, and wires the components. The keys are unlocked by then."""
+"""Creates or opens the on-disk state and wires the components, once the manager is unlocked."""
 
 
 async def run_process(
@@ -118,7 +118,7 @@ async def _start_http_servers(
     access: AccessControl,
     get_authority: GetAuthority,
 ) -> None:
-    """Listen on the unix socket, and on TCP ports with the Docker API and the dashboard."""
+    """Listen on the Unix socket, and serve the Docker API and the dashboard on any TCP ports."""
 
     def is_locked() -> bool:
         return api.app is unlocker.app
@@ -149,7 +149,7 @@ async def _prepare_standalone(
 async def _is_locked_after_auto_unlock(
     state: StateDirectory, unlocker: Unlocker, auto_unlock: AutoUnlock | None
 ) -> bool:
-    """Try to unlock the keys automatically; return whether they are still locked."""
+    """Try to unlock the manager automatically; return whether it is still locked."""
     if not await state.is_locked():
         return False
     if auto_unlock is not None:
@@ -162,7 +162,7 @@ async def _wait_stop(stop: asyncio.Event) -> None:
 
 
 async def _wait_unlocked(unlocker: Unlocker, options: ManagerOptions, clock: Clock) -> None:
-    """Wait until a client's request, or the key in a file, unlocks the keys."""
+    """Wait until the manager is unlocked, either by a client request or from the key file."""
     if options.unlock_key_file is not None:
         await wait_first(
             unlocker.unlocked.wait(),

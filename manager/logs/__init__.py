@@ -1,5 +1,5 @@
 """The logs of services and tasks, read from their nodes.
 
-The leader's `broker.py` asks the nodes for the selected tasks' logs, and `subscription.py` merges
-them by time. `read.py` serves Docker's stream, and `merged_lines.py` the JSON lines of a stack.
+On the leader, `broker.py` requests the selected tasks' logs from nodes and `subscription.py` merges
+them by time. `read.py` serves them in Docker's stream format, and `merged_lines.py` as JSON lines.
 """

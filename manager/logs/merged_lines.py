@@ -91,7 +91,7 @@ def _parse_line(
     stream: int,
     data: bytes,
 ) -> StackLogLine:
-    """Parse a line. Text without a prefix continues the previous line of a terminal."""
+    """Parse a line. Text without a prefix is TTY output that continues the previous line."""
     if stream == Stream.SYSTEM:
         return replace(_EMPTY_LINE, Error=_decode(data))
     match = _PREFIX.match(data)

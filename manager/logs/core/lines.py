@@ -1,6 +1,6 @@
 """Split a task's rendered log into lines, and read their timestamps.
 
-Nodes send frames (`api.frames`), or raw text for a task with a terminal. Each line starts with a
+Nodes send frames (`api.frames`), or raw text for a task with a TTY. Each line starts with a
 timestamp; continuations of a partial line have no timestamp.
 """
 
@@ -18,7 +18,7 @@ TIMESTAMP_BYTES: Final = 31
 """The length of a timestamp, with the space after it."""
 
 _FRAME_START: Final = re.compile(rb"[\x01-\x03]\0\0\0")
-# Another task's line may directly follow a terminal's unterminated line.
+# TTY output may lack a final newline, so another task's line can start in the middle of a line.
 _NEXT_LINE: Final = re.compile(
     rb"(?s)(?:[\x01\x02]\0\0\0.{4})?%bcom\.docker\.swarm\.|\x03\0\0\0.{4}Error " % TIMESTAMP.pattern
 )
@@ -79,7 +79,7 @@ def _iter_payloads(chunk: bytes) -> Iterator[tuple[int | None, bytes]]:
 
 
 class MergedLogParser:
-    """Splits a merged log with timestamps and details, in which frames and raw lines alternate."""
+    """Splits a merged log that mixes frames and raw text. Lines must have `details` prefixes."""
 
     def __init__(self) -> None:
         self._remainder = b""

@@ -1,8 +1,8 @@
 """Merge the logs of several nodes by time, in bounded memory.
 
 A *source* is one stream from a node. Its *watermark* is a lower bound on its future timestamps. A
-line is released once all watermarks have reached its time. When the buffer is full, only the
-sources that hold back the oldest line may add more data, which comes to about one chunk per task.
+line is released once all watermarks have reached its timestamp. When the buffer is full, only
+sources whose watermark blocks the oldest line may add data; the excess is about one chunk per task.
 
 If a source times out, the merge stops waiting for it, and its lines may then appear out of order.
 Live output has no watermarks, so in follow mode each line waits for a short window, in which older
@@ -33,7 +33,7 @@ class Source:
 
     timeout_s:   how long the merge waits for the source's next chunk.
     last_seen_s: when its last chunk arrived, or when the stream was requested.
-    is_legacy:   the node's release sends no watermarks, so it was asked for one task only.
+    is_legacy:   the node is too old to send watermarks, so this stream covers a single task.
     is_blocked:  the source is waiting for buffer space.
     """
 
