@@ -19,7 +19,7 @@ from protos.buildkit.operations_pb2 import Position, Range, SourceInfo
 from skep.process.times import SECOND_NS
 
 _MAX_MESSAGE_BYTES = 1 << 20  # per message; old clients accept at most 4 MB
-_VERTEX_BYTES = 1 << 10  # a generous estimate, which also bounds the time to encode a message
+_VERTEX_BYTES = 1 << 10  # size of a vertex, overestimated to bound a message's encoding time
 
 
 def to_status_responses(events: Iterable[ProgressEvent]) -> Iterator[control_pb2.StatusResponse]:
@@ -57,7 +57,7 @@ def encode_trace(events: Sequence[ProgressEvent]) -> Iterator[bytes]:
 
 
 def to_timestamp(at_ns: int) -> Timestamp | None:
-    """Convert a time to a `Timestamp`, or to None if it is 0."""
+    """Convert nanoseconds since the epoch to a `Timestamp`; return None for 0 (unset)."""
     return Timestamp(seconds=at_ns // SECOND_NS, nanos=at_ns % SECOND_NS) if at_ns else None
 
 
