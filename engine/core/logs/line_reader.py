@@ -28,8 +28,8 @@ _STREAMS = frozenset({b"stdout", b"stderr"})
 class LogLine(NamedTuple):
     """A line, or one part of a long line.
 
-    `stream` is b"stdout" or b"stderr". `timestamp` has nanoseconds and a zone; all parts carry the
-    timestamp of the first. `ordinal` counts parts from 1, and is 0 for a complete line.
+    `stream` is b"stdout" or b"stderr". `timestamp` is in RFC 3339 format with nanoseconds; all
+    parts share the first part's timestamp. `ordinal` numbers parts from 1; it is 0 if not split.
     """
 
     stream: bytes
@@ -56,7 +56,7 @@ class BufferedOutput(Struct, frozen=True, array_like=True):
 
 
 class LineReader:
-    """Parses arbitrary blocks of a log into lines; another reader can resume from `buffered`."""
+    """Parses a log into lines, block by block. A new reader can resume from `buffered`."""
 
     def __init__(self, buffered: BufferedOutput | None = None) -> None:
         buffered = buffered or BufferedOutput()
@@ -91,7 +91,7 @@ class LineReader:
         return lines
 
     def flush(self) -> list[LogLine]:
-        """Return the unterminated lines, at the end of the log."""
+        """Return the remaining unterminated lines. Call this at the end of the log."""
         partial_lines, self._partial = self._partial, {}
         return [
             LogLine(stream, line.timestamp, line.text, line.sent and line.sent + 1)

@@ -46,7 +46,7 @@ def format_log_details(
     variables: Sequence[str],
     tag: str = "",
 ) -> bytes:
-    """Return the prefix `key=value,key=value `, sorted and percent-encoded; " " if it is empty.
+    """Return the sorted, percent-encoded attributes as `key=value,key=value`, followed by a space.
 
     `options` are the log options labels, labels-regex, env and env-regex. `variables` is the
     container's environment, as NAME=value. `tag` is the expanded `tag` option.
@@ -86,7 +86,7 @@ def _select(values: Mapping[str, str], names: str, expression: str) -> dict[str,
 def compile_pattern(expression: str) -> Callable[[str], object]:
     """Compile a pattern in Go's syntax (RE2, linear time), and return its search function.
 
-    Earlier releases accepted Python's syntax, such as lookaheads, so that is the fallback.
+    Fall back to Python's `re`, because earlier releases accepted its syntax, such as lookaheads.
     Errors:  InvalidArgument.
     """
     if len(expression) > MAX_PATTERN_LENGTH:

@@ -15,9 +15,9 @@ def find_tail_offset(
 ) -> tuple[int, int]:
     """Return the offset where a tail of `lines` lines starts, and the number of lines found.
 
-    `read_at(offset, length)` returns bytes of the log. A line may consist of several records; an
-    incomplete line at the end counts as one line, an incomplete record at the end does not count.
-    `is_continued` means that a newer file continues the last line, and that it was counted there.
+    `read_at(offset, length)` reads from the log. A line may consist of several records. At the end
+    of the log, an unterminated line is counted, but an incomplete record is ignored. Set
+    `is_continued` if the last line continues in a newer file, where it has already been counted.
     """
     if lines <= 0 and not is_continued:
         return size_bytes, 0
@@ -35,7 +35,7 @@ def find_tail_offset(
 def _iter_records_reversed(
     read_at: Callable[[int, int], bytes], size_bytes: int
 ) -> Iterator[tuple[int, bool]]:
-    """Yield (offset, whether the record is a partial line) of each record, last first."""
+    """Yield `(offset, is_partial)` for each record, in reverse order."""
     end, carry = size_bytes, b""
     while end > 0:
         start = max(0, end - BLOCK_BYTES)

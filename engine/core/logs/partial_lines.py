@@ -34,13 +34,13 @@ class PartialLineJoiner:
         data = data[:end]
         if not self._pending and b" P " not in data:
             return data
-        # Not splitlines: a carriage return, as in a progress bar, does not end a record.
+        # Avoid `splitlines`: a carriage return, as in a progress bar, does not end a record.
         records = (record + b"\n" for record in data.split(b"\n")[:-1])
         joined = [part for record in records for part in self._add_record(record)]
         return b"".join(joined)
 
     def flush(self) -> bytes:
-        """Return the unterminated lines, at the end of the log."""
+        """Return the remaining unterminated lines. Call this at the end of the log."""
         pending, self._pending = self._pending, {}
         return b"".join(_join([*parts, b""]) for parts in pending.values())
 
@@ -57,7 +57,7 @@ class PartialLineJoiner:
 
 
 def _join(records: list[bytes]) -> bytes:
-    """Merge partial records and their final record, which is b"" if there is none."""
+    """Merge the records of one line. The last item is b"" if the line is unterminated."""
     last = records[-1] or records[-2]
     text = b"".join(part[_TEXT_OFFSET:-1] for part in records)
     return last[:_FLAG_OFFSET] + b"F " + text + b"\n"

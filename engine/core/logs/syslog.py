@@ -49,7 +49,7 @@ def check_options(options: Mapping[str, str]) -> None:
 
 
 def list_servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
-    """Return the servers to try in order: the local sockets if no address is set.
+    """Return the servers in the order to try them. The default is the local syslog sockets.
 
     Errors:  InvalidArgument.
     """
@@ -67,7 +67,7 @@ def list_servers(options: Mapping[str, str]) -> tuple[LogServer, ...]:
             f"(proto: {', '.join(sorted(_NETWORKS))})"
         )
     if server.network == "unix":
-        # Try `unixgram` first, as most syslog sockets use it. Docker requires an explicit scheme.
+        # Unlike Docker, also try `unixgram`, and try it first: most syslog sockets use datagrams.
         return (replace(server, network="unixgram"), server)
     return (replace(server, tls=_parse_tls_options(options)) if _has_tls(options) else server,)
 

@@ -76,12 +76,12 @@ class PortRequest(Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """The port as a key of the API's maps, like "80/tcp"."""
+        """The container port in the format of the API's port map keys, such as "80/tcp"."""
         return f"{self.port}/{self.protocol}"
 
 
 def parse_port(text: str) -> tuple[int, str]:
-    """Return (port, protocol) of "80/tcp" or "80". Errors: InvalidArgument."""
+    """Parse "80/tcp" or "80" into (port, protocol). Errors: InvalidArgument."""
     number, _, protocol = text.partition("/")
     protocol = (protocol or "tcp").lower()
     if protocol not in PROTOCOLS:
@@ -90,7 +90,7 @@ def parse_port(text: str) -> tuple[int, str]:
 
 
 def parse_host_port(text: str) -> tuple[int, int]:
-    """Return (first, last) of "8080" or "8000-8010"; (0, 0) for "" and "0".
+    """Parse "8080" or "8000-8010" into (first, last). Return (0, 0) for "" and "0".
 
     Errors:  InvalidArgument.
     """
@@ -151,7 +151,7 @@ def iter_candidate_ports(
 def select_host_addresses(
     request: PortRequest, default_ip: str, families: Collection[int], routed: Collection[int] = ()
 ) -> list[str]:
-    """Return the host addresses to bind, for an endpoint with these IP versions (4, 6).
+    """Return the host addresses to bind. `families` holds the endpoint's IP versions (4 or 6).
 
     If the request has no host IP, the network's default is used, or else the wildcard addresses.
     For TCP and UDP, the userland proxy also serves an IP version that the container lacks. IP
