@@ -15,7 +15,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 
 _MAX_CACHED_TREES = 64
-"""The number of node trees kept; each refers to all its nodes."""
+"""Bounds memory use, since each cached tree holds a reference to every node."""
 
 
 class NodeSet:
@@ -43,7 +43,7 @@ class NodeSet:
         return self._infos.values()
 
     def info(self, node_id: str) -> NodeInfo | None:
-        """Return one node."""
+        """Return the node with this id, or None if it is unknown."""
         return self._infos.get(node_id)
 
     def set_node(self, node: Node) -> bool:
@@ -101,11 +101,11 @@ class NodeSet:
             self._by_failure.setdefault(version, set()).add(info)
 
     def count_tasks(self, service_id: str) -> Mapping[NodeInfo, int]:
-        """Return the number of a service's active tasks on each node that has some."""
+        """Return the number of a service's active tasks on each node, omitting nodes with none."""
         return self._by_service.get(service_id, {})
 
     def count_failures(self, version: ServiceVersion, now_ns: int) -> dict[NodeInfo, int]:
-        """Return the recent failures on each node that a version should avoid."""
+        """Return the recent failure count of each node where a spec version has failed often."""
         counts = {
             info: info.recent_failures(version, now_ns)
             for info in self._by_failure.pop(version, ())

@@ -44,10 +44,10 @@ class NodePool:
             self._rebuild_heap()
 
     def pop(self) -> NodeInfo | None:
-        """Pop the least loaded node, which stays out until pushed again. May return duplicates."""
+        """Pop the least loaded node from the heap. A node may be returned more than once."""
         while self._heap:
             load, _, info = heappop(self._heap)
-            if self.loads.get(info) == load:  # else the entry is outdated
+            if self.loads.get(info) == load:  # skip stale heap entries
                 return info
         return None
 
@@ -83,7 +83,7 @@ class EligibleNodeTree:
     def __init__(self, requirements: Requirements) -> None:
         self._pipeline = FilterPipeline(requirements)
         self._preferences = requirements.preferences
-        # The last filtered version of each node, and its path. Includes ineligible nodes.
+        # Each node object as the filters last saw it, and its path. Includes ineligible nodes.
         self._nodes: dict[NodeInfo, Node] = {}
         self._paths: dict[NodeInfo, LabelPath] = {}
         self._pools: dict[LabelPath, NodePool] = {}

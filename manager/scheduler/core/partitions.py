@@ -14,7 +14,7 @@ from skep.api.types.tasks import TaskState
 class PartitionedNodes(Struct, frozen=True, kw_only=True):
     """The ids of the nodes with broken overlay tunnels, as determined by `manager.health`.
 
-    encrypted_node_ids:  the nodes that are cut off from the networks in `encrypted_network_ids`.
+    encrypted_node_ids:  the nodes partitioned from the networks in `encrypted_network_ids`.
     """
 
     node_ids: frozenset[str] = frozenset()
@@ -25,7 +25,7 @@ class PartitionedNodes(Struct, frozen=True, kw_only=True):
         return bool(self.node_ids or self.encrypted_node_ids)
 
     def select(self, task: Task) -> frozenset[str]:
-        """Return the nodes that are cut off from the networks of a task."""
+        """Return the nodes that are partitioned from a task's networks."""
         if any(network.network_id in self.encrypted_network_ids for network in task.networks):
             return self.encrypted_node_ids
         return self.node_ids if has_overlay_address(task) else frozenset()
@@ -40,10 +40,10 @@ def select_avoided_nodes(
     slot_tasks: Iterable[Task],
     data_node_ids: Iterable[str],
 ) -> frozenset[str]:
-    """Return the cut-off nodes that new tasks must avoid.
+    """Return the partitioned nodes that new tasks must avoid.
 
-    A cut-off node is still allowed if it has the task's data. It is also allowed if no other node
-    is eligible, unless the new task would replace a task that is still reachable.
+    A partitioned node is still allowed if it has the task's data. It is also allowed if no other
+    node is eligible, unless the new task would replace a task that is still reachable.
     """
     has_alternative = not partitioned_ids.issuperset(eligible_ids)
     if has_alternative or any(

@@ -24,7 +24,7 @@ class _TaskGroup:
 class PendingTasks:
     """Pending tasks, grouped by service and spec version.
 
-    A version for which no node was found is marked unschedulable, and skipped until `retry_all`.
+    If no node fits a version's tasks, it is marked unschedulable and skipped until `retry_all`.
     """
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class PendingTasks:
         self._unschedulable: set[ServiceVersion] = set()
 
     def add(self, task: Task) -> None:
-        """Add or update a waiting task."""
+        """Add or update a pending task."""
         version = (task.service_id, task.spec_version)
         group = self._groups.setdefault(version, _TaskGroup())
         tasks = group.preassigned if task.node_id else group.unassigned
@@ -57,7 +57,7 @@ class PendingTasks:
             self._unschedulable.discard(version)
 
     def task(self, task_id: str) -> Task | None:
-        """Return a waiting task."""
+        """Return the pending task with this id, if any."""
         version = self._versions.get(task_id)
         if version is None:
             return None
@@ -94,7 +94,7 @@ class PendingTasks:
         return len(self._groups) > len(self._unschedulable)
 
     def mark_unschedulable(self, version: ServiceVersion) -> None:
-        """Record that no node suits a version."""
+        """Record that no suitable node exists for the tasks of a version."""
         if version in self._groups:
             self._unschedulable.add(version)
 
