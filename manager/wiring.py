@@ -68,7 +68,7 @@ from skep.process.malloc import limit_malloc_arenas
 from skep.registry import config_file
 from skep.transport.channel import Channel
 
-# The longest delay of the control loops during a burst of writes.
+# The maximum delay before the control loops see a change during a burst of writes.
 _WATCH_DELAY_S = 0.02
 
 
@@ -82,7 +82,7 @@ async def run(
 ) -> None:
     """Run a manager with the real adapters until `stop` is set. See `run_process` for errors.
 
-    access: replaces the enforcement of the cluster's access policy.
+    access: if given, is used instead of enforcing the cluster's access policy.
     """
     limit_malloc_arenas()
     clock = SystemClock()

@@ -142,7 +142,7 @@ class TunnelStream:
         self._changed.notify()
 
     def fill_frame(self, frame: Frame, limit_bytes: int) -> int:
-        """Move unsent output into a frame, and return its size. Only a head exceeds the limit."""
+        """Move unsent output into a frame; return its size. The limit does not apply to heads."""
         frame.stream_id = self.id
         head, self._unsent_head = self._unsent_head, None
         if isinstance(head, RequestHead):
@@ -187,7 +187,7 @@ class TunnelStream:
 class Multiplexer:
     """One end of a tunnel. Run `receive` and `send` together.
 
-    on_request: receives each stream that the peer opens. A manager has none: nodes open no streams.
+    on_request: called for each stream the peer opens; None on a manager, as nodes never open any.
     """
 
     def __init__(

@@ -16,7 +16,7 @@ _MODES: Final = {
 
 
 def to_capability(mode: VolumeAccessMode) -> csi.VolumeCapability:
-    """Return the CSI capability. CSI limits only nodes; the scheduler limits the tasks per node."""
+    """Return the CSI capability. It restricts access per node; the scheduler does so per task."""
     capability = csi.VolumeCapability()
     capability.access_mode.mode = _MODES.get((mode.Scope, mode.Sharing), csi.SINGLE_NODE_WRITER)
     if mode.MountVolume is None:

@@ -98,7 +98,7 @@ class AccessControl:
     def check(
         self, principal: Principal, method: str, path: str, query: bytes = b""
     ) -> CheckedRequest:
-        """Authorize a request before the block that serves it, and record it afterwards.
+        """Return a context manager that authorizes a request on entry, and audits it on exit.
 
         Errors:  any error of the authorizer; PageNotFound if the table has no such operation, so
                  that an unlisted route cannot bypass the policy.
@@ -130,7 +130,7 @@ class AccessControl:
 
 
 class _RequestCheck:
-    """The context manager of one request; a class, since a generator costs twice as much."""
+    """The context manager for one request. A generator-based version would be twice as slow."""
 
     __slots__ = ("_authorizer", "_is_enforced", "_recorder", "_request", "_untrack")
 

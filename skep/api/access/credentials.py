@@ -9,7 +9,7 @@ from typing import Final
 TOKEN_PREFIX: Final = "skep_"  # noqa: S105 - not a password
 ONE_TIME_TOKEN_PREFIX: Final = f"{TOKEN_PREFIX}once_"
 AUTHORITY_NAME: Final = "Skep users"
-"""The common name of the users' CA. Only logins get certificates from this issuer."""
+"""The common name of the user CA, which issues certificates only to users who log in."""
 _TOKEN: Final = re.compile(rf"({ONE_TIME_TOKEN_PREFIX}|{TOKEN_PREFIX})[0-9a-f]{{64}}")
 
 
@@ -19,12 +19,12 @@ def hide_tokens(text: str) -> str:
 
 
 def compute_credential_id(content: bytes) -> str:
-    """Return the id of a token, or of a certificate in DER."""
+    """Return the id of a token or of a DER-encoded certificate."""
     return hashlib.sha256(content).hexdigest()
 
 
 def is_authority_name(common_name: str) -> bool:
-    """Return whether this is the users' CA's name, ignoring case and spacing as X.509 does."""
+    """Return whether this is the name of the user CA, ignoring case and spacing as X.509 does."""
     return common_name.lower().split() == AUTHORITY_NAME.lower().split()
 
 

@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 Clearance = frozenset[Visibility]
 """The visibility levels that a reader may see unredacted."""
 Plan = tuple[tuple[str, Callable[[Any, Any], Any] | None], ...]
-"""(field name, masking function) pairs. The function is None if only nested fields may need it."""
+"""(field name, masking function) pairs. None means that only nested fields may need masking."""
 
 _NON_TEXT_TYPES: Final = (Struct, Enum, int, float, UnsetType, type(None))
 
@@ -34,7 +34,7 @@ def find_field_class(struct_type: type, name: str) -> FieldVisibility | None:
 
 @cache
 def find_object_kind(struct_type: type) -> ObjectKind | None:
-    """Return the kind of owned object, such as a network, that a type represents; else None."""
+    """Return the kind, such as network, if a type represents a stack-owned object; else None."""
     return OBJECT_KINDS.get(f"{struct_type.__module__}.{struct_type.__name__}")
 
 
