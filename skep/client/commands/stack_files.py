@@ -1,4 +1,4 @@
-"""The flags that name a stack's compose files, `skep stack config` and `skep stack schema`.
+"""`skep stack config` and `skep stack schema`, and the shared flags that select compose files.
 
 A stack's *defaults* setting selects the Skep release whose default behaviour its services use.
 """
@@ -50,7 +50,7 @@ def add_file_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def fetch_settings(api: ApiClient, requested: StackDefaults | None, stack: str) -> StackSettings:
-    """Return a stack's settings, applying `requested` (from --defaults). Errors: SkepError."""
+    """Return a stack's settings, with any --defaults override applied. Errors: SkepError."""
     try:
         settings = api.get(api_path("stacks", stack, "settings"), StackSettings)
     except ErrorResponse as error:

@@ -42,7 +42,7 @@ class _RemoteImage(Struct, frozen=True):
 
 
 def get_image(service: ServiceSpec) -> str:
-    """Return a service's image; "" if it is missing or invalid (the manager reports that)."""
+    """Return a service's image; "" if it is missing or invalid (the manager rejects it later)."""
     container = service.TaskTemplate.ContainerSpec
     with suppress(InvalidReference):
         if container is not None and parse_normalized(container.Image):
@@ -62,7 +62,7 @@ def pin_images(
     Returns the updated stack, and the names of the services whose registry denied access.
     policy: when to resolve digests: `always`, `changed` or `never`. If a tag is sent without a
     digest, the manager keeps the digest that it has stored.
-    advise: returns a hint for an image whose digest could not be resolved, or "".
+    get_hint: returns a hint for an image whose digest could not be resolved, or "".
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":

@@ -54,7 +54,7 @@ def watch_deploy(
 class _DeployWatch:
     """Polls the deploy of one revision; `result` holds the lines to print when the wait ends.
 
-    If `number` is 0, the watch follows the revision that is newest at the first poll.
+    `number` is the revision number; 0 selects the newest revision at the time of the first poll.
     """
 
     def __init__(
@@ -64,9 +64,9 @@ class _DeployWatch:
         self._api = api
         self._stack = stack
         self._number = number
-        self._goal = goal
+        self._target_state = goal
         self._until_paused = args.until_paused
-        self._is_formatted = bool(args.format)
+        self._has_format_flag = bool(args.format)
 
     def poll(self, progress: Progress) -> ExitCode | None:
         try:
@@ -101,12 +101,12 @@ class _DeployWatch:
             lines += hints
         elif revision.Phase:
             lines.insert(0, f"Phase: {revision.Phase}")
-        progress.report(status, *([revision.State] if self._is_formatted else []), *lines)
+        progress.report(status, *([revision.State] if self._has_format_flag else []), *lines)
         return exit_code
 
     def _get_exit_code(self, status: StackStatus, state: DeployState) -> ExitCode | None:
         if state.is_final:
-            return ExitCode.OK if state is self._goal else ExitCode.FAILED
+            return ExitCode.OK if state is self._target_state else ExitCode.FAILED
         if any(service.State is ServiceState.HALTED for service in status.Services):
             return ExitCode.HALTED
         return ExitCode.OK if state is DeployState.PAUSED and self._until_paused else None
