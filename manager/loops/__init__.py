@@ -8,9 +8,9 @@ Each feature has its loops in its own folder, and `leader/` starts them.
 
 Invariants:
 - A loop keeps only state that it can read from the store again. It resyncs when it starts, after a
-  failure, and after it fell behind.
-- Plans are checked again in the transaction: the service's spec is unchanged, the task is still
-  pending, and states only move forward.
+  failure, and when its watch falls behind.
+- The transaction rechecks a plan's preconditions: that the service's spec is unchanged, that the
+  task is still pending, and that states only move forward.
 - `run_controller` does not debounce. Changes that arrive during a reconciliation are processed
   together.
 - The cost of a change is proportional to its size: a loop enqueues only the affected slots, nodes
@@ -20,8 +20,8 @@ Invariants:
   (`delay_queue.py`), so that no service can monopolise the CPU.
 - A task that needs no allocation becomes pending in the transaction that creates it, which
   saves a Raft log entry.
-- A status report changes only its own node's tasks, and only advances their state. Its timestamp
-  comes from the node, and is clamped between the previous report's and the leader's current time.
+- A node's status report changes only that node's tasks, and only advances their state. The node's
+  timestamp is clamped between the time of the previous report and the leader's current time.
 
 To add a loop for services, write a class with `resync`, `on_event`, `reconcile` and `run`, register
 it in leader/service_loops.py, and test it in test_service_loops.py, which runs all loops with

@@ -1,8 +1,8 @@
 """Run a control loop on the store: resync first, then process each change.
 
 A controller keeps only state that it can read from the store again. It resyncs when it starts on
-another manager, or when its watch has fallen behind. A failure on one object must not stop it
-(`isolate`). It can start on demand, so that an unused feature does no work.
+another manager, or when its watch has fallen behind. `isolate` keeps an error on one object from
+stopping the loop. `run_on_demand` starts a loop lazily, so that an unused feature does no work.
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ def isolate(
 
 
 async def _deliver_events(controller: Controller, changes: StoreWatch, clock: Clock) -> None:
-    """Deliver all unread events. Skip `wait_for_turn`, since this must keep up with the writes."""
+    """Deliver all unread events. To keep up with writes, delivery skips `wait_for_turn`."""
     time_slice = TimeSlice(now_s=clock.now_s)
     for events in iter(changes.poll, []):
         for event in events:

@@ -1,8 +1,8 @@
 """Produce the events of cluster objects and tasks from the changes in the Raft log.
 
 The store keeps the changes of the latest log entries in memory, as its *history*. A reader's
-position is the index of a log entry. If the history no longer reaches back to it, the reader gets a
-*gap*: an event which says that earlier events are lost.
+position is the index of a log entry. If that entry is no longer in the history, the reader gets a
+*gap*: a synthetic event that reports the loss of earlier events.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ _FILTERS: list[WatchFilter[Any]] = [WatchFilter(table) for table in (*EVENT_TABL
 def find_position(store: ReplicatedStore, since_ns: int) -> EventPosition:
     """Return the position of the first event at or after a time.
 
-    If the history has no earlier event, some may be lost: the position is then the start of the
-    log, so that the reader gets a gap.
+    If the history begins after that time, events may have been lost. In that case, return the start
+    of the log, so that the reader gets a gap.
     """
     earlier = (change.version for change in _read_history(store) if change.time_ns < since_ns)
     return EventPosition(max(earlier, default=0) + 1)
@@ -46,7 +46,7 @@ def list_node_removals(store: ReplicatedStore, position: EventPosition) -> list[
 async def follow_log(
     store: ReplicatedStore, position: EventPosition, event_filter: EventFilter
 ) -> AsyncGenerator[list[Update], None]:
-    """Yield batches of events from a position on, and then wait for new ones.
+    """Yield batches of events starting at `position`, and then wait for new events.
 
     The first batch is yielded immediately. Every batch, even without events, ends with a position.
     """
@@ -70,7 +70,7 @@ async def follow_log(
 def _read_entries(
     store: ReplicatedStore, watch: StoreWatch, changes: list[StoreEvent]
 ) -> tuple[list[list[StoreEvent]], int]:
-    """Return a batch of log entries, each as its changes, and the last log index that it covers.
+    """Return a batch of changes, grouped by log entry, and the last log index that it covers.
 
     changes: the first entry's changes, which the caller has already read from `watch`.
     """

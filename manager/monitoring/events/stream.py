@@ -38,8 +38,8 @@ _EVENTS_PER_CHUNK = 50
 # How long a stream in follow mode waits for the nodes' histories, to merge them chronologically.
 _HISTORY_TIMEOUT_S = 2.0
 _TICK_S = 1.0
-# How far a cursor's shared time lags behind now. Every responsive node has reported a later time,
-# so cursors need not list it.
+# Age of a cursor's *shared time*, the default position of all nodes. Every responsive node has
+# reported a later time, so a cursor need not list these nodes individually.
 _SHARED_TIME_AGE_NS = int(2 * KEEPALIVE_S * 1e9)
 _ENCODER = msgspec.json.Encoder()
 
