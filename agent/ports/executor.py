@@ -90,7 +90,7 @@ class Executor(Protocol):
         ...
 
     async def remount_socket(self, container_id: str) -> None:
-        """Remount a running container's restricted API socket after it was recreated."""
+        """Remount a recreated restricted API socket in a running container."""
         ...
 
     def inspect(self, container_id: str) -> RunningContainer:

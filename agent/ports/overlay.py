@@ -30,10 +30,10 @@ class SavedOverlays(Protocol):
 
 
 class OverlayDataPlane(Protocol):
-    """Overlay networks on this node. All calls raise SkepError."""
+    """Overlay networks on this node. Any method may raise SkepError."""
 
     def network_ids(self) -> set[str]:
-        """Return the ids of the overlay networks that the engine knows."""
+        """Return the ids of the overlay networks that exist in the engine."""
         ...
 
     def has_restored_sandboxes(self) -> bool:
@@ -59,7 +59,7 @@ class OverlayDataPlane(Protocol):
         ...
 
     async def delete_unanswered_flows(self) -> None:
-        """Delete TCP flows to recently retired targets that do not respond, or have weight 0."""
+        """Delete TCP flows to unresponsive, recently retired targets and to zero-weight targets."""
         ...
 
     async def age_flows(self) -> None:
@@ -94,7 +94,7 @@ class OverlayDataPlane(Protocol):
         ...
 
     def list_certificates(self, service_id: str) -> list[HostCertificate]:
-        """Return the certificates that the HTTP gateway has for a service."""
+        """Return the HTTP gateway's certificates for a service."""
         ...
 
     async def list_draining_tasks(self) -> frozenset[str]:

@@ -18,7 +18,7 @@ from skep.process import linux
 from skep.process.gc_tuning import freeze_imports
 
 # RootlessKit mounts a tmpfs over /etc and /run, and fills it with symlinks to the host's entries.
-# These entries belong to the rootful daemons, so their symlinks are removed.
+# The paths below belong to the rootful daemons, so their symlinks are removed.
 _SYSTEM_PATHS = (
     "/etc/docker",
     "/etc/skep",
@@ -43,7 +43,7 @@ def main() -> int:
         data_root = _resolve_stable_path(config.settings.data_root)  # runc rejects symlinks
         settings = replace(config.settings, data_root=data_root, host_sockets_fd=channel_fd)
         with freeze_imports():
-            from agent import daemon  # noqa: PLC0415 - as in `skep daemon`
+            from agent import daemon  # noqa: PLC0415 - slow to import
         daemon.run(replace(config, settings=settings), partial(read_rootless_config, source))
     except (SkepError, OSError) as error:
         sys.stderr.write(f"skep daemon: {error}\n")
@@ -75,7 +75,7 @@ def _prepare_paths(source: ConfigSource) -> None:
 
 
 def _resolve_stable_path(path: Path) -> Path:
-    """Resolve a path to a real path that is stable across restarts, since containers store it.
+    """Return a real path that survives restarts, because it is stored in container configs.
 
     RootlessKit links /run/NAME to /run/.roRANDOM/NAME; that link is replaced by a bind mount.
     """

@@ -19,8 +19,8 @@ SOURCE_VARIABLE = "_SKEP_ROOTLESS_CONFIG"
 class ConfigSource(Struct, frozen=True, kw_only=True):
     """The directories, config file and flags from which the configuration is built.
 
-    The supervisor resolves them and passes them on in `SOURCE_VARIABLE`, because the user appears
-    as root inside the namespaces.
+    The supervisor resolves them on the host, because the user appears as root inside the
+    namespaces, and passes them to the daemon in the environment variable `SOURCE_VARIABLE`.
     """
 
     config_dir: str
@@ -38,7 +38,7 @@ class ConfigSource(Struct, frozen=True, kw_only=True):
     def default_data_root(self) -> Path:
         """The default data root.
 
-        Its mode lets the group traverse it, so it is nested inside the private `data_dir`.
+        A data root is group-traversable, so it is nested inside the private `data_dir`.
         """
         return Path(self.data_dir, "data")
 

@@ -39,7 +39,7 @@ def reject_root() -> None:
 
 def check_host() -> None:
     """Extend PATH, and check the prerequisites. Errors: Unsupported, which lists all problems."""
-    # Debian installs runc in /usr/sbin, which only root has in its PATH.
+    # Debian installs runc in /usr/sbin, which is only in root's PATH.
     directories = [*os.get_exec_path(), "/usr/local/sbin", "/usr/sbin", "/sbin"]
     os.environ["PATH"] = os.pathsep.join(dict.fromkeys(directories))
     host = _inspect_host()
@@ -52,7 +52,7 @@ def check_host() -> None:
 
 
 def check_file_system(data_root: Path) -> None:
-    """Raise Unsupported if `user.*` xattrs are unavailable: overlayfs would fail after mounting."""
+    """Raise Unsupported without `user.*` xattrs, as overlayfs would mount but then fail."""
     directory = next(filter(os.path.exists, (data_root, *data_root.parents)))
     try:
         os.getxattr(directory, "user.overlay.opaque")

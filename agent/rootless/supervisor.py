@@ -128,7 +128,7 @@ def _supervise(source: ConfigSource, *, has_cgroups: bool) -> int:
             command, stdin=child_end.fileno(), env=environment, start_new_session=True
         )
     with channel:
-        # Until the daemon runs, a signal terminates this process, and with it all its descendants.
+        # Until the daemon has started, a signal terminates this process and all its descendants.
         _, pidfds, _, _ = socket.recv_fds(channel, 1, 1)
         has_network = True
         if pidfds:
@@ -174,9 +174,9 @@ def _open_slirp4netns(parent_pid: int) -> list[int]:
 
 
 def _acquire_cgroup() -> bool:
-    """Return whether this process has a cgroup to itself, in which it may create others.
+    """Return whether this process is the only member of a cgroup that is delegated to the user.
 
-    If it has none but systemd can provide one, the command is executed again in a new scope.
+    If not, and systemd can provide such a cgroup, the process re-executes itself in a new scope.
     """
     is_in_scope = bool(os.environ.pop(_IN_SCOPE_VARIABLE, ""))
     if not is_unified():

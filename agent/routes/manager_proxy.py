@@ -57,7 +57,7 @@ _METHODS = frozenset({"GET", "POST", "PUT", "DELETE"})
 # Smaller bodies are read completely, and sent together with their request.
 _SMALL_BODY_BYTES = 256 << 10
 _ROLE_CHANGE = ROLE_CHANGE_HEADER.lower().encode()
-# Headers that the daemon itself adds to every response, or that are meant for it.
+# Response headers that are not forwarded, because the daemon sets or consumes them itself.
 _DAEMON_HEADERS = frozenset(
     {b"api-version", b"docker-experimental", b"ostype", b"server", b"date", _ROLE_CHANGE}
 )
@@ -206,7 +206,7 @@ async def _build_request(
     ):
         return ManagerRequest(method, target, headers, await _read_or_stream_body(request)), []
     if env.has_policy() and not get_principal(request.scope).is_local_root:
-        # The manager has not authorized the request yet, so it must not reach a registry.
+        # The manager has not authorized the request yet, so the daemon must not query a registry.
         content = await _read_or_stream_body(request)
         return ManagerRequest(method, target, headers, content), [_NOT_PINNED_WARNING]
     auth = request.headers.get("x-registry-auth", "")
@@ -263,7 +263,7 @@ class _ResponseBody:
 
 
 class _RelayedUpgrade(UpgradeResponse):
-    """Splices the client to the manager's hijacked connection, and always releases it."""
+    """Splices the client to the manager's hijacked connection, which is released afterwards."""
 
     def __init__(self, response: ResponseStream, upstream: Duplex, stack: AsyncExitStack) -> None:
         media_type = dict(response.headers).get(b"content-type", b"").decode("latin-1")

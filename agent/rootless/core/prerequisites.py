@@ -30,7 +30,7 @@ APPARMOR_SYSCTL = "kernel.apparmor_restrict_unprivileged_userns"
 
 @dataclass(frozen=True, slots=True)
 class SubordinateIdFile:
-    """A user's ids in /etc/subuid (`kind` is "uid") or /etc/subgid ("gid")."""
+    """A user's id count in /etc/subuid or /etc/subgid, and the start of an unallocated range."""
 
     kind: str
     count: int
@@ -39,7 +39,7 @@ class SubordinateIdFile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RootlessHostInfo:
-    """The host, as the user sees it. `sysctls` omits the parameters that the kernel lacks."""
+    """Facts about the host, gathered as the current user. `sysctls` omits unknown parameters."""
 
     user: str
     kernel: tuple[int, int]
