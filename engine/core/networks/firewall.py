@@ -113,7 +113,7 @@ chain postrouting {
 class PortMapping(Struct, frozen=True):
     """A port mapping from a host port to a container port. Addresses are in canonical form.
 
-    `host_ip` "0.0.0.0" or "::" means every address of the host. A `host_port` of 0 is used on a
+    A `host_ip` of "0.0.0.0" or "::" means all host addresses. A `host_port` of 0 is used on a
     routed network, where the container's own address is reachable from outside. NAT cannot
     translate between IPv4 and IPv6, so the userland proxy forwards mixed-family mappings.
     """
@@ -134,8 +134,8 @@ def is_handled_by_nftables(mapping: PortMapping) -> bool:
 def is_proxied(mapping: PortMapping, families: Collection[int] = FAMILIES) -> bool:
     """Return whether some clients need the userland proxy, because NAT cannot serve them.
 
-    These are clients of the other IP family, and clients from ::1, which is not routed. If the
-    firewall covers only some `families`, all clients of the other families need the proxy too.
+    NAT cannot serve clients whose IP family differs from the container's, or clients on ::1, which
+    is not routed. `families` lists the IP versions that the firewall covers; the rest are proxied.
     """
     may_proxy = mapping.host_port and mapping.protocol in PROXIED_PROTOCOLS
     is_ipv6 = ":" in mapping.host_ip
@@ -163,7 +163,7 @@ def retarget_mapping(mapping: PortMapping, ipv4: str, ipv6: str) -> PortMapping 
 class NetworkRules(Struct, frozen=True, kw_only=True):
     """The firewall configuration of a network. Subnets are in CIDR form.
 
-    Each of these fields stands for a gateway mode, and lists the IP versions (4, 6) that use it:
+    The following fields list the IP versions (4, 6) that use each gateway mode:
 
     routed:       packets keep the container's address, without NAT.
     unprotected:  every container port is open to any host that has a route to it.

@@ -17,7 +17,7 @@ _HOST_LINK = re.compile(r"veth[0-9a-f]{10}")
 
 
 def host_link_name(container_id: str, network_id: str) -> str:
-    """Return the name of a veth's host end: deterministic, and within IFNAMSIZ (15 characters)."""
+    """Return a deterministic name for a veth's host end that fits IFNAMSIZ (15 characters)."""
     digest = hashlib.sha256(f"{container_id}/{network_id}".encode()).hexdigest()
     return f"veth{digest[:10]}"
 
@@ -28,7 +28,7 @@ def is_host_link(name: str) -> bool:
 
 
 def mac_from_ipv4(address: str) -> str:
-    """Return the MAC address for an IPv4 address: 02:42 and its four bytes.
+    """Derive a MAC address from an IPv4 address by prefixing its four bytes with 02:42.
 
     The mapping is fixed, so ARP caches stay valid when another container reuses the address.
     """

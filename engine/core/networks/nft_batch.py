@@ -23,7 +23,7 @@ def parse_target(target: str) -> tuple[str, int]:
 
 
 class NftBatch:
-    """Collects changes to one table, in this order: new chains, deleted and added elements.
+    """Collects changes to one table. The script adds chains, then deletes and adds elements.
 
     Elements of the same set or map are combined into one command.
     """

@@ -29,7 +29,7 @@ class TableName(NamedTuple):
 
 @dataclass(slots=True)
 class _Table:
-    """A table's definition and subsequent commands, and each set's elements by key."""
+    """A recorded table: the commands to replay, and the elements of each set, indexed by key."""
 
     commands: list[str] = field(default_factory=list)
     elements: dict[str, dict[str, str]] = field(default_factory=dict)
@@ -52,7 +52,7 @@ class TableJournal:
         return self._tables.get(name) is not None
 
     def adopt(self, name: TableName, listing: str) -> None:
-        """Record an earlier daemon's table from the output of `nft list table`."""
+        """Record a table left by a previous daemon process, given its `nft list table` output."""
         self._tables[name] = _Table([listing], is_adopted=True)
 
     def record(self, script: str) -> None:

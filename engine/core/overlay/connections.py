@@ -1,4 +1,4 @@
-"""The nftables table that counts TCP connections to selected targets, with their outcome.
+"""The nftables table that counts TCP connections to selected targets, by outcome.
 
 Each connection is counted once, on the client's node. Connections from containers are counted at
 the overlay's bridge, and connections from the host in its output hook. Counting happens after DNAT,
@@ -55,8 +55,8 @@ chain end{n} {{
     add @answered{n} {{ {ip} saddr . tcp sport counter }}
 }}
 """
-# `@th,109,2 0`: neither SYN nor RST is set. Written with flag names, nft would first compare the
-# protocol, which costs more than everything else for the most frequent packets.
+# `@th,109,2 0` matches packets that have neither SYN nor RST set. If the rule used flag names, nft
+# would first check the protocol, which would dominate the cost for the most common packets.
 _CHAINS: Final = """
 chain requests {
     tcp flags & (syn | rst | ack) != syn return

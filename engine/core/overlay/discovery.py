@@ -87,7 +87,7 @@ def _get_member_address(member: Member | None, version: int) -> str:
 _TOLERANCE: Final = 0.002
 _MAX_TOTAL_WEIGHT: Final = 5100
 
-_TargetGroup: TypeAlias = tuple[bool, int]  # stable or canary group: (is canary, weight per target)
+_TargetGroup: TypeAlias = tuple[bool, int]  # targets with the same (is_canary, weight)
 
 
 def filter_targets(
@@ -99,8 +99,8 @@ def filter_targets(
     """Return the service without the targets whose node address is in `unreachable`.
 
     All load balancing on a node uses this filter: VIPs, published ports, the HTTP gateway and DNS.
-    The service is returned unchanged if all targets are reachable. It also fails open if no target
-    with a nonzero weight would remain, because the probes may be wrong. During a rollout, the
+    The service is unchanged if all targets are reachable. The filter fails open if no target with
+    a nonzero weight would remain, as the reachability probes may be wrong. During a rollout, the
     stable and canary groups each keep their traffic share as long as they have a reachable target.
     """
     if not unreachable:
