@@ -1,4 +1,4 @@
-"""`history` and `usage` of `skep secret` and `skep config`: list versions and their consumers."""
+"""The `history` and `usage` subcommands of `skep secret` and `skep config`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
 """Pure functions that convert compose file text to a stack spec.
 
-yaml_nodes -> schema (values, readers, interpolation) -> merge -> stack_spec
+The pipeline is: yaml_nodes -> schema (values, readers, interpolation) -> merge -> stack_spec
 """

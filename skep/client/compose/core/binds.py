@@ -2,7 +2,7 @@
 
 The conversion depends on the mount's source:
 
-    an absolute path                    a path on the node; the short syntax creates it
+    an absolute path                    a path on the node; with the short syntax, created if absent
     a missing or empty directory        created on the node, in the stack's own directory
     small files that tasks only read    configs and secrets; a tmpfs masks the image's directory
     anything else                       must exist on the node; reported as a hazard (a warning)
@@ -48,13 +48,13 @@ def iterate_local_binds(model: Section, origin: str = "project") -> Iterator[Sec
 
 @dataclass(slots=True)
 class BindConverter:
-    """Converts the bind mounts of one model to node paths, configs and secrets.
+    """Converts the bind mounts of a parsed compose model to node paths, configs and secrets.
 
     directory:  the project directory on the client.
     stored:     the project settings that earlier deploys have stored.
     trees:      the local contents of each bind source from `iterate_local_binds`.
     empty_home_sources:  the bind sources under the home directory that are missing or empty.
-    contents:   output; the data of each generated config or secret, keyed by its `file` value.
+    contents:   receives the data of each generated config or secret, keyed by its `file` value.
     """
 
     namespace: Namespace
@@ -118,7 +118,7 @@ class BindConverter:
         if "read_only" in mount:
             return not mount["read_only"]
         path, tree = self._get_path(mount), self.trees[mount["source"]]
-        # A client on the node sees files that tasks wrote; do not mistake them for config files.
+        # If the client runs on a node, the source may hold files that tasks wrote, not configs.
         if tree is None or tree.is_empty or tree.unsendable_reason or path in self.stored.Folders:
             return True
         return not looks_like_config(path, mount["target"], tree)
@@ -174,7 +174,7 @@ class BindConverter:
             self._data_directories.add(path)
 
     def _try_reserve_embedding(self, path: str, tree: LocalTree) -> str:
-        """Reserve room for the files within the stack's limits; return the error, or ""."""
+        """Reserve room to embed the files; return the reason if that fails, or "" on success."""
         if tree.unsendable_reason:
             return tree.unsendable_reason
         # Do not send a copy if a writable mount overlaps the path: readers must see its writes.

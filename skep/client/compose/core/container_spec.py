@@ -1,4 +1,4 @@
-"""Convert a service of the merged model to the spec of its containers."""
+"""Convert a service from the merged compose files to a container spec."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from skep.client.compose.core.values import Section
 def convert_container(
     service: Section, namespace: Namespace, contents: Mapping[str, bytes]
 ) -> ContainerSpec:
-    """Return the container spec of a service. `contents` holds the referenced files by path."""
+    """Return the container spec of a service. `contents` maps referenced file paths to data."""
     report = namespace.report
     added, dropped = convert_capabilities(service)
     dns = DNSConfig(
@@ -94,7 +94,7 @@ def _convert_entrypoint(service: Section, report: Report) -> list[str]:
 def _convert_environment(service: Section, report: Report) -> list[str]:
     environment = service.get("environment", {})
     for name, value in environment.items():
-        # Compose projects often list hundreds of optional variables this way, so do not warn there.
+        # Do not warn for Compose projects, which often list hundreds of unset optional variables.
         if value is None and not (report.is_compose and report.has_new_defaults):
             report.warn(environment.locate(name), "has no value, and no such variable is set")
     return sorted(key if value is None else f"{key}={value}" for key, value in environment.items())
