@@ -91,7 +91,7 @@ class TunnelStream:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Send data, waiting while the peer is slow. Errors: ConnectionResetError."""
+        """Send data, waiting while the window is full. Errors: ConnectionResetError."""
         for start in range(0, len(data), _PACKET_BYTES):
             await self._changed.wait_for(lambda: self._credit_bytes > 0 or self.ended.is_set())
             if self.ended.is_set():

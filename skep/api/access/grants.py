@@ -1,4 +1,4 @@
-"""The grants of a policy, indexed so that a request's cost does not depend on their number."""
+"""Index a policy's grants, so that the cost of a request is independent of the policy's size."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class GrantIndex:
         return self.merge_grants(user, self.list_grants(user, groups))
 
     def _compute_service_rights(self, user: str, role: str, scope: str) -> Rights:
-        """Return the rights of a limited socket. Without a policy, each stack is a scope."""
+        """Return the rights of a task's API socket. Without a policy, each stack is a scope."""
         stack = scope.removeprefix(STACK_SCOPE_PREFIX)
         if stack in ("", scope):
             return self.merge_grants(user, [Grant(Role=role, Scope=scope)])

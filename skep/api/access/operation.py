@@ -14,7 +14,7 @@ Action = Literal[
     "logs",
     "export",  # read files, images or backups
     "reveal",  # read tokens, keys or a client's secrets
-    "use",  # refer to an object in a spec, as a service mounts a secret
+    "use",  # refer to an object in a spec, such as a secret that a service mounts
     "create",
     "update",
     "control",  # start, stop, promote and the like, without a new spec
@@ -53,7 +53,7 @@ class Server(Flag):
     TASK_NODE = auto()
     """The node that runs the requested task. A manager forwards the request through a tunnel."""
     EVERY_NODE = auto()
-    """Every node: a manager fans out its own requests through tunnels."""
+    """Every node. A manager sends a separate request to each node through a tunnel."""
     MANAGER = auto()
     """The manager that receives the request, once its state is current (a read barrier)."""
     MANAGER_LOCAL = auto()
@@ -61,7 +61,7 @@ class Server(Flag):
     LEADER = auto()
     """The leader: for writes, and for reads of in-memory state. The response cannot be streamed."""
     LEADER_IF_REACHABLE = auto()
-    """The leader, which adds in-memory data; the receiving manager if the leader is unreachable."""
+    """The leader if it is reachable, since it adds in-memory data; else the receiving manager."""
     STANDALONE = auto()
     """A manager without an engine, in place of the daemon."""
     HEALTH_PORT = auto()

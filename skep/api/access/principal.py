@@ -13,7 +13,7 @@ from msgspec import Struct
 
 SERVICE_PREFIX: Final = "service:"
 STACK_SCOPE_PREFIX: Final = "stack:"
-"""A limited socket's scope `stack:NAME` means the scope that contains that stack."""
+"""For a limited socket (a task's restricted API socket), `stack:NAME` means that stack's scope."""
 
 _UNPRINTABLE = re.compile(r"[^ -~]")
 
@@ -42,7 +42,7 @@ class Principal(Struct, frozen=True, omit_defaults=True):
     groups:         a Unix user's groups, or a certificate's organizations.
     credential_id:  the digest of a login's certificate or of a token.
     role, scope:    the grant of a limited socket.
-    is_server_user: the Unix user also runs the server, as for a manager that runs without root.
+    is_server_user: the server runs as the same Unix user, as in the case of a rootless manager.
     """
 
     kind: PrincipalKind
@@ -78,10 +78,10 @@ def encode_principal(principal: Principal) -> str:
 
 @lru_cache(maxsize=256)
 def decode_principal(text: str, author: str = "") -> Principal:
-    """Decode the principal that an authenticated hop sent.
+    """Decode a principal that an authenticated peer has forwarded.
 
-    An older release sends none, and a newer release may send an unknown kind. The result is then an
-    unverified principal with the name `author`.
+    An older release sends no principal, and a newer release may send an unknown kind. In both
+    cases, the result is an unverified principal with the name `author`.
     """
     try:
         return msgspec.json.decode(unquote(text), type=Principal)

@@ -77,7 +77,7 @@ def hide_changed_value(value: str, change: FieldChange) -> str:
 
 
 def hide_volume_options(options: Mapping[str, str], driver: str) -> dict[str, str]:
-    """Hide a volume's credentials. Only a plugin knows which of its options are secret."""
+    """Redact a volume's credentials, or all options for a plugin, since any may be secret."""
     if driver in _LOCAL_VOLUME_DRIVERS:
         return hide_credentials(options)
     return dict.fromkeys(options, HIDDEN)
@@ -112,13 +112,13 @@ def hide_env_values(variables: Iterable[str]) -> list[str]:
 
 
 def hide_credentials(values: Mapping[str, str]) -> dict[str, str]:
-    """Return labels or a driver's options without the values that look like credentials."""
+    """Redact the values that look like credentials in labels or driver options."""
     return {key: HIDDEN if is_credential(key, value) else value for key, value in values.items()}
 
 
 def is_credential(key: str, value: str) -> bool:
     """Return whether the key or the value of a label or an option suggests a credential."""
-    if key.startswith("traefik."):  # Traefik must be able to read its labels as a viewer
+    if key.startswith("traefik."):  # Traefik must read its labels with only the viewer role
         return False
     if key in _WEBHOOK_LABELS or _CREDENTIAL_VALUE.search(value):
         return True

@@ -86,10 +86,10 @@ class ObjectState(Struct, frozen=True, kw_only=True):
 
 
 class ObjectChange(Struct, frozen=True, kw_only=True):
-    """The change that a request has made to one object. It holds no secret.
+    """The change that a request has made to one object. It contains no secret data.
 
     sign:            `+` if the object is new, `-` if it is removed; else "".
-    paths:           the changed fields, with the same signs.
+    paths:           the paths of the changed fields, marked with `+` or `-` like the object.
     added, removed:  the references that were added to and removed from the object.
     revision:        the number of a service's new revision; 0 if there is none.
     """
@@ -135,7 +135,7 @@ class AccessRequest(Struct):
     """A principal's request for an operation. The authorizer fills in the fields after `query`.
 
     target:      the name or id in the request's path, as the client wrote it; "" if there is none.
-    user:        the principal's name in grants; "" without a policy, or if it is unknown.
+    user:        the user name that grants refer to; "" without a policy, or if it is unknown.
     checked_rights:  None before the access check. Read it through `rights`.
     expires_s:   when the principal's credential expires, in seconds since the epoch.
     is_revoked:  the request was cancelled because the principal lost its rights.

@@ -66,7 +66,7 @@ def list_bind_requirements(
     is_read_only: bool = False,
     propagation: str = "",
 ) -> list[Requirement]:
-    """Return the requirements of a bind mount: none if the scope lists exactly its source."""
+    """Return the requirements of a bind mount; none if the scope allows that exact host path."""
     is_allowed = propagation not in {"shared", "rshared"} and any(
         path == PurePosixPath(source) and (is_writable or is_read_only)
         for path, is_writable in map(_parse_host_path, scope.HostPaths if scope else ())
@@ -94,12 +94,12 @@ def list_volume_requirements(
 
 
 def is_bind_volume(options: Mapping[str, str]) -> bool:
-    """Return whether the options of a local volume make a bind mount."""
+    """Return whether the options of a local volume describe a bind mount."""
     return not _BIND_FLAGS.isdisjoint(options.get("o", "").split(","))
 
 
 def list_tmpfs_requirements(options: Iterable[str], field: str) -> list[Requirement]:
-    """Return the requirements of a tmpfs. Options such as `bind` make another kind of mount."""
+    """Return the requirements of a tmpfs. Options such as `bind` would change the mount type."""
     names = {option.partition("=")[0] for text in options for option in text.split(",")}
     return [
         Requirement(f"{field} with the option {name}", Entitlement.HOST_PATHS)
@@ -127,5 +127,5 @@ def check_host_paths(scopes: Sequence[AccessScope]) -> None:
 
 
 def _parse_host_path(text: str) -> tuple[PurePosixPath, bool]:
-    """Return an entry of `HostPaths` as its path, and whether it is writable."""
+    """Parse an entry of `HostPaths` into (path, is_writable)."""
     return PurePosixPath(text.removesuffix(_READ_ONLY_SUFFIX)), not text.endswith(_READ_ONLY_SUFFIX)

@@ -61,7 +61,7 @@ def list_capability_requirements(added: Iterable[str], field: str) -> list[Requi
 def list_ulimit_requirements(
     limits: Iterable[Ulimit], field: str, defaults: Iterable[Ulimit] = ()
 ) -> list[Requirement]:
-    """Return the requirements of ulimits above the daemon's `defaults`, or typical defaults."""
+    """Return the requirements of ulimits that exceed `defaults` or, if unset, the usual limits."""
     ceilings = {**_USUAL_ULIMITS, **{limit.Name: _to_number(limit.Hard) for limit in defaults}}
     return [
         Requirement(f"{field} {limit.Name} above {ceiling}", Entitlement.NO_LIMITS)
@@ -78,7 +78,7 @@ def _to_number(limit: int) -> float:
 def list_sysctl_requirements(
     names: Iterable[str], field: str, *, has_own_network: bool
 ) -> list[Requirement]:
-    """Return the requirements of sysctls. Safe ones need none in a private network namespace."""
+    """Return the requirements of sysctls, exempting safe sysctls in a private network namespace."""
     return [
         Requirement(f"{field} {name}", Entitlement.SECURITY_OPTIONS)
         for name in names

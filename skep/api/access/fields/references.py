@@ -1,4 +1,4 @@
-"""Decide which objects, names and labels the objects of a stack may use."""
+"""Decide which objects a stack may refer to, and which names and labels it may use."""
 
 from __future__ import annotations
 
@@ -60,5 +60,5 @@ def check_name_unlisted(scopes: ScopeIndex, kind: ListedKind, name: str) -> None
 
 
 def is_reserved_label(key: str) -> bool:
-    """Return whether only Skep may set a label on a node's objects, since other tools trust it."""
+    """Return whether a label on node-local objects is reserved for Skep; other tools trust it."""
     return key.startswith(_RESERVED_LABEL_PREFIXES)

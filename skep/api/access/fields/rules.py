@@ -19,7 +19,7 @@ FieldRule = Entitlement | Callable[[Any, str], Iterable[Requirement]] | None
 and name, or None if only administrators may set it.
 """
 
-HARMLESS: Final[FieldRule] = lambda _value, _field: ()  # noqa: E731 - a constant in tables
+HARMLESS: Final[FieldRule] = lambda _value, _field: ()  # noqa: E731 - used as a table value
 
 
 def apply_rules(
@@ -44,7 +44,7 @@ def apply_rules(
 
 
 def require_if(is_needed: object, field: str, entitlement: Entitlement | None) -> list[Requirement]:
-    """Return a field's requirement if `is_needed` is true, else none."""
+    """Return a field's requirement in a list if `is_needed` is true, else an empty list."""
     return [Requirement(field, entitlement)] if is_needed else []
 
 
