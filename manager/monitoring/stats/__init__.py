@@ -6,11 +6,11 @@
                      └─► the autoscaler
 
 Invariants:
-- Samples never enter Raft. The store belongs to one term, so a new leader starts without history.
+- Samples never enter Raft. They are kept for one term, so a new leader starts without history.
 - All times are on the leader's monotonic clock. Nodes report durations only.
 - A node can report only on itself and on its own tasks.
-- Queries start from the cluster's objects, so a removed object is hidden even before it is pruned.
-- The leader requests at most `MAX_SAMPLES_PER_S`, so in a large cluster most heartbeats carry no
-  samples.
+- Queries list only existing objects, so a removed object is hidden before its samples are pruned.
+- The leader limits the sampling rate to `MAX_SAMPLES_PER_S`, so in a large cluster most heartbeats
+  carry no samples.
 - Scans of all tasks run in batches, and yield to the event loop between batches.
 """

@@ -92,7 +92,7 @@ def check_nodes(view: View) -> Iterator[Finding]:
             yield subject.report(level, "node-disconnected", message, f"docker node ps {ref}")
         elif node.drain is not None and node.drain.state.is_active:
             drain = describe_drain(view, node)
-            message = drain.Message if drain.Tasks else "draining"  # a view may omit the tasks
+            message = drain.Message if drain.Tasks else "draining"  # RBAC may hide the tasks
             yield subject.report(Level.PROGRESS, "draining", message, f"skep node drain {ref}")
         elif is_paused(node):
             message = node.status.Message
@@ -138,7 +138,7 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
 class ManagerLink(Struct, frozen=True):
     """The state of a manager's link to the leader.
 
-    step_down_ages_s:  how many seconds ago the manager lost leadership, for each time it did.
+    step_down_ages_s:  the seconds since each of this manager's losses of leadership.
     """
 
     name: str

@@ -85,13 +85,13 @@ def check_tasks(
 ) -> Iterator[Finding]:
     """Report the most severe cause of missing tasks or a failing job, and any slow crash loop.
 
-    slot_counts:  the task index's counts, if available; they let the check skip healthy slots.
+    slot_counts:  counts from the task index, if available, used to skip *steady* (healthy) slots.
     """
     if slot_counts is not None and slot_counts.steady_count >= get_replicas(service.spec):
         return
-    is_complete = summaries.get("is_complete", service)
+    are_slots_filled = summaries.get("is_complete", service)
     slot_findings = (
-        [] if is_complete else [*_check_slots(view, summaries, service, now_ns, slot_counts)]
+        [] if are_slots_filled else [*_check_slots(view, summaries, service, now_ns, slot_counts)]
     )
     yield from slot_findings
     if all(finding.Reason != "crash-loop" for finding in slot_findings):
@@ -128,7 +128,7 @@ def _check_slots(
     if service.job is None:
         desired = get_replicas(service.spec) if node_ids is None else len(node_ids)
     if running >= desired:
-        # Cache that all slots are filled, unless that also depends on other objects: on node labels
+        # All slots are filled. Cache this result unless it depends on other objects: on node labels
         # for a global service, or on the dependent services for a service that is allowed to exit.
         if node_ids is None and not MAY_EXIT.is_set(service.spec.Labels):
             summaries.put("is_complete", service, value=True)
@@ -291,7 +291,7 @@ def check_crash_loop(
 ) -> Iterator[Finding]:
     """Report slow crash loops.
 
-    The finding is only a warning if every task has run far longer than its crashed predecessors.
+    The level drops to a warning once every task has run far longer than its crashed predecessors.
     """
     loops = [(task, crashes) for task in tasks if (crashes := find_slow_loop(task, now_ns))]
     if not loops:
