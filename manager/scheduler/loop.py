@@ -51,7 +51,7 @@ _CHUNK_SIZE = 100
 # The decisions for small services are committed together, up to about this number.
 _DECISIONS_PER_COMMIT = 400
 # Any node change triggers a retry of the unschedulable tasks, which is costly in a large cluster.
-# So pause this long for each node or task that a retry visits, and skip very short pauses.
+# Retries are therefore spaced by this time per node or task visited; very short pauses are skipped.
 _RETRY_PAUSE_PER_STEP_S = 20e-6
 _MIN_RETRY_PAUSE_S = 0.01
 _MAX_RETRY_PAUSE_S = 10.0
@@ -251,7 +251,7 @@ class ScheduleLoop:
         )
         view = self._store.view()
         for task_id in (stale_id for chunk in stale_ids for stale_id in chunk):
-            if (task := view.tasks.get(task_id)) is not None:  # else the removal event releases it
+            if (task := view.tasks.get(task_id)) is not None:  # `on_event` handles deleted tasks
                 self._scheduler.undo_decision(self._pin(task))
 
 
@@ -296,7 +296,7 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
 def build_decisions_change(
     decisions: Sequence[Decision], cached_node: Callable[[str], Node | None], claims: ClaimHooks
 ) -> Callable[[Transaction], list[str]]:
-    """Return a change that commits decisions, and returns the task ids of stale decisions.
+    """Build a store change that applies decisions and returns the task ids of the stale ones.
 
     cached_node: returns the scheduler's cached copy of a node.
     """

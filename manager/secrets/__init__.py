@@ -7,7 +7,7 @@
     distribute.py                         updates services to a new version
     kinds.py                              the differences between secrets and configs
     sources.py  complete_spec.py          the registry of sources; fetch a value from a source
-    findings.py  metrics.py               `skep status`; gauges
+    findings.py  metrics.py               findings for `skep status`; Prometheus gauges
     retention_loop.py                     removes older versions
     core/                                 decisions about versions, their expiry, and reloads
     generate/  vault/  drivers/           one package for each source
@@ -16,11 +16,11 @@ A *source* supplies the value of a secret that has no data: a generator, Vault o
 
 Invariants:
 - A version's data never changes. A new value is a new object, made current by `make_current`.
-- A rotation and the updates of its services are one transaction.
+- A rotation and the resulting service updates are committed in one transaction.
 - The leader removes no version that a task, a previous spec or a revision refers to.
 - No error, event or log line contains a value, a part of it, or its hash.
 
-To add a source (tests/unit/manager/secrets/test_sources.py has a small one):
+To add a source (see tests/unit/manager/secrets/test_sources.py for a small example):
 1. Create its package here, with functions that recognize its secrets by their driver's name,
    validate their settings, and fetch a value. A loop, a client and findings are optional.
 2. Add an entry to `SOURCES`, before the plugin entry. Only sources.py may import the package.

@@ -21,7 +21,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 
 
 async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | None) -> SecretSpec:
-    """Return a client's spec with its driver's options as labels, and with a value if it needs one.
+    """Convert a spec's driver options to labels, and fetch its value from the source if needed.
 
     Errors:  InvalidSpec, and any error that the source raises.
     """
@@ -38,7 +38,7 @@ async def complete_spec(env: ClusterEnv, spec: SecretSpec, current: Secret | Non
 
 
 def move_options_to_labels(spec: SecretSpec) -> SecretSpec:
-    """Convert a built-in driver's options to labels, their stored form. Errors: InvalidSpec."""
+    """Move a built-in driver's options into labels, for storage. Errors: InvalidSpec."""
     source = find_source(spec)
     if source is None or source.collect_labels is None or spec.Driver is None:
         return spec

@@ -161,10 +161,10 @@ class Scheduler:
         self._request_retry()  # refresh pending reasons that may mention the node
 
     def set_task(self, task: Task, now_ns: int) -> None:
-        """Add or update a task. A failure counts against its node.
+        """Add or update a task. If the task has failed, record the failure against its node.
 
-        A task waits for a node while it is pending and should run; before that, the allocator
-        processes it.
+        A task is queued for scheduling if it is PENDING and still meant to run. Tasks in earlier
+        states are handled by the allocator.
         """
         state, version = task.status.State, (task.service_id, task.spec_version)
         if state is TaskState.PENDING and task.desired_state <= TaskState.COMPLETE:
@@ -190,8 +190,8 @@ class Scheduler:
         """Yield decisions in batches, with services taking turns, until no task can be placed.
 
         A batch holds about 500 tasks of one service, or more on a large cluster. Services take
-        turns so that they share scarce resources. A task without a suitable node is returned once,
-        and tried again when a node changes or a task releases resources, if `may_retry` is true.
+        turns so that they share scarce resources. An unschedulable task is reported once. If
+        `may_retry` is true, it is retried after a node changes or a task releases resources.
         """
         if may_retry and self._is_retry_due:
             self._is_retry_due = False
@@ -225,10 +225,10 @@ class Scheduler:
     def _schedule_with_volumes(
         self, version: ServiceVersion, sample: Task, now_ns: int
     ) -> Iterator[list[Decision]]:
-        """Try each task of a version with cluster volumes once.
+        """Make one attempt to place each task of a version that mounts cluster volumes.
 
-        Several tasks may be placed for one free volume. The commit reserves it for the first, and
-        undoes the other decisions.
+        Several decisions may rely on the same free volume. When they are committed, the first task
+        reserves the volume, and the other decisions are undone.
         """
         # Mark the version first, so that a task added between two batches clears the mark.
         self._pending.mark_unschedulable(version)

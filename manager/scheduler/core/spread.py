@@ -2,8 +2,8 @@
 
 At each preference level, a task goes to the branch with the fewest tasks of the service; ties go to
 the less loaded branch. Nodes are ordered by recent failures, then by tasks of the service, then by
-total load. One choice takes O(depth * log(width)). A task's preferred node takes precedence only
-over load as a tie-breaker, so a preference never makes the spread less even.
+total load. One choice takes O(depth * log(width)). A task's preferred node only breaks ties, ahead
+of total load, so preferring a node never makes the spread less even.
 
 Heap keys only increase while tasks are placed, so the heaps are updated lazily: a stale entry at
 the top is reinserted with its current key.
@@ -145,7 +145,7 @@ class _Branch:
 class _Leaf:
     """The nodes of one pool.
 
-    Nodes that have neither tasks nor failures of the service are chosen first, in order of load.
+    Nodes on which the service has no tasks and no failures are chosen first, in order of load.
     The other nodes are in `_heap`, as (failures, service tasks, all tasks, order, node).
     """
 
@@ -168,8 +168,8 @@ class _Leaf:
             info: count for info, count in load.being_replaced.items() if info in load.tasks
         }
         self._popped: set[NodeInfo] = set()
-        # Use the shared pool, skipping the service's nodes, if they are at most half of it.
-        # Otherwise it is cheaper to build a private pool without them.
+        # If the service is on at most half of the nodes, use the shared pool and skip those nodes.
+        # Otherwise it is cheaper to build a private pool of the remaining nodes.
         uses_shared_pool = 2 * len(counts) <= self._size
         self._pool = pool if uses_shared_pool else NodePool(pool.loads.keys() - counts.keys())
         self._heap = [

@@ -42,10 +42,10 @@ _validities: dict[tuple[str, int], tuple[int, int] | None] = {}
 
 
 def find_earliest_validity(data: bytes) -> tuple[int, int] | None:
-    """Return the start and end, in nanoseconds, of the certificate that expires first.
+    """Return the validity period, in nanoseconds, of the certificate that expires first.
 
-    The data is one certificate in DER, or any text with certificates in PEM, also inside JSON or
-    YAML. Damaged certificates are skipped. Returns None if there is no certificate.
+    The data may be a DER certificate, or any text that contains PEM certificates, including JSON
+    and YAML. Damaged certificates are skipped. Returns None if there is no certificate.
     """
     periods = []
     for der in islice(_iter_candidates(data), MAX_CERTIFICATES):
@@ -59,7 +59,7 @@ def find_earliest_validity(data: bytes) -> tuple[int, int] | None:
 def _iter_candidates(data: bytes) -> Iterator[bytes]:
     if data.startswith(_DER_PREFIXES):
         yield data
-    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # as PowerShell writes files
+    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):  # PowerShell writes files in UTF-16
         data = data.replace(b"\0", b"")
     for block in _PEM_BODY.finditer(data):
         body = block[1].replace(rb"\r", b"").replace(rb"\n", b"")  # JSON escapes line breaks
@@ -137,9 +137,9 @@ def has_expiry_date(labels: Mapping[str, str]) -> bool:
 
 
 def inherit_labels(current: Mapping[str, str], own: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels that a new version inherits from `current`; `own` are its own labels.
+    """Return the labels for a new version, inherited from the `current` version's labels.
 
-    A duration in `skep.expires` is inherited, but a date is not. Only a date is taken from `own`.
+    `skep.expires` is not inherited if it is a date. The new version's `own` labels may set a date.
     """
     labels = dict(current)
     if has_expiry_date(current):
