@@ -26,7 +26,7 @@ To add a source (see tests/unit/manager/secrets/test_sources.py for a small exam
 2. Add an entry to `SOURCES`, before the plugin entry. Only sources.py may import the package.
 
 A source's loop stores a new version with `make_current` and `distribute_version`, and records a
-failure as a `SyncProblem`. Both then appear in events, the history, task errors and `skep status`.
+failure as a `SyncProblem`. Skep reports both in events, the history, task errors and `skep status`.
 A restricted user needs the plugin entitlement to use the source, unless access/admission/ has its
 own rules for that source.
 """
