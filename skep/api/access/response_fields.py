@@ -1,8 +1,8 @@
 """The visibility class of each field of a response, by module and type.
 
-Every field that can hold text needs a class; otherwise it is hidden and a test fails.
+Every field that can hold text must be classified; otherwise it is hidden and a test fails.
 Numbers, booleans and enums are public. A nested type uses its own entry, and a subclass inherits
-the entry of its base. Any output of a running program or a build is `LOGS` or `REVEAL`. Types are
+the entry of its base. Classify the output of programs and builds as `LOGS` or `REVEAL`. Types are
 referenced by name instead of imported, so that each process loads only the types that it uses.
 """
 

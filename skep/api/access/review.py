@@ -27,11 +27,11 @@ _KINDS_CHECKED_IN_ROUTES = {
     "use": "secret config network volume service claim",
     "watch": "stack service task secret config network volume image node access",
 }
-"""The rights that routes check but the operations table does not list, as kinds by verb."""
+"""Rights that routes check but the operation table does not list. Maps each verb to its kinds."""
 
 
 class AccessQuery(Struct, frozen=True):
-    """A `can-i` query: a right and entitlements to check in `stack`, or in any scope if ""."""
+    """A `can-i` query: the right and entitlements to check. An empty `stack` means any scope."""
 
     verb: Action
     kind: Resource
@@ -65,7 +65,7 @@ def list_verbs(kind: str) -> list[str]:
 
 
 def check_choice(noun: str, text: str, choices: Iterable[str]) -> None:
-    """Reject a word that is not among the choices. Errors: InvalidArgument."""
+    """Reject a value that is not among the choices. Errors: InvalidArgument."""
     if text not in (words := list(choices)):
         raise InvalidArgument(f"unknown {noun} {text[:64]!r}: expected one of {', '.join(words)}")
 

@@ -39,7 +39,7 @@ class Requirement(Struct, frozen=True):
     socket: the grant of a limited socket (a task's API socket, restricted to one role). If set, the
             field requires the rights of that grant instead of an entitlement. An empty scope in
             the grant means the object's own scope.
-    remedy: the scope change that would allow a field that no entitlement covers.
+    remedy: if no entitlement can allow the field, the change to the scope that would allow it.
     """
 
     field: str
@@ -56,7 +56,7 @@ class MissingRight(PermissionDenied):
 
 
 class AdminRequired(PermissionDenied):
-    """Only administrators of the whole cluster may do this."""
+    """The request requires the admin role for the whole cluster."""
 
     def __init__(self, user: str, purpose: str) -> None:
         super().__init__(f"{user} lacks the role admin in the whole cluster, which {purpose} needs")
@@ -132,7 +132,7 @@ class Rights:
         return (verb, kind) in self._anywhere
 
     def get_stacks(self, verb: Action, kind: Resource) -> frozenset[str] | Unrestricted:
-        """Return the stacks in which the user has a right; UNRESTRICTED for the whole cluster."""
+        """Return the stacks in which the user has a right; UNRESTRICTED if it is cluster-wide."""
         right = (verb, kind)
         if right in self.cluster.rights:
             return UNRESTRICTED
