@@ -37,7 +37,7 @@ class BindMount:
 class StoppedRootfs(Struct, frozen=True):
     """The mounted rootfs of a stopped container.
 
-    `binds` are its other mounts, ordered so that a parent directory precedes its children.
+    `binds` lists its bind mounts, ordered so that a parent directory precedes its children.
 
     For `ids`, see `RunningRootfs`.
     """
