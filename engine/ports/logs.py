@@ -43,7 +43,7 @@ class LogCursor(Protocol):
     async def read(self, render: Callable[[bytes], bytes], block_bytes: int = 0) -> bytes | None:
         """Read the next block and return `render(block)`; None if there is no new data yet.
 
-        `block_bytes` limits the block; 0 selects a large size.
+        `block_bytes` is the maximum size of the block; 0 selects the default, which is large.
         `render` is called outside the event loop, never concurrently; its result may be b"".
         """
 
@@ -68,7 +68,7 @@ class LogFiles(Protocol):
 
 
 class LogRotator(Protocol):
-    """Rotates log files. The monitor (conmon) writes to `X`; `X.1` is the newest rotated file.
+    """Rotates log files. The monitor (conmon) writes to `PATH`; `PATH.1` is the newest backup.
 
     A rotation has four steps: call `rotate`, make the monitor reopen its log, wait until
     `is_reopen_pending` is False, call `prune`. An interruption at any point loses no record, and
@@ -76,13 +76,13 @@ class LogRotator(Protocol):
     """
 
     def watch_next_write(self, path: Path) -> asyncio.Future[None]:
-        """Return a future that completes when the log grows, or spuriously; cancel it to stop."""
+        """Return a cancellable future that completes when the log grows, or spuriously."""
 
     async def size(self, path: Path) -> int:
         """Return the size of the current log file in bytes, 0 if it does not exist."""
 
     async def rotate(self, path: Path) -> None:
-        """Shift the numbers of the rotated files, and rename `X` to `X.1`. Errors: Internal."""
+        """Renumber the rotated files, and rename `PATH` to `PATH.1`. Errors: Internal."""
 
     async def is_reopen_pending(self, path: Path) -> bool:
         """Return whether a log was rotated and its monitor has not yet opened a new file."""
@@ -109,13 +109,13 @@ class LogConnection(Protocol):
 
 
 class LogDestination(Protocol):
-    """The receiver of one container's log: the servers of a remote driver, or a plugin."""
+    """The receiver of one container's log: a remote log driver's servers, or a plugin."""
 
     def create_encoder(self, source: LogSource) -> LineEncoder:
         """Return the function that converts a line to messages."""
 
     def acquire(self) -> None:
-        """Mark the destination as used."""
+        """Mark the destination as in use until `release` is called."""
 
     async def connect(self) -> LogConnection:
         """Open a new connection. Errors: Unavailable."""

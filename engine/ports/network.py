@@ -1,6 +1,6 @@
 """Interfaces to links, namespaces, the firewall, host port reservations and the DNS server.
 
-Every call is atomic: if it raises or is cancelled, it has stopped and left nothing behind.
+Every call is atomic: if it raises or is cancelled, no work continues and no changes remain.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ class LinkSpec:
                        static FDB entries only; "" for a bridge on the host.
     parent, mode:      for macvlan and ipvlan, the parent interface and the mode.
     plugin:            for the kind "moved", the plugin that created the interface.
-    mtu:               0 inherits the parent's MTU.
-    addresses:         in CIDR form. IPv6 is disabled on the link if it has no IPv6 address.
+    mtu:               the link's MTU; 0 means the MTU of the parent interface.
+    addresses:         the IP addresses in CIDR form. IPv6 is disabled if there is no IPv6 address.
     gateways:          the default gateways, without prefix length.
     onlink_subnets:    additional directly connected subnets, in CIDR form.
     routes:            pairs of a subnet and its next hop.
@@ -73,7 +73,7 @@ class LinkSpec:
 
 
 class BridgeSpec(Struct, frozen=True, kw_only=True):
-    """A bridge with the host's addresses on it, in CIDR form."""
+    """The specification of a bridge. `addresses` holds the host's addresses on it, in CIDR form."""
 
     name: str
     mac: str
@@ -240,7 +240,7 @@ class Links(Protocol):
         """Remount namespaces that still exist but are no longer mounted; return their keys.
 
         A daemon in a new mount namespace has none of its predecessor's mounts, but the containers'
-        monitors still see them. `pids` are the running containers' processes, by key.
+        conmon processes still see them. `pids` maps each key to its running container's pid.
         """
 
     async def list_bridge_ports(self, bridge: str) -> set[str]:
@@ -288,13 +288,13 @@ class Firewall(Protocol):
         """Publish the ports atomically. Errors: Internal."""
 
     async def block_routing(self, version: int, interfaces: Collection[str]) -> None:
-        """Drop forwarded traffic of one IP version, except for that of bridges and veths.
+        """Drop forwarded traffic of one IP version, unless it involves a bridge or a veth.
 
         Bridges and veths in `interfaces` are not exempt. Errors: Internal.
         """
 
     async def restore_accept_rules(self) -> RepairResult:
-        """Make other programs' forward chains accept our bridges' traffic if they would drop it.
+        """Add accept rules for our bridges to foreign forward chains that would drop the traffic.
 
         Errors:  Internal.
         """

@@ -40,7 +40,7 @@ class OverlayNamespaces(Protocol):
         ...
 
     async def open(self, spec: OverlayNamespaceSpec) -> None:
-        """Create the namespace with bridge and tunnels, or update an existing one to the spec.
+        """Create the namespace with its bridge and tunnels, or update it to match the spec.
 
         Errors:  Internal; VniInUse and VxlanPortInUse if another program uses the VNI or port.
         """
@@ -53,7 +53,7 @@ class OverlayNamespaces(Protocol):
         ...
 
     async def exists(self, key: str) -> bool:
-        """Return whether the namespace is mounted; after a reboot only its file is left."""
+        """Return whether the namespace is mounted; a reboot leaves only its mount point behind."""
         ...
 
     async def list_vnis(self, key: str) -> set[int]:
@@ -80,10 +80,10 @@ class Encryption(Protocol):
         ...
 
     async def require_encryption(self, vnis: Collection[int], ports: Collection[int]) -> None:
-        """Set the tunnels whose unencrypted packets are dropped. Errors: Internal."""
+        """Drop unencrypted packets on exactly these tunnels. Errors: Internal."""
 
     async def block_unknown_peers(self, ports: Collection[int]) -> bool:
-        """Drop encrypted tunnels' packets to nodes with no IPsec policy, even without nftables.
+        """Block encrypted tunnels from sending to nodes with no IPsec policy, using only XFRM.
 
         `require_encryption` also does this. Returns whether a blocking policy was missing.
         Errors:  Internal.

@@ -15,7 +15,7 @@ CALL_TIMEOUT_S: Final = 30.0
 
 
 class PluginNotFound(NotFound):
-    """No enabled plugin has this name and capability. It may exist again later."""
+    """No enabled plugin has this name and capability. The condition may be temporary."""
 
     def __init__(self, name: str, reason: str = "") -> None:
         super().__init__(f'plugin "{name}" not found' + (f": {reason}" if reason else ""))
@@ -72,9 +72,9 @@ class Plugin(Protocol):
         """
 
     def host_path(self, path_in_plugin: str) -> Path:
-        """Map a path inside the plugin to the host. It need not exist. May block on symlinks.
+        """Translate a path inside the plugin, whether it exists or not, to a host path.
 
-        The result for a managed plugin is in its propagated mount or its root filesystem.
+        Resolving symlinks may block. Managed plugins' paths map to the propagated mount or rootfs.
         Errors:  PluginUnavailable if the path is invalid.
         """
 
@@ -94,7 +94,7 @@ class Plugins(Protocol):
     def acquire(self, name: str, consumer: str) -> None:
         """Record that `consumer`, such as "volume data", needs a plugin, even an unavailable one.
 
-        Disabling or removing the plugin then requires `force`. Call this again after a restart.
+        Disabling or removing the plugin then requires `force`. Repeat the call at daemon startup.
         """
 
     def release(self, name: str, consumer: str) -> None:

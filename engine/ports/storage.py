@@ -14,7 +14,7 @@ class CompressedStream(Protocol):
 
     @property
     def digest(self) -> str:
-        """The digest of the compressed bytes, once all were read."""
+        """The digest of the compressed bytes; valid once the stream has been read to the end."""
 
     @property
     def size(self) -> int:
@@ -85,7 +85,7 @@ class BlobStore(Protocol):
     async def ingest(
         self, chunks: AsyncIterator[bytes], digest: str | None = None, size: int | None = None
     ) -> tuple[str, int]:
-        """Store a stream under its digest; if `digest` is given, verify it with its algorithm.
+        """Store a stream under its digest; if `digest` is given, verify the content against it.
 
         Returns (digest, size).
         Errors:  InvalidArgument on a wrong digest or size; nothing is stored.
@@ -103,8 +103,8 @@ class BlobStore(Protocol):
     def partial(self, digest: str, source: str = "") -> tuple[Path, int]:
         """Return the path and the current size of a partially downloaded blob.
 
-        The downloading caller appends to that file; only one writer at a time. Each `source` has
-        its own file.
+        The caller appends downloaded data to that file, which must have only one writer at a time.
+        Each `source` has a separate file.
         """
 
     async def commit_partial(self, digest: str, size: int | None = None, source: str = "") -> int:
