@@ -1,7 +1,7 @@
 """Encrypted overlay networks: the IPsec ESP associations between this node and its peers.
 
 The VXLAN packets of encrypted networks are encrypted between nodes with AES-256-GCM in transport
-mode. Each direction between two nodes has its own key, derived from the managers' key and both
+mode. Each direction between two nodes has its own key, derived from a cluster-wide key and both
 addresses, so no two associations can reuse a nonce. The SPI comes from the same derivation, so an
 XFRM state with the expected SPI is known to have the right key.
 
@@ -164,8 +164,8 @@ chain arriving {{
 def decrypted_tag_script(table: str) -> str:
     """Return the nft script for the host table that tags packets decrypted by our XFRM states.
 
-    This is a separate table because release 0.3.0 replaces the filter table. After a downgrade,
-    that would remove the tagging rule, and running containers would lose their incoming traffic.
+    The rule needs its own table because release 0.3.0 replaces the filter table. A downgrade would
+    otherwise remove the rule, and running containers would lose their incoming traffic.
     """
     content = f"""
 chain arriving {{
@@ -177,7 +177,7 @@ chain arriving {{
 
 
 def namespace_filter_script() -> str:
-    """Return the nft script of the table in an encrypted network's namespace.
+    """Return the nft script that creates the table in an encrypted network's namespace.
 
     A tunnel answers ARP and NDP requests itself. Its replies are accepted by their packet type
     `host`, which never occurs on frames from another machine to a container.

@@ -1,4 +1,4 @@
-"""The MTU, neighbour (ARP/NDP) and forwarding (FDB) entries of an overlay's VXLAN devices.
+"""Compute the MTU and the neighbour (ARP/NDP) and forwarding (FDB) entries of VXLAN devices.
 
 The managers supply all entries, so the kernel never learns or floods: it sends a frame to the node
 in the FDB entry, or drops it. Local endpoints have no entries, since they are ports of the bridge.
@@ -87,7 +87,7 @@ class VxlanTunnel(Struct, frozen=True):
 
 
 class OverlayPeer(Struct, frozen=True):
-    """An endpoint on another node, whose IP address is `node`.
+    """An endpoint on another node. `node` is that node's IP address.
 
     The subnet of the endpoint's first address selects the tunnel.
     """
@@ -249,7 +249,7 @@ def compute_inner_mtu(node_address: str, link_mtu: int, *, is_encrypted: bool) -
 
 
 def clamp_to_min_mtu(mtu: int, version: int) -> int:
-    """Raise `mtu` to the minimum that an IP version requires; 0 stays 0."""
+    """Return `mtu`, increased to the IP version's minimum if needed. An MTU of 0 is unchanged."""
     return max(mtu, _MIN_IPV6_MTU) if mtu and version == 6 else mtu
 
 

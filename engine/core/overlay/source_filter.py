@@ -30,8 +30,8 @@ TABLE = "skep-sources"
 
 _LINK_LOCAL = "fe80::/10"
 # ICMPv6 (protocol 58) is matched with `meta`, because nft's `icmpv6` match misses VLAN-tagged
-# frames. Its types 134, 136 and 137 are router advertisement, neighbour advertisement and redirect.
-# The chain `opening` drops TCP's SYN and SCTP's INIT, and TCP fragments, which could hide a SYN.
+# frames. Types 134, 136 and 137 are router advertisement, neighbour advertisement and redirect.
+# The `opening` chain drops TCP SYNs, SCTP INITs, and TCP fragments, which could hide a SYN.
 _CONTENT = """
 set own4 {{ type ifname . ether_addr . ipv4_addr; }}
 set own6 {{ type ifname . ether_addr . ipv6_addr; }}

@@ -1,1 +1,1 @@
-"""The OCI spec of a container, and the rules for its parts."""
+"""Build a container's OCI runtime spec, including its mounts, limits and security settings."""
