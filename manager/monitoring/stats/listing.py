@@ -63,7 +63,7 @@ async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[Ser
 
 
 async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskStats]:
-    """Yield the statistics of matching tasks: running, or ended within the requested history.
+    """Yield the statistics of matching tasks that are running or ended in the history window.
 
     Errors:  InvalidFilter, NoSuchService, NoSuchNode, AmbiguousRef.
     """
@@ -100,7 +100,7 @@ async def build_page(
 async def count_tasks_without_surplus(
     view: StatsView, time_slice: TimeSlice, **keys: str
 ) -> TaskSum:
-    """Return the totals of the running tasks that match the index `keys` (see `Rows.by`)."""
+    """Sum the usage and resources of the running tasks selected by `keys` (see `Rows.by`)."""
     rows, total = view.cluster.tasks, TaskSum()
     tasks = map(rows.require, rows.list_ids(**keys))
     while task_batch := list(islice(tasks, _TASKS_PER_BATCH)):

@@ -21,7 +21,7 @@ _MTU_OPTION = "com.docker.network.driver.mtu"
 _MIN_MTU, _MAX_MTU = 68, 65535
 
 _IPV4 = 4
-# A subnet needs an address besides the gateway, the network and the broadcast address.
+# A subnet needs room for containers besides its network, gateway and broadcast addresses.
 _RESERVED_ADDRESSES = 2
 
 Subnet = IPv4Network | IPv6Network
@@ -55,7 +55,7 @@ def check_network_spec(spec: NetworkSpec) -> None:
 
 
 def _check_node_local(spec: NetworkSpec) -> None:
-    """Check a network that each node creates. The nodes check the driver's options."""
+    """Validate a node-local network. Each node validates the driver options when it creates it."""
     driver, ipam = spec.DriverConfiguration or Driver(), spec.IPAMOptions or IPAMOptions()
     if driver.Name in {"host", "null"}:
         raise InvalidSpec(f'only one instance of "{driver.Name}" network is allowed')
