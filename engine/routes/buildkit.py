@@ -21,7 +21,7 @@ router = Router()
 
 @router.post("/grpc")
 async def serve_grpc(request: Request, server: BuildKit) -> Response:
-    """Serve BuildKit's gRPC services. Responds with 400 without an upgrade request."""
+    """Serve BuildKit's gRPC services. Returns 400 unless the client requests an upgrade."""
     _check_upgrade(request)
 
     async def serve(duplex: Duplex) -> None:
@@ -35,7 +35,7 @@ async def serve_grpc(request: Request, server: BuildKit) -> Response:
 async def accept_session(request: Request, server: BuildKit) -> Response:
     """Accept a BuildKit session, in which the client acts as the gRPC server.
 
-    Responds with 400 without an upgrade request.
+    Returns 400 unless the client requests an upgrade.
     """
     _check_upgrade(request)
     headers, peer = request.headers.items(), _create_peer(request)
@@ -69,8 +69,8 @@ def _track_buildkit_connection(request: Request) -> Iterator[None]:
 def is_from_buildx(request: Request) -> bool:
     """Return whether a request comes from buildx, or from Compose, which embeds buildx.
 
-    Its `GET /info` has the same User-Agent as any other Go client. A local client is recognized by
-    its process name. Behind ssh, TCP or a proxy, buildx is recognized by its tracing header while
+    In `GET /info`, buildx sends the same User-Agent as any Go client, so a local buildx is detected
+    by its process name. Over ssh, TCP or a proxy, it is detected by its tracing header, provided
     a BuildKit connection is open.
     """
     if _get_buildkit_connection_count(request) > 0 and "traceparent" in request.headers:

@@ -30,7 +30,7 @@ from skep.api.http.principals import get_access_request, get_operation, get_righ
 from skep.api.http.routing import Depends
 
 _ACTION_OVERRIDES: Final[Mapping[str, Action]] = {"ImageCommit": "export"}
-"""The container action to authorize, for operations whose own action does not apply."""
+"""Operations whose access to a container is authorized as a different action than their own."""
 _ENTITLEMENT_EXEMPT: Final = frozenset(
     f"Container{name}"
     for name in (
@@ -38,7 +38,7 @@ _ENTITLEMENT_EXEMPT: Final = frozenset(
         *("Stop", "Kill", "Pause", "Unpause", "Rename", "Delete"),
     )
 )
-"""Operations that give no access inside a container.
+"""Operations that are exempt from entitlement checks, as they give no access inside a container.
 
 For all others, the user must hold every entitlement that the container's configuration needs.
 """
@@ -50,7 +50,7 @@ async def _get_buildkit_server(request: Request) -> BuildKitServer:
 
 
 async def _get_images(request: Request) -> ImagesEnv:
-    """Return the images that the user may access for this operation's action and resource."""
+    """Return the images env, restricted to the user's rights for this action and resource."""
     env: ImagesEnv = request.app.state.images_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
@@ -59,7 +59,7 @@ async def _get_images(request: Request) -> ImagesEnv:
 
 
 async def _get_containers(request: Request) -> ContainersEnv:
-    """Return the containers that the user may access in this request. Errors: PermissionDenied."""
+    """Return the containers env, restricted to the user's rights. Errors: PermissionDenied."""
     env: ContainersEnv = request.app.state.containers_env
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
@@ -95,7 +95,7 @@ def get_ping_state(request: Request) -> str:
 
 
 def get_user(request: Request) -> str:
-    """Return the client's user name as used in grants; "" for local root or if no policy is set."""
+    """Return the client's user name in the access policy; "" for local root or without a policy."""
     access_request = get_access_request(request.scope)
     return "" if access_request is None else access_request.user
 
@@ -107,7 +107,7 @@ def get_compatibility_level(request: Request) -> CompatibilityLevel:
 
 
 def restrict_build_env(env: BuildEnv, access_request: AccessRequest | None) -> BuildEnv:
-    """Return the builder that a request or a gRPC call may use. Errors: PermissionDenied."""
+    """Return the build env that a request or a gRPC call may use. Errors: PermissionDenied."""
     if access_request is None or access_request.rights is UNRESTRICTED:
         return env
     return restrict_builds(env, access_request.rights, access_request.operation.action)

@@ -54,12 +54,12 @@ profile skep-default flags=(attach_disconnected, mediate_deleted) {
 
 
 def parse_loaded_profiles(text: str) -> frozenset[str]:
-    """Return the names in the kernel's list, whose lines have the form `NAME (MODE)`."""
+    """Return the names in the kernel's list of loaded profiles, whose lines are `NAME (MODE)`."""
     return frozenset(line.rpartition(" (")[0] for line in text.splitlines())
 
 
 def choose_profile(requested: str, loaded: Collection[str] | None, *, is_privileged: bool) -> str:
-    """Return a container's profile; `loaded` is None if the kernel's list cannot be read.
+    """Return a container's profile; `loaded` is None if the loaded profiles cannot be listed.
 
     Errors:  InvalidArgument if a custom profile is not loaded.
     """
@@ -67,7 +67,7 @@ def choose_profile(requested: str, loaded: Collection[str] | None, *, is_privile
         return UNCONFINED
     if requested in {"", DEFAULT_PROFILE}:
         return DEFAULT_PROFILE
-    is_plain_name = not {":", "&"} & set(requested)  # neither in a namespace nor stacked
+    is_plain_name = not {":", "&"} & set(requested)  # not a namespaced or stacked profile
     if loaded is None or requested in loaded or not is_plain_name:
         return requested
     if requested == DOCKER_PROFILE:
@@ -80,8 +80,8 @@ def choose_profile(requested: str, loaded: Collection[str] | None, *, is_privile
 def has_conflicting_grant(host_config: HostConfig, mounts: Iterable[MountRecord]) -> bool:
     """Return whether a container was explicitly given access that the default profile denies.
 
-    Such containers run unconfined, since they worked before the profile was added. A restricted
-    user needs an entitlement, or a host path in the scope, for each of these grants.
+    Such containers run unconfined, since they worked before the profile was added. For each of
+    these grants, a restricted user needs an entitlement, or an access scope allowing the host path.
     """
     options = parse_security_options(host_config.SecurityOpt, no_new_privileges=False)
     capabilities = {name.upper().removeprefix("CAP_") for name in host_config.CapAdd or []}
@@ -92,7 +92,7 @@ def has_conflicting_grant(host_config: HostConfig, mounts: Iterable[MountRecord]
     return (
         bool(capabilities & {"ALL", "SYS_ADMIN"})
         or host_config.PidMode == "host"
-        or options.overrides_seccomp  # it may allow mounts in a user namespace
+        or options.overrides_seccomp  # a custom profile may allow mounts in a user namespace
         or any(paths is not None and set(defaults) - set(paths) for paths, defaults in protected)
         or any(
             _KERNEL_PATH.match(mount.source) and _KERNEL_PATH.match(mount.destination)
