@@ -47,7 +47,7 @@ OBJECT_KINDS: Final = {
     "skep.api.types.tasks.Task": ObjectKind("service", "ServiceInspect", "ServiceID"),
     "skep.api.types.volumes.Volume": ObjectKind("volume", "VolumeInspect", "Name"),
 }
-"""The types whose instances each have an owner. All others belong to the request's target."""
+"""Types whose owner is looked up per object. Other types use the owner of the request's target."""
 
 PUBLIC_DOCUMENTS: Final = frozenset({"NetworkDifferences", "TraefikConfiguration"})
 """The operations whose responses are untyped and entirely public."""
