@@ -17,7 +17,7 @@ _NAME: Final = r"[_a-zA-Z][_a-zA-Z0-9]*"
 _TOKEN: Final = re.compile(
     rf"\$\$|\$(?P<bare>{_NAME})|\$\{{(?P<braced>{_NAME})(?P<operator>\}}|:?[-+?])|\$\{{|[{{}}]"
 )
-# Docker does not expand defaults, and also accepts them without braces: `$NAME-default`.
+# Docker expands no variables inside a default, and accepts one without braces: `$NAME-default`.
 _DOCKER_TOKEN: Final = re.compile(
     rf"\$(?:\$|(?P<brace>\{{)?(?P<name>{_NAME})(?:(?P<operator>:?[-?])(?P<word>[^}}]*))?(?(brace)\}}))"
 )
@@ -30,7 +30,7 @@ def overlay(*variables: Mapping[str, str]) -> Mapping[str, str]:
 
     Unlike a copy, the view keeps environment variable names case-insensitive on Windows.
     """
-    return ChainMap(*variables)  # type: ignore[arg-type]  # it is only read
+    return ChainMap(*variables)  # type: ignore[arg-type]  # the view is never modified
 
 
 def interpolate(text: str, variables: Mapping[str, str], location: Location, report: Report) -> str:
@@ -57,7 +57,7 @@ def interpolate_as_docker(text: str, variables: Mapping[str, str]) -> str | None
 
 
 def _is_set(value: str | None, operator: str) -> bool:
-    """Return whether an operator counts a variable as set; with a colon, it must not be empty."""
+    """Return whether a variable is set. Operators with a colon treat an empty value as unset."""
     return bool(value) if operator.startswith(":") else value is not None
 
 

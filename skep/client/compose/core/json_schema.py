@@ -67,7 +67,7 @@ def _build_labels_schema(scope: LabelScope) -> Schema:
 
 
 def _build_group_schema(kind: str, prefix: str) -> Schema:
-    """Describe a mapping in an `x-skep` block, whose keys may be nested or dotted."""
+    """Describe a group (the labels under one prefix) in `x-skep`. Keys may be nested or dotted."""
     keys, schemas = list_block_keys(kind, prefix), {}
     for key, label in keys.items():
         is_group = bool(list_block_keys(kind, f"{prefix}{key}."))
@@ -96,7 +96,7 @@ def _build_properties(schemas: dict[str, Schema]) -> Schema:
 
 
 def _build_value_schema(label: Label[Any]) -> Schema:
-    """Describe a label's scalar values. Callers add the list and group forms."""
+    """Describe a label's scalar values. Callers add the list and nested mapping forms."""
     details = [f"{title}: {text}" for title, text in describe_label(label).items()]
     schema: Schema = {"description": "\n".join([label.help, "", *details])}
     if label.type.words:
@@ -123,7 +123,7 @@ def _build_ref(label: Label[Any]) -> Schema:
 
 
 def _to_pattern(name: str) -> str:
-    """Convert a label name to a regex. JavaScript rejects some escapes that `re.escape` writes."""
+    """Convert a label name to a regex. Avoid `re.escape`: JavaScript rejects some of its output."""
     return re.sub("NAME$", ".+", name.replace(".", r"\."))
 
 

@@ -52,7 +52,7 @@ def _merge_values(key: str, old: Any, new: Any) -> Any:
 
 
 def remove_duplicates(service: Section) -> Section:
-    """Deduplicate a service's mounts, files and ports. The last entry wins, as in Compose."""
+    """Deduplicate mounts, secrets, configs and ports. The last entry wins, as in Compose."""
     unique = service.copy()
     for key in service.keys() & {"volumes", "tmpfs", "secrets", "configs", "ports"}:
         unique[key] = _merge_values(key, [], service[key])
@@ -88,7 +88,7 @@ def _merge_docker_service(base: Section, override: Section) -> Section:
     for name, new in override.get("networks", {}).items():
         if old := base.get("networks", {}).get(name):
             attachment = merged["networks"][name] = old.copy()
-            attachment["aliases"] = (new or old).get("aliases", [])  # null changes nothing
+            attachment["aliases"] = (new or old).get("aliases", [])  # null keeps old aliases
     if "logging" in base and "logging" in override:
         if _changes_driver(base["logging"], override["logging"]):
             merged["logging"] = override["logging"]

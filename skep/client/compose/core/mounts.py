@@ -60,7 +60,7 @@ def _read_short_form(value: Value) -> Section:
         elif option in _PROPAGATIONS:
             mount["bind"] = Section(value.location, propagation=option)
         elif option in ("z", "Z"):
-            mount["relabel"] = option  # causes a warning, unless configs replace the mount
+            mount["relabel"] = option  # warned about later, unless the files are sent as configs
         elif option not in _MACOS_OPTIONS:
             report_problem = value.report.reject if value.report.is_compose else value.report.warn
             report_problem(
@@ -100,7 +100,7 @@ _read_long_form: Final = r.section_of(
 def read_mount(value: Value) -> Section:
     """Read an item of `volumes`, and make the source of a bind mount absolute.
 
-    With the 0.4.0 defaults, a bind mount also records its `origin` (see `_find_origin`).
+    In a stack with the 0.4.0 defaults, a bind mount records its `origin` (see `_find_origin`).
     """
     mount: Section = _read_long_form(value) if value.is_mapping else _read_short_form(value)
     kind = mount.get("type") or "volume"
@@ -166,7 +166,7 @@ def convert_mounts(service: Section, namespace: Namespace) -> list[Mount]:
     if size := service.get("shm_size"):
         target = "/dev/shm"  # noqa: S108 - in the container
         mounts.append(Section(service.location, type="tmpfs", target=target, tmpfs={"size": size}))
-    if namespace.report.has_new_defaults:  # as in the engine, a mount overrides `shm_size`
+    if namespace.report.has_new_defaults:  # as in the engine, explicit mounts override `shm_size`
         first_by_target: dict[str, Section] = {}
         mounts = [
             mount for mount in mounts if first_by_target.setdefault(mount["target"], mount) is mount

@@ -1,6 +1,6 @@
 """Read a service's `ports`, and convert them to the ports of its endpoint spec.
 
-The spec has no field for host addresses, so they go into a label, the publish address label.
+The spec has no field for host addresses, so they are stored in the publish address label.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from skep.client.compose.core.values import Section, Value
 _PROTOCOLS: Final = ("tcp", "udp", "sctp")
 _RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 _MAX_PORT: Final = 65535
-_VALUES_PER_PORT: Final = 5
+_VALUES_PER_PORT: Final = 5  # how much each port counts against the limit on parsed values
 _MAX_LISTED_PORTS: Final = 50  # the publish address label has a length limit
 _UNASSIGNED: Final = range(1)  # port 0, which lets the managers assign a port
 

@@ -18,10 +18,10 @@ _TEXT_PATH: Final = re.compile(
     r"\.(Env|Args|Command|Test|Options|DriverOpts)(\.|$)|(^|\.)Labels\.(?!com\.docker\.stack\.)"
 )
 # Matches Skep's own labels, which are public, except for the three rollout labels listed.
-_SETTING_PATH: Final = re.compile(r"^Labels\.skep\.(?!rollout\.(notify|webhook|prometheus)$)")
+_PUBLIC_LABEL_PATH: Final = re.compile(r"^Labels\.skep\.(?!rollout\.(notify|webhook|prometheus)$)")
 _WORD: Final = re.compile(r"[^\W_]+")
 _JSON_ESCAPE: Final = re.compile(r"\\[nrtbf]")
-_MIN_PART_LENGTH: Final = 4
+_MIN_SUBSTRING_LENGTH: Final = 4  # shorter values match only as whole words
 
 
 @dataclass(slots=True)
@@ -52,12 +52,12 @@ def hide_values(changes: Sequence[StackChange], private: PrivateValues | None) -
 
 
 def _is_private(change: FieldChange, private: PrivateValues | None) -> bool:
-    if not _TEXT_PATH.search(change.Path) or _SETTING_PATH.match(change.Path):
+    if not _TEXT_PATH.search(change.Path) or _PUBLIC_LABEL_PATH.match(change.Path):
         return False
     if private is None:
         return True
     name = get_variable_name(change)
-    if change.New is None:  # removed, so its source is no longer known
+    if change.New is None:  # the value was removed, so its source is no longer known
         return bool(name or private.names)
     if name in private.names or is_credential_name(name):
         return True
@@ -81,7 +81,7 @@ def _contains_any(text: str, values: set[str]) -> bool:
         parts = _WORD.findall(value)
         if not parts:
             is_found = value in text
-        elif len("".join(parts)) < _MIN_PART_LENGTH:
+        elif len("".join(parts)) < _MIN_SUBSTRING_LENGTH:
             is_found = f" {' '.join(parts)} " in spaced
         else:
             is_found = "".join(parts) in joined
