@@ -175,7 +175,7 @@ class Snapshotter(Protocol):
         """Create a rootfs with an empty writable layer; `chain_ids` start with the base layer."""
 
     async def mount(self, container_id: str, mount_label: str = "") -> Path:
-        """Mount a container's rootfs, with any SELinux label; return its path. Idempotent."""
+        """Mount a container's rootfs (SELinux label optional); return its path. Idempotent."""
 
     async def hold(self, container_id: str, chain_ids: Sequence[str]) -> None:
         """Protect the layers of a container's image mounts from deletion.
