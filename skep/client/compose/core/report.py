@@ -1,4 +1,4 @@
-"""Collect warnings and errors while compose files are loaded, and limit how far the files expand.
+"""Collect warnings and errors while compose files are loaded, and limit their expanded size.
 
 Any value may be a secret, so messages name files, keys and objects, and never quote a value.
 """
@@ -49,7 +49,7 @@ class Location(NamedTuple):
     def describe(self, text: str) -> str:
         """Return `text` prefixed with this location."""
         place = f"{self.file}:{self.line}" if self.line else self.file
-        key = self.key.partition("=")[0]  # `NAME=value`, written as a key by mistake
+        key = self.key.partition("=")[0]  # hide the value of a `NAME=value` used as a key
         return ": ".join(filter(None, (place, key[:_MAX_KEY_LENGTH], text)))
 
 
@@ -85,7 +85,7 @@ class Report:
         return tuple(message for _, message in sorted(self._warnings.items()))
 
     def require_compose(self) -> None:
-        """Record syntax that `docker stack deploy` rejects. Errors: ComposeRequired."""
+        """Raise ComposeRequired to restart loading, unless Compose's rules already apply."""
         if not self.is_compose:
             raise ComposeRequired
 

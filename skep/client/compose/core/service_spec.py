@@ -1,4 +1,4 @@
-"""Convert a service of the merged model to the spec that `docker stack deploy` would send."""
+"""Convert a service from the merged compose files to the spec that `docker stack deploy` sends."""
 
 from __future__ import annotations
 
@@ -292,7 +292,7 @@ def _convert_networks(
 def _allow_clean_exit(spec: ServiceSpec) -> ServiceSpec:
     """Allow tasks to exit with code 0 without being restarted.
 
-    Servers are excluded, because a server that exits causes an outage.
+    Servers (services with ports or `_SERVER_LABELS`) are excluded: their exit causes an outage.
     """
     is_job = spec.Mode.ReplicatedJob is not None or spec.Mode.GlobalJob is not None
     has_ports = spec.EndpointSpec is not None and bool(spec.EndpointSpec.Ports)

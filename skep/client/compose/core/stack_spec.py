@@ -1,4 +1,4 @@
-"""Convert the merged model to the spec of a stack.
+"""Convert the model (the parsed and merged compose files) to a stack spec.
 
 `container_name` and `links` become aliases on the services' networks.
 """
@@ -206,7 +206,7 @@ def _get_data(definition: Section, contents: Mapping[str, bytes], report: Report
 def collect_aliases(
     services: Mapping[str, Section], networks: Mapping[str, Collection[str]], namespace: Namespace
 ) -> dict[str, dict[str, list[str]]]:
-    """Return each service's aliases by network. `networks` lists each service's networks.
+    """Return each service's aliases by network. `networks` maps services to their networks.
 
     A link alias is visible to the whole network, so it must be unique on that network.
     """
@@ -228,8 +228,8 @@ def collect_aliases(
                     text = f"{alias} would name both {owner} and {target} on the network {key}"
                     report.reject(location, f"{text}: choose another alias")
     if report.has_new_defaults and report.is_compose:
-        unnamed = {n: networks[n] for n in services if not services[n].get("container_name")}
-        _add_generated_names(names, unnamed, namespace)
+        auto_named = {n: networks[n] for n in services if not services[n].get("container_name")}
+        _add_generated_names(names, auto_named, namespace)
     return names.aliases
 
 

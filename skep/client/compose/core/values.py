@@ -1,4 +1,4 @@
-"""The input of the schema's readers (`Value`), and their output (`Section`)."""
+"""The input (`Value`) and output (`Section`) of the readers that parse a compose file."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Scope:
 
 @dataclass(slots=True)
 class Value:
-    """A YAML node with its location in the model. Each alias of an anchor gets its own Value."""
+    """A YAML node with its location in the file. Each alias of an anchor gets its own Value."""
 
     node: Node
     location: Location
@@ -73,13 +73,13 @@ class Value:
         expanded = interpolate(text, self.scope.variables, self.location, self.report)
         if self.report.is_compose:
             return expanded
-        by_docker = interpolate_as_docker(text, self.scope.variables)
-        if by_docker is None or by_docker == expanded:
+        docker_result = interpolate_as_docker(text, self.scope.variables)
+        if docker_result is None or docker_result == expanded:
             return expanded
         self.report.warn_of_dialect(
             self.location, "a - or ? after $NAME starts a default, and a default is taken literally"
         )
-        return by_docker
+        return docker_result
 
     def as_scalar(self) -> Scalar:
         """Return a scalar with its YAML type. A variable's value is always text."""
@@ -107,7 +107,7 @@ class Value:
 
 
 class Section(dict[str, Any]):
-    """A mapping of the model, in its long form, with the location of each key.
+    """A parsed mapping, normalized to Compose's long syntax, with the location of each key.
 
     replaced: the keys with `!reset` or `!override`, which discard the value of an earlier file.
     """
@@ -124,7 +124,7 @@ class Section(dict[str, Any]):
         self.locations[key] = location
 
     def locate(self, key: str) -> Location:
-        """Return the location of a key, or else the section's."""
+        """Return the location of a key, falling back to the location of the section."""
         return self.locations.get(key, self.location)
 
     def copy(self) -> Self:
@@ -143,7 +143,7 @@ class Dictionary(Section):
 class Unsupported:
     """The value of a key that has no effect. It is reported if it remains after the merge.
 
-    message: empty if the value is the default anyway.
+    message: the text to report; empty if the value is equivalent to omitting the key.
     """
 
     message: str = ""
