@@ -1,7 +1,7 @@
-"""Name the anonymous volumes of a slot, so that they carry over from task to task.
+"""Give a slot's anonymous volumes stable names, so that they carry over from task to task.
 
-Managers name the volumes in the spec, so that older nodes keep them too. Nodes name the volumes
-that the image declares.
+Volumes declared in the service spec are named by the managers, so that they also persist on nodes
+that run an older release. Volumes declared by the image are named by the node.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from skep.api.mount_targets import clean_target, is_runtime_target
 from skep.api.types.containers import Mount
 
 MAX_IMAGE_VOLUMES: Final = 32
-"""The maximum number of image-declared volumes that a slot keeps."""
+"""The maximum number of image-declared volumes that are preserved per slot."""
 
 # Not kept across tasks: many images declare these as volumes only to make them writable.
 _SCRATCH_DIRECTORIES: Final = frozenset(
@@ -33,7 +33,7 @@ def build_anonymous_volume_name(service_name: str, slot: int, target: str) -> st
 
 
 def is_anonymous_volume_name(service_name: str, slot: int, volume: str) -> bool:
-    """Return whether a volume's name matches this slot's anonymous volumes."""
+    """Return whether a volume name follows the pattern of this slot's anonymous volumes."""
     prefix = f"{service_name}.{slot}."
     return volume.startswith(prefix) and bool(_SUFFIX.fullmatch(volume, len(prefix)))
 

@@ -85,8 +85,8 @@ class _ResponseSummary(Struct):
     VolumesDeleted: list[str] | None = None
 
 
-def list_details(operation: Operation, exchange: Exchange) -> Details:
-    """Return the details in a request's path, parameters, decoded body and response."""
+def extract_details(operation: Operation, exchange: Exchange) -> Details:
+    """Extract the audit details from a request's path, parameters, decoded body and response."""
     details: Details = {**_pick_parameters(exchange, _PARAMETERS.get(operation.name, ()))}
     if key := _LAST_SEGMENT_KEYS.get(operation.name):
         details[key] = exchange.path.rpartition("/")[2]
@@ -120,7 +120,7 @@ def find_container_reference(operation: Operation, exchange: Exchange) -> str:
 
 
 def find_labelled_stack(exchange: Exchange) -> str:
-    """Return the stack in the labels of the object that a request creates; "" if none."""
+    """Return the stack name from the labels of the object being created; "" if there is none."""
     labels: Mapping[str, str] = getattr(exchange.body, "Labels", None) or {}
     return labels.get(NAMESPACE_LABEL) or labels.get(_PROJECT_LABEL, "")
 
@@ -141,12 +141,14 @@ def _pick_parameters(exchange: Exchange, names: tuple[str, ...]) -> dict[str, st
 
 def _summarize_response(response: bytes) -> Details:
     try:
-        effect = msgspec.json.decode(response, type=_ResponseSummary)
-    except msgspec.MsgspecError:  # the request has failed
+        summary = msgspec.json.decode(response, type=_ResponseSummary)
+    except msgspec.MsgspecError:  # the request failed
         return {}
-    containers = [short_id(container_id) for container_id in effect.ContainersDeleted or ()]
-    removed = containers or effect.NetworksDeleted or effect.VolumesDeleted or []
-    return _drop_empty({"revision": effect.Revision, "version": effect.Version, "removed": removed})
+    containers = [short_id(container_id) for container_id in summary.ContainersDeleted or ()]
+    removed = containers or summary.NetworksDeleted or summary.VolumesDeleted or []
+    return _drop_empty(
+        {"revision": summary.Revision, "version": summary.Version, "removed": removed}
+    )
 
 
 def _describe_body(body: object) -> Details:

@@ -26,7 +26,7 @@ from skep.api.access.request import (
 )
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.audit.core.change import CHANGE_KEYS, summarize_changes
-from skep.api.audit.core.details import find_labelled_stack, find_requested_name, list_details
+from skep.api.audit.core.details import extract_details, find_labelled_stack, find_requested_name
 from skep.api.errors import PermissionDenied, SkepError
 from skep.api.ids import short_id
 from skep.api.types.audit import AuditRecord
@@ -135,7 +135,7 @@ def build_record(
     if target_changes and target_changes[0].name and not (audit.name or target_object.name):
         name, target_object = target_changes[0].name, OwnedObject(stack, target_changes[0].id)
     # The changes come last, because scripts match the start of the DETAILS column.
-    details = list_details(operation, audit.exchange) | audit.details
+    details = extract_details(operation, audit.exchange) | audit.details
     details |= summarize_changes(target_changes, other_changes, stack)
     return AuditRecord(
         ID=audit.request_id,
