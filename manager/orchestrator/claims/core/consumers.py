@@ -59,7 +59,7 @@ class VolumeConsumer(Struct, frozen=True, kw_only=True):
         return self.stack or self.name
 
     def in_slot(self, slot: int) -> VolumeConsumer:
-        """Return another slot of the same service."""
+        """Return the consumer for another slot of the same service."""
         slot = slot if self.spec.Mode.Replicated is not None else 0
         return replace(self, slot=slot, mounts=list_data_mounts(self.spec, slot))
 
@@ -119,7 +119,7 @@ def may_have_claims(state: State, task_or_service: Task | Service) -> bool:
 
 
 def list_slots(state: State, consumer: VolumeConsumer) -> list[VolumeConsumer]:
-    """Return each slot of a service; only the first if there is no per-slot data."""
+    """Return a consumer for each slot, or only for slot 1 if the service has no per-slot data."""
     first, replicated = consumer.in_slot(1), consumer.spec.Mode.Replicated
     has_slot_claims = any(claim.slot for claim in state.claims.by(service=consumer.name))
     if not has_slot_claims and not any(mount.is_per_slot for mount in first.mounts):
@@ -252,7 +252,7 @@ def list_colocation_group(
         for mount in member.mounts:
             if (member.realm, mount.source) not in visited:
                 visited.add((member.realm, mount.source))
-                for other in _list_directly_sharing(state, member, mount, planned):
+                for other in _list_services_sharing_data(state, member, mount, planned):
                     if other.name not in group:
                         queue.append(group.setdefault(other.name, other))
     return queue
@@ -261,7 +261,7 @@ def list_colocation_group(
 def iter_services_sharing_mount(
     state: State, consumer: VolumeConsumer, mount: DataMount, planned: ConsumersByName | None = None
 ) -> Iterator[tuple[VolumeConsumer, DataMount]]:
-    """Yield the other services whose slots all mount this data, with their mounts."""
+    """Yield (service, mount) for each other service that mounts the same data in all its slots."""
     planned = _get_planned_services(state, consumer) if planned is None else planned
     is_bind_mount = mount.kind is DataKind.BIND
     label = f"{NAMESPACE_LABEL}={consumer.stack}"
@@ -278,7 +278,7 @@ def iter_services_sharing_mount(
                 yield other, other_mount
 
 
-def _list_directly_sharing(
+def _list_services_sharing_data(
     state: State, consumer: VolumeConsumer, mount: DataMount, planned: ConsumersByName
 ) -> list[VolumeConsumer]:
     pairs = [*iter_services_sharing_mount(state, consumer, mount, planned)]
@@ -329,5 +329,5 @@ def _get_planned_services(
 
 
 def dedupe_claims(claims: Iterable[Claim]) -> list[Claim]:
-    """Return the claims in their order, each only once."""
+    """Return the claims without duplicates, preserving their order."""
     return [*{claim.id: claim for claim in claims}.values()]

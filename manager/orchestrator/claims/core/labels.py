@@ -26,7 +26,7 @@ def is_claim_exempt(labels: Mapping[str, str]) -> bool:
 
 
 def is_bound_task(task: Task) -> bool:
-    """Return whether a task was placed by a claim, or has created a claim on its node."""
+    """Return whether a claim pins a task to its node, or the task reported anonymous volumes."""
     return CLAIMED_VOLUMES_LABEL in task.service_labels or bool(task.status.UnnamedVolumes)
 
 
@@ -48,7 +48,7 @@ def list_slot_volumes(
 ) -> list[str]:
     """Return the names of a slot's volumes, with their template placeholders expanded.
 
-    other:  the stand-in value for every placeholder that can change during a slot's lifetime.
+    other:  a dummy value for all other placeholders, which can change during a slot's lifetime.
     Errors:  TemplateError.
     """
     context = TemplateContext(
