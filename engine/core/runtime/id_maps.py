@@ -6,7 +6,7 @@ Source:  user_namespaces(7).
 
 from __future__ import annotations
 
-# The kernel shows this for ids that are not mapped into a namespace.
+# The id that the kernel reports in place of any id that is not mapped into a namespace.
 OVERFLOW_ID = 65534
 
 
@@ -91,15 +91,15 @@ class IdMaps:
 
     @property
     def root(self) -> tuple[int, int]:
-        """The host ids of the namespace's root. Errors: UnmappedId."""
+        """The host uid and gid of the namespace's root user. Errors: UnmappedId."""
         return self.users.to_host(0), self.groups.to_host(0)
 
     def to_host(self, uid: int, gid: int) -> tuple[int, int]:
-        """Return the host ids of an owner. Errors: UnmappedId."""
+        """Translate a container uid and gid to host ids. Errors: UnmappedId."""
         return self.users.to_host(uid), self.groups.to_host(gid)
 
     def to_container(self, uid: int, gid: int) -> tuple[int, int]:
-        """Return an owner's ids inside the namespace."""
+        """Translate a host uid and gid to container ids."""
         return self._to_container(self.users, uid), self._to_container(self.groups, gid)
 
     def with_keep_unmapped(self) -> IdMaps:

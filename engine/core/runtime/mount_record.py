@@ -14,7 +14,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     """A mount of a container, resolved when the container is created.
 
     kind:                 bind, volume, tmpfs or image.
-    source:               the host path of a bind, or the reference of an image; otherwise "".
+    source:               the host path of a bind mount, or an image reference; otherwise "".
     volume:               the volume's name; "" for an anonymous volume that has no name yet.
     subpath:              a path inside the volume or image.
     image_id, chain_ids:  the image that `source` resolved to, and its layers, base first.
@@ -24,8 +24,8 @@ class MountRecord(Struct, frozen=True, kw_only=True):
     options:              tmpfs options, as for mount(8).
     copy_up:              populate an empty volume with the image's files.
     make_source:          create a missing host directory, as `-v` does.
-    hidden:               an internal mount of Skep, which inspect does not show.
-    link:                 a symbolic link on the host that is mounted on top of a hidden file.
+    hidden:               the mount is internal to Skep, so `docker inspect` does not show it.
+    link:                 for a hidden mount, a symbolic link on the host to mount on top of it.
     default_propagation:  the request did not specify a propagation mode.
     """
 
@@ -57,7 +57,7 @@ class MountRecord(Struct, frozen=True, kw_only=True):
 def with_data_root_propagation(mount: MountRecord, data_root: str) -> MountRecord:
     """Default the propagation to rslave if a bind mount overlaps the daemon's data root.
 
-    A private bind would hold copies of other containers' mounts, and so keep them mounted.
+    A private bind mount would hold copies of other containers' mounts, and so keep them mounted.
     """
     is_affected = mount.default_propagation and _overlaps(mount, data_root)
     return replace(mount, propagation="rslave") if is_affected else mount
@@ -80,6 +80,6 @@ def with_shallow_read_only(mount: MountRecord) -> MountRecord:
 
 
 def _overlaps(mount: MountRecord, data_root: str) -> bool:
-    """Return whether a bind's source is the data root, contains it, or is inside it."""
+    """Return whether a bind mount's source is the data root, contains it, or is inside it."""
     source, root = PurePosixPath(mount.source), PurePosixPath(data_root)
     return mount.kind == "bind" and (source.is_relative_to(root) or root.is_relative_to(source))
