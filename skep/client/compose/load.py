@@ -1,9 +1,9 @@
 """Find and read a stack's compose files, and return its spec.
 
 Files are read in one of two dialects: that of `docker stack deploy` or that of Compose. An existing
-stack starts in Docker's dialect, so that Skep and Docker produce the same tasks. If the files use
-Compose-only syntax, loading restarts in Compose's dialect. A new stack uses Compose's dialect
-unless its files are written for a swarm, and the choice is stored for later deploys.
+stack is first read in Docker's dialect, so that Skep and Docker produce the same tasks. If the
+files use Compose-only syntax, loading restarts in Compose's dialect. A new stack uses Compose's
+dialect unless its files are written for a swarm, and the choice is stored for later deploys.
 """
 
 from __future__ import annotations
@@ -64,9 +64,9 @@ _COMMAND_LINE: Final = Location("")
 
 @dataclass(frozen=True, slots=True)
 class LoadedStack:
-    """A stack's spec, and the warnings about its files: `FILE:LINE: KEY: text`.
+    """A stack's spec, with warnings about its files in the form `FILE:LINE: KEY: text`.
 
-    project: the project settings that the stack must store; None under the 0.3.0 defaults.
+    project: the project settings to store with the stack; None if it uses the defaults of 0.3.0.
     commands: the command that supplies each secret. A secret is empty until its command has run.
     """
 

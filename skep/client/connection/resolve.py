@@ -2,8 +2,8 @@
 
 --context  >  -H  >  DOCKER_HOST  >  DOCKER_CONTEXT  >  currentContext of config.json
 
-An empty variable counts as unset. The context `default` stands for -H or DOCKER_HOST with the TLS
-flags and variables; any other context ignores those and uses its own TLS files.
+An empty variable counts as unset. The `default` context is built from -H or DOCKER_HOST and the TLS
+flags and variables. Any other context ignores these settings and uses its own TLS files.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from skep.client.docker_config import (
 
 
 def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
-    """Return the daemon for the connection flags in `args`.
+    """Return the daemon endpoint selected by the connection flags in `args`.
 
     Errors:  SkepError. A missing or damaged context never falls back to the local daemon.
     """
@@ -42,7 +42,7 @@ def resolve_endpoint(args: argparse.Namespace) -> Endpoint:
 
 
 def choose_context(args: argparse.Namespace) -> str:
-    """Return the name of the context that applies. Errors: SkepError."""
+    """Return the name of the context to use. Errors: SkepError."""
     if args.context:
         if args.host is not None:
             raise UsageError("conflicting options: either specify --host or --context, not both")
@@ -67,7 +67,7 @@ def uses_current_context(args: argparse.Namespace) -> bool:
 
 
 def read_context_endpoint(config_dir: Path, name: str) -> Endpoint:
-    """Return the daemon of a context. Errors: NotFound, InvalidArgument."""
+    """Return a context's daemon endpoint. Errors: NotFound, InvalidArgument."""
     daemon, tls_dir = read_context(config_dir, name)
     if not daemon.Host.strip():
         raise InvalidArgument(
