@@ -38,12 +38,12 @@ from skep.process.tasks import finish_in_thread
 _CONTEXT_FILE = Path("/sys/fs/selinux/context")
 
 _XATTR = "security.selinux"
-# File systems such as NFS and FUSE get one label when they are mounted.
+# On file systems such as NFS and FUSE, all files share a label that is fixed at mount time.
 _FIXED_LABEL_ERRORS = frozenset({errno.ENOTSUP, errno.EROFS})
 
 
 def detect_selinux() -> SELinux | None:
-    """Return the host's SELinux module, or None if it has no policy or is not accessible."""
+    """Return an interface to SELinux, or None if no policy is loaded or access is denied."""
     has_policy = ":" in _read_text("/proc/self/attr/current")
     if not has_policy or not os.access(_CONTEXT_FILE, os.W_OK):
         return None
@@ -55,7 +55,7 @@ def detect_selinux() -> SELinux | None:
 
 
 class SELinux:
-    """The host kernel's SELinux module. Container records track which MCS levels are in use."""
+    """Assigns and applies SELinux labels. The MCS levels in use are read from container records."""
 
     def __init__(self, defaults: PolicyContexts, context_file: Path = _CONTEXT_FILE) -> None:
         self._defaults = defaults
@@ -109,7 +109,7 @@ class SELinux:
 
 
 def _label_layers(env: ContainersEnv, record: ContainerRecord, label: str) -> None:
-    """Make the layers readable: mprotect(2) checks the file below the overlay, not the mount."""
+    """Label the image layers: mprotect(2) checks the underlying file, not the overlay mount."""
     chain_ids = set(record.chain_ids).union(*(mount.chain_ids for mount in record.mounts))
     _, layers = env.images.snapshotter.rootfs_paths(record.id, [*chain_ids])
     for path in map(str, layers):
@@ -192,7 +192,7 @@ def _read_label(path: str) -> str:
 
 
 def set_label(path: str, label: str) -> bool:
-    """Label a file, or a symlink itself; return False if the file system does not allow that."""
+    """Label a file without following symlinks; return False if its file system has fixed labels."""
     try:
         os.setxattr(path, _XATTR, label.encode(), follow_symlinks=False)
     except OSError as error:

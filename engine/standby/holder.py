@@ -1,7 +1,7 @@
 """The holder: a small process that keeps containers' DNS sockets open while the daemon is down.
 
 The holder never reads DNS queries; when one arrives, it pings the daemon. If the daemon has exited
-or does not respond, the holder runs the standby server (`server.py`) until a daemon responds. That
+or hangs, the holder runs the standby server (`server.py`) until a daemon responds again. The
 server answers on the same sockets from a snapshot of the daemon's state, and also watches the
 node's HTTP gateway. The holder exits when its socket file is removed, or when no daemon is
 connected and no network namespace is left.
@@ -23,8 +23,8 @@ from skep.process import linux
 _PONG_TIMEOUT_S = 0.5
 _PING_INTERVAL_S = 0.2
 _GATEWAY_PING_INTERVAL_S = 1.0
-# Extra delay before starting the server just for the gateway. A daemon on a busy machine responds
-# late, and with no query waiting, the server would only add load.
+# Extra delay before the server is started only to watch the gateway. A daemon on a busy machine
+# may just be slow to respond, and with no query waiting, the server would only add load.
 _GATEWAY_DELAY_S = 1.5
 _MAX_RESTART_DELAY_S = 16.0
 _CHECK_INTERVAL_S = 1.0
@@ -34,7 +34,7 @@ _NEVER = float("inf")
 
 
 class _Server:
-    """The standby server process. When its stdin closes, it drains its queries and exits."""
+    """The standby server process. On EOF on stdin, it finishes pending queries and exits."""
 
     def __init__(self) -> None:
         self.command: list[str] = []
@@ -129,7 +129,7 @@ class _Holder:
             self._send([messages.PING])
 
     def _serve_without_daemon(self, now_s: float) -> bool:
-        """Run the server once it has work; return False if the holder is no longer needed."""
+        """Start the server on demand; return False if the holder is no longer needed."""
         if now_s >= self._next_check_s:
             self._next_check_s = now_s + _CHECK_INTERVAL_S
             for path, inode in list(self._inodes.items()):
@@ -221,7 +221,7 @@ class _Holder:
             for descriptor in self._sockets.pop(path):
                 self._queries.unregister(descriptor)
                 os.close(descriptor)
-            self._server.stop()  # its sockets would keep the namespace alive
+            self._server.stop()  # the server's copies of the sockets would pin the namespace
 
     def _has_gateway(self) -> bool:
         # The gateway's namespace is the only one that is held without DNS sockets.

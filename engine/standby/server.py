@@ -1,7 +1,7 @@
 """The standby server, which serves DNS and watches the gateway while the daemon is down.
 
-It answers DNS queries from the daemon's last snapshot, forwards the others, and aborts the
-gateway's connections to unresponsive nodes.
+It answers DNS queries from the daemon's last snapshot, and forwards queries for external names
+upstream. It also aborts the HTTP gateway's connections to unresponsive nodes.
 """
 
 from __future__ import annotations
@@ -74,5 +74,5 @@ async def _start_resolver(
 async def _watch_gateway(directory: Path, namespace: Path) -> None:
     try:
         await dead_connections.watch_without_daemon(directory, namespace, SystemClock())
-    except Exception:  # names must still resolve; the next daemon logs this output
+    except Exception:  # keep serving DNS; the next daemon copies this error to its own log
         log.exception("standby.gateway_not_watched")

@@ -40,7 +40,7 @@ _SYSTEM_PATH = re.compile(
 
 
 class ContainerLabels(NamedTuple):
-    """The labels of a container's processes and files. Without `process`, it is not confined."""
+    """A container's process and file labels. An empty `process` label means unconfined."""
 
     process: str
     mount: str
@@ -55,7 +55,7 @@ class PolicyContexts(NamedTuple):
 
 
 def parse_contexts(text: str) -> PolicyContexts:
-    """Return the labels in a policy's `lxc_contexts`; defaults are from container-selinux."""
+    """Parse a policy's `lxc_contexts` file; missing labels get the container-selinux defaults."""
     labels = dict(re.findall(r'^\s*(\w+)\s*=\s*"?((?:[\w.]+:){3}[^"\s]+)', text, re.MULTILINE))
     return PolicyContexts(
         labels.get("process", "system_u:system_r:container_t:s0"),
@@ -65,7 +65,7 @@ def parse_contexts(text: str) -> PolicyContexts:
 
 
 def find_free_level(start: int, used_labels: Collection[str]) -> tuple[int, str]:
-    """Return the number and text of the first unused level from `start` on. Errors: Conflict."""
+    """Return the first unused MCS level at or after `start` as (index, level). Errors: Conflict."""
     used = {label.split(":", 3)[-1] for label in used_labels}
     for offset in range(LEVEL_COUNT):
         number = (start + offset) % LEVEL_COUNT
@@ -98,8 +98,8 @@ def choose_labels(
     )
     if options.labels:
         return ContainerLabels(process, mount)
-    is_on_host = host_config.Privileged or "host" in {host_config.PidMode, host_config.IpcMode}
-    if options.is_label_disabled or is_on_host:
+    has_host_access = host_config.Privileged or "host" in {host_config.PidMode, host_config.IpcMode}
+    if options.is_label_disabled or has_host_access:
         return ContainerLabels("", mount)
     if len({labels.process for labels in joined}) > 1:
         raise InvalidArgument("--pid and --ipc name containers with different SELinux labels")
