@@ -42,7 +42,7 @@ _RESULT_SCHEME = "skep-result://"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildKitSolver:
-    """Translates BuildKit requests into calls of the builder's operations."""
+    """Translates BuildKit requests into builder operations."""
 
     env: BuildEnv
     builds: BuildRegistry
@@ -60,7 +60,7 @@ class BuildKitSolver:
 
         `inputs` are the definitions that attributes refer to as `input:KEY`.
 
-        Errors:  see `parse_frontend_request` and `build`.
+        Errors:  see `parse_frontend_request` and `run_build`.
         """
         result_ids = {key: _parse_result_id(definition) for key, definition in inputs.items()}
         remote_sources = {
@@ -194,7 +194,7 @@ def _to_result(build: ClientBuild, build_result: BuildResult, *, is_multi_platfo
 
 
 def parse_exporters(request: SolveRequest) -> list[Export]:
-    """Return a request's exporters, from the current field or else the deprecated one."""
+    """Return a request's exporters, falling back to the deprecated single-exporter fields."""
     exporters = [(exporter.Type, exporter.Attrs) for exporter in request.Exporters]
     if not exporters and request.ExporterDeprecated:
         exporters = [(request.ExporterDeprecated, request.ExporterAttrsDeprecated)]
@@ -236,8 +236,8 @@ def _merge_cache_imports(
 def _to_reference(result_id: str) -> Ref:
     """Return the `Ref` message for a result: its ID, and a definition that represents it.
 
-    In BuildKit a result is an LLB graph, which clients send back unchanged. Here it has a single
-    source operation, whose identifier is the result's ID.
+    BuildKit represents a result as an LLB graph, which clients send back unchanged. Skep uses a
+    placeholder graph with a single source operation, whose identifier contains the result's ID.
     """
     reference = Ref(id=result_id)
     getattr(reference, "def").CopyFrom(_to_definition(result_id))

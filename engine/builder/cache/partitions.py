@@ -30,7 +30,7 @@ class CachePartitions:
         self._envs: dict[str, BuildEnv] = {}
 
     async def load(self) -> None:
-        """Read the layer records of the partitions on disk."""
+        """Load the layer records of every partition that exists on disk."""
         for directory in list(self._root.glob("*")):
             await self.ensure(directory.name).cache.load()
 
@@ -46,7 +46,7 @@ class CachePartitions:
 
 
 def list_caches(env: BuildEnv) -> list[BuildEnv]:
-    """Return the caller's environment and, for an administrator, that of every partition."""
+    """Return one `BuildEnv` per visible cache. An administrator also sees every partition."""
     return [env, *(env.partitions.all() if env.partitions else ())]
 
 

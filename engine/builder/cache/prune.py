@@ -22,7 +22,7 @@ from engine.builder.env import BuildEnv
 from engine.images.release import release
 from skep.process.times import MINUTE_NS
 
-# Cache directories may hold many files, so garbage collection measures them only this often.
+# Measuring a cache directory with many files is slow, so garbage collection reuses recent sizes.
 _MAX_SIZE_AGE_NS = 10 * MINUTE_NS
 
 
@@ -92,7 +92,7 @@ def _describe_cache_dir(cache_id: str) -> str:
 
 
 async def prune(env: BuildEnv, rule: PruneRule) -> list[CacheUsage]:
-    """Delete the entries that a rule selects, publish a prune event, and return them.
+    """Delete and return the entries that a rule selects, and publish a prune event.
 
     Errors:  InvalidArgument (an unknown filter), Internal.
     """

@@ -41,7 +41,7 @@ class ActiveBuilds:
     def register(self, build_id: str) -> Iterator[None]:
         """Register the current task under a build ID during the block; an empty ID is ignored.
 
-        Errors:  BuildCanceled, after `cancel`.
+        Errors:  BuildCanceled if `cancel` is called while the block is running.
         """
         task = asyncio.current_task()
         assert task is not None
@@ -66,7 +66,7 @@ class ActiveBuilds:
             task.cancel()
 
     async def put_context(self, build_id: str, content: AsyncIterator[bytes]) -> None:
-        """Hand a context to the build that waits for it; return when the build has read it.
+        """Pass an uploaded context to its build, and wait until the build has read it.
 
         Errors:  Conflict (a second upload); NotFound if the build does not start within a minute.
         """
@@ -85,7 +85,7 @@ class ActiveBuilds:
 
     @asynccontextmanager
     async def take_context(self, build_id: str) -> AsyncIterator[AsyncIterator[bytes]]:
-        """Yield the context that another request uploads. Errors: Unavailable after a minute."""
+        """Yield the context uploaded by another request. Errors: Unavailable (1-minute timeout)."""
         upload = self._ensure_upload(build_id)
         upload.claimed.set()
         try:
