@@ -43,7 +43,7 @@ class _TaskEntry:
 class TaskCredentials:
     """Holds the credentials of a node's tasks. Tasks without credentials have no overhead.
 
-    on_notice:  called with a task's id when the result of `annotate` changes.
+    on_notice:  called with a task's id when its notices (problems shown in its status) change.
     """
 
     def __init__(
@@ -84,7 +84,7 @@ class TaskCredentials:
         return status if task_entry is None else task_entry.notices.annotate(status)
 
     def set_pull_notice(self, task_id: str, text: str) -> None:
-        """Set the notice that explains why a task's image pull hangs; "" clears it."""
+        """Report in a task's status why its image pull is stalled. Empty text clears the notice."""
         if text or task_id in self._task_entries:
             self._ensure_task_entry(task_id).notices.set_problem("pull", text, "task.pull_hangs")
 
@@ -123,7 +123,7 @@ class TaskCredentials:
         state: TaskState,
         switch_files: Callable[[], Awaitable[None]] | None,
     ) -> None:
-        """Start renewing a task's credentials as its state advances; release them once it ends."""
+        """Start the renewal loops that the task's state requires, or clean up if it has ended."""
         if state > TaskState.RUNNING:
             self.release(task.ID)
             return

@@ -5,7 +5,7 @@
 (the "successor") before a lease expires.
 
 Invariants:
-- A token is stored before it is used, so no crash loses track of a lease.
-- A lease is revoked only after its task has ended, or was notified of a new lease.
-- Renewals and revocations need Vault, but no manager.
+- A Vault token is stored before it is used, so a crash never leaks a lease.
+- A lease is revoked only after its task has ended or has been notified of the replacement.
+- Renewals and revocations only need Vault, so they work while no manager is available.
 """

@@ -52,7 +52,7 @@ async def resolve(
 
 
 async def replace_before_start(leases: TaskLeases, write_files: WriteFiles) -> None:
-    """Replace leases that became due while the task waited to start. Errors: as `resolve`."""
+    """Replace leases that neared expiry while the task waited to start. Errors: see `resolve`."""
     now_s = leases.env.clock.now_s()
     # A task should not start with credentials whose renewal Vault refuses.
     if due := [
@@ -97,7 +97,7 @@ async def _wait_for_lease(leases: TaskLeases, request: LeaseRequest) -> None:
 async def _switch_when_due(
     leases: TaskLeases, may_switch: Callable[[Lease], bool], switch_files: WriteFiles
 ) -> None:
-    """Replace leases as they become due, and switch the task's files to the new values.
+    """Replace leases as they near expiry, and switch the task's files to the new values.
 
     Each request is handled separately, so that one failing Vault path does not block the others.
     """
@@ -120,7 +120,7 @@ async def _switch_when_due(
 
 
 async def _refresh_lease(leases: TaskLeases, lease: Lease) -> bool:
-    """Acquire a replacement lease; return whether the task's files need updating."""
+    """Acquire a successor to replace the lease; return whether the task's files need updating."""
     prefix = f"{lease.request.subject}: cannot get new credentials"
     await leases.notices.retry(prefix, partial(_acquire_successor, leases, lease))
     newest = find_newest(leases.in_use, lease.request)
@@ -167,7 +167,7 @@ async def _request_task_replacement(
 async def _request_task_if_login_works(leases: TaskLeases, request: LeaseRequest) -> None:
     """Request a replacement task, but only as long as logging in to Vault succeeds.
 
-    The managers may stop this task first, and its replacement could not start without Vault.
+    The managers may stop this task before starting the new one, which cannot start without Vault.
     """
 
     async def probe() -> None:

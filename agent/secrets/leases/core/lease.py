@@ -64,9 +64,9 @@ class LeaseAction(Enum):
 
 
 class Term(Struct, frozen=True):
-    """The validity period of a token or lease. At `due_s` it is renewed if possible, or replaced.
+    """The validity period of a token or lease, which is renewed or else replaced at `due_s`.
 
-    ttl_s:  the TTL that Vault first granted. A shorter renewal means that the max TTL is near.
+    ttl_s:  the TTL that Vault first granted. If a renewal grants less, the max TTL is near.
     give_up_s:  when to replace the lease if Vault keeps refusing renewals. Retries still continue.
     """
 
@@ -78,7 +78,7 @@ class Term(Struct, frozen=True):
 
 
 class Lease(Struct, frozen=True, kw_only=True):
-    """The credentials from one Vault request. Newer daemons read this record: only add fields.
+    """The credentials from one Vault request. Persisted across upgrades, so only add fields.
 
     number:    the lease's sequence number within its task.
     token:     the Vault token that owns the lease; "" once the token is revoked.
@@ -169,9 +169,9 @@ def _start_value_term(
     epoch_s: float,
     random: float,
 ) -> Term:
-    """Return the credentials' own term, which is independent of a lease. Errors: UnusableValue."""
+    """Return how long the values are valid, regardless of any lease. Errors: UnusableValue."""
     if (rotation_s := find_rotation_delay_s(response, epoch_s)) is not None:
-        # The next password does not exist before the rotation.
+        # Do not read again early: Vault only creates the next password at the rotation.
         return Term(rotation_s, now_s + rotation_s + _ROTATION_SLACK_S, now_s + rotation_s)
     lifetime_s = find_lifetime_s(response, values, epoch_s)
     if lifetime_s is None:
