@@ -4,7 +4,7 @@ In a replicated service, each canary shares a slot (the position of one replica)
 
 In a global service, each node runs either the stable or the canary version. Nodes that have the
 canary keep it, and more nodes are added in order of host name. The choice needs no stored state, so
-a new leader repeats it.
+a new leader selects the same nodes.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ def has_finished_canary(draft: ServiceDraft, tasks: list[Task], since_ns: int = 
 def list_rollout_nodes(service: Service, nodes: Iterable[Node]) -> list[Node]:
     """Return the active nodes that are eligible for a service's tasks, sorted by host name.
 
-    A node counts until it is down, so that a leader change does not alter the number of canaries.
+    Nodes are included unless they are down, so a leader change does not alter the canary count.
     """
     pipeline = FilterPipeline(build_requirements(build_sample_task(service)))
     suitable = [
@@ -127,7 +127,7 @@ def _choose_nodes(draft: ServiceDraft, rollout: Rollout, stable: Service) -> set
     """Return the ids of the nodes that should run the canary version."""
     nodes = list_rollout_nodes(draft.service, draft.nodes.values())
     updated = {node.id for node in nodes if _has_canary(draft, rollout, node)}
-    # If only the placement changed, a stable task counts as a canary on nodes that meet both specs.
+    # If only the placement changed, a stable task counts as a canary if both specs allow its node.
     sample = build_sample_task(stable)
     unchanged = {
         node.id

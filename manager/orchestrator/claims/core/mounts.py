@@ -27,7 +27,7 @@ _SYSTEM_TREES: Final = (
     "/tmp/.X11-unix",  # noqa: S108 - a socket directory
 )  # fmt: skip
 _SYSTEM_PATHS: Final = frozenset({
-    "/", "/etc", "/usr", "/var", "/var/log", "/tmp", "/var/tmp",  # noqa: S108 - only compared
+    "/", "/etc", "/usr", "/var", "/var/log", "/tmp", "/var/tmp",  # noqa: S108 - never opened
     "/etc/group", "/etc/hostname", "/etc/hosts", "/etc/localtime", "/etc/machine-id",
     "/etc/os-release", "/etc/passwd", "/etc/resolv.conf", "/etc/timezone", "/usr/bin/docker",
 })  # fmt: skip
@@ -57,7 +57,7 @@ class DataMount(Struct, frozen=True, kw_only=True):
     is_shared: bool = False
 
     def overlaps(self, source: str) -> bool:
-        """Return whether another source is this one or, for a bind mount, a parent or child."""
+        """Return whether `source` is the same or, for a bind mount, a parent or child path."""
         if self.kind is not DataKind.BIND:
             return source == self.source
         shorter, longer = sorted((f"{source}/", f"{self.source}/"), key=len)

@@ -1,6 +1,6 @@
-"""Choose the node to which new shared data is pinned: it must fit all tasks that mount the data.
+"""Choose the node to pin new shared data to. It needs room for all tasks that mount the data.
 
-A *group* holds the data's consumers: the services or slots that mount it, and so share a node.
+A *consumer* is a service or slot that mounts the data. They form a *group*, which shares a node.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def iter_nodes_with_capacity(
 def choose_group_node(
     state: State, group: Sequence[VolumeConsumer], preferred_ids: Sequence[str]
 ) -> str:
-    """Return the best node for a group: a preferred node if one fits, or else another.
+    """Return the id of the best node for a group, trying the preferred nodes first.
 
     preferred_ids:  node ids, best first; the last id is the scheduler's choice.
     """
