@@ -3,7 +3,7 @@
 Docker passes SwarmKit's errors to clients with the gRPC prefix (`rpc error: code = …`), and clients
 match the whole text, so `rpc_text` adds that prefix. `InvalidSpec` is for errors in a spec.
 The class names are sent over gRPC (see protos/errors.py), so they must not change.
-Source of the statuses: Engine API 1.56; a failed precondition gives 400.
+The HTTP status codes follow Engine API 1.56, where a failed precondition maps to 400.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable, Unsupported
 
 REMEMBERED_EXECS = 1000
-"""How many interrupted execs a manager or a node remembers."""
+"""The maximum number of interrupted execs that a manager or node keeps track of."""
 
 
 def rpc_text(code: str, text: str) -> str:
@@ -99,7 +99,7 @@ class StaleVersion(Conflict):
 
 
 class NameConflict(Conflict):
-    """Another object of the same kind has the name; `detail` is Docker's message."""
+    """Another object of the same kind already uses the name; `detail` is Docker's message."""
 
     grpc = "ALREADY_EXISTS"
 
@@ -269,8 +269,8 @@ class QuorumLoss(FailedPrecondition):
 class ExecInterrupted(Unavailable):
     """Returned when a client inspects an exec whose stream was interrupted.
 
-    The Docker CLI inspects an exec when its stream ends. It would exit with 0 for a command that
-    still runs, and for one that succeeded but whose output was lost.
+    The Docker CLI inspects an exec when its stream ends. Without this error, it would exit with 0
+    for a command that is still running, or that succeeded but whose output was lost.
     """
 
     def __init__(self) -> None:

@@ -109,13 +109,13 @@ class AuditLogFull(Unavailable):
 
 
 class AuditRecorder:
-    """The `AccessRecorder` of daemons and managers. It passes records to the `RecordWriter`s."""
+    """The `AccessRecorder` of daemons and managers. It queues records on a `RecordWriter`."""
 
     def __init__(self, env: AuditEnv) -> None:
         self._env = env
         self._node = socket.gethostname()
         self._requests, self._refusals = (
-            RecordWriter(series, self._describe_loss)
+            RecordWriter(series, self._build_loss_record)
             for series in list_series(env.directory, env.process)
         )
 
@@ -125,7 +125,7 @@ class AuditRecorder:
         return has_policy and principal.kind is not PrincipalKind.SYSTEM
 
     def begin(self, request: AccessRequest) -> None:
-        """Prepare the record of an allowed request, if it needs one. Errors: AuditLogFull."""
+        """Start auditing an allowed request, if it must be recorded. Errors: AuditLogFull."""
         if not is_recorded(request):
             return
         if self._requests.is_full and not request.principal.is_local_root:
@@ -207,7 +207,7 @@ class AuditRecorder:
     def _find_created_object(
         self, request: AccessRequest, audit: AuditAnnotations
     ) -> OwnedObject | None:
-        """Look up a newly created object through the route of its DELETE operation."""
+        """Look up a newly created object by resolving the DELETE path that would refer to it."""
         collection, _, action = request.operation.path.rpartition("/")
         reference = find_created_reference(audit.exchange) if action == "create" else ""
         match = find_operation("DELETE", f"{collection}/{reference}") if reference else None
@@ -266,7 +266,7 @@ class AuditRecorder:
         except SkepError:
             return None
 
-    def _describe_loss(self, count: int) -> AuditRecord:
+    def _build_loss_record(self, count: int) -> AuditRecord:
         return build_loss_record(_create_id(), count, self._node, time.time_ns())
 
 

@@ -61,7 +61,7 @@ _REFUSAL_PREFIX: Final = "permission denied: "
 def get_verb(request: AccessRequest) -> str:
     """Return the verb to record for a request.
 
-    The operation table lists only the minimum right, which understates what two operations do.
+    The operation table lists only the minimum required right, so two operations override its verb.
     """
     match request.operation.name:
         case "ServiceUpdate":
@@ -193,7 +193,7 @@ def _get_origin(principal: Principal) -> str:
 
 
 def _find_stack(request: AccessRequest, audit: AuditAnnotations, name: str) -> str:
-    """Return the object's owner or, after a failed create, the owner that it would have had."""
+    """Return the stack that owns the object, or that would have owned it if creation failed."""
     operation = request.operation
     if audit.target_object is not None:
         return audit.target_object.stack
@@ -243,7 +243,7 @@ def _truncate(text: str, max_length: int = MAX_NAME_LENGTH) -> str:
 
 
 class Outcome(Struct, frozen=True):
-    """A request's result, with the HTTP status and the error's message, if it has them."""
+    """A request's result, with its HTTP status and error message, if any."""
 
     result: AccessResult
     status: int = 0
@@ -294,7 +294,7 @@ def _classify_response(exchange: Exchange) -> tuple[AccessResult, str]:
 
 
 def _may_quote_secrets(operation: Operation, exchange: Exchange, status: int) -> bool:
-    """Return whether an error may quote an invalid value from the body or a build argument."""
+    """Return whether an error message may quote a build argument or a value in the request body."""
     is_invalid_body = exchange.has_body and status == HTTPStatus.BAD_REQUEST
     return is_invalid_body or operation.resource == "build"
 
