@@ -1,7 +1,7 @@
 """Roll out the current version of a secret or config to the services that use an older one.
 
 During a canary or blue-green rollout, both the stable and the canary revision are updated.
-`new_ids` maps the id of each older version to the id of the current version.
+Throughout this module, `new_ids` maps the id of each older version to that of the current version.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def distribute_version(
     is_new: bool,
     siblings: Sequence[Secret | Config] = (),
 ) -> RotateResponse:
-    """Validate the current version for its consumers, and update the services on older versions.
+    """Validate the current version for its consumers, and update services that use an older one.
 
     siblings: current versions of other secrets or configs, applied in the same service update.
     """
@@ -131,7 +131,7 @@ def _rotate_service(
 
 
 def _has_failed_change(service: Service) -> bool:
-    """Return whether a failure has paused an update that is more than a rotation."""
+    """Return whether a failure has paused an update that changes more than secrets and configs."""
     previous = service.previous_spec or service.spec
     return is_update_paused(service) and differs_beyond_versions(service.spec, previous)
 
@@ -159,8 +159,8 @@ def _rotate_stable_and_canary(
 ) -> None:
     """Update a rollout's stable and canary revisions in place.
 
-    The rollout continues, and the new version stays in use even if it is aborted. The orchestrator
-    then replaces the tasks of both revisions.
+    The orchestrator then replaces the tasks of both revisions. The rollout continues, and the new
+    version stays in use even if the rollout is aborted.
     """
     version = next_spec_version(service)
     spec_versions = {rollout.canary: version, rollout.stable: _secondary_spec_version(version)}

@@ -1,1 +1,1 @@
-"""The protocol of secret drivers, and the values that they have returned, without I/O."""
+"""The secret driver protocol. This package performs no I/O."""

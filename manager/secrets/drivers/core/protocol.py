@@ -1,4 +1,4 @@
-"""The messages of Docker's protocol for secret drivers, and validation of their secrets.
+"""Messages of Docker's secret driver protocol, and validation of driver-backed secrets.
 
 Source: the field names and numbers of SwarmKit's manager/drivers.
 """
@@ -75,7 +75,7 @@ class DriverResponse(Struct, frozen=True, kw_only=True):
 
 
 def build_request(secret: Secret, task: Task) -> DriverRequest:
-    """Return the request for a task. The protocol has no driver options: they become labels."""
+    """Build a task's request. The protocol has no driver options, so they are sent as labels."""
     options = {} if secret.spec.Driver is None else secret.spec.Driver.Options
     labels = {**options, **secret.spec.Labels}
     labels.pop(VERSION_OF_LABEL, None)
@@ -98,7 +98,7 @@ def build_request(secret: Secret, task: Task) -> DriverRequest:
 def check_plugin_secret(spec: SecretSpec) -> None:
     """Reject an invalid plugin name, or a spec that also contains data. Errors: InvalidSpec.
 
-    The plugin need not run yet: it is looked up when a task needs the secret.
+    The plugin does not have to be running yet: it is looked up when a task needs the secret.
     """
     if spec.Driver is None or not spec.Driver.Name:
         raise InvalidSpec("secret driver must have a name")
@@ -130,8 +130,8 @@ def _convert_endpoint(spec: EndpointSpec) -> DriverEndpointSpec:
 def with_driver_error(task: Task, secret: Secret, reason: str) -> Task:
     """Return the task with a driver error in its status; an empty `reason` clears the error.
 
-    The same object is returned if nothing should be stored, so that retries do not fill the Raft
-    log: if another secret's error is shown, or if the errors differ only in times and ids.
+    The task is returned unchanged if it shows another secret's error, or if the old and new errors
+    differ only in timestamps and ids. This keeps retries from filling the Raft log.
     """
     driver = "" if secret.spec.Driver is None else secret.spec.Driver.Name
     prefix = f"secret {get_original_name(secret)}: driver {driver}: "

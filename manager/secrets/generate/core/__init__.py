@@ -1,1 +1,1 @@
-"""Pure decisions about generated secrets: their labels, values and renewals."""
+"""Pure logic for generated secrets: label parsing, value generation and renewal scheduling."""
