@@ -1,4 +1,4 @@
-"""Append to a container's JSON log exactly once, and rotate it. All methods block.
+"""Append each line to a container's JSON log exactly once, and rotate the log. All methods block.
 
 The log is never truncated, because a log shipper would then resend it from the beginning.
 """
@@ -86,4 +86,4 @@ class JsonLogFile:
             if count >= self._rotation.max_files:
                 path.unlink()
             elif self._rotation.compress and path.suffix != ".gz":
-                compress(path, threading.Lock())  # the engine has no readers to lock out
+                compress(path, threading.Lock())  # a dummy lock: the engine never reads these logs

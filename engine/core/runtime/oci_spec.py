@@ -100,7 +100,7 @@ class SpecInput:
     no_new_privileges: bool = False
     seccomp_profile: str = ""
     ids: IdMaps | None = None
-    apparmor_profile: str = ""  # by default, the profile in the security options
+    apparmor_profile: str = ""  # if empty, the profile from the security options is used
     process_label: str = ""  # SELinux
     mount_label: str = ""
 
@@ -201,7 +201,7 @@ def _build_process(
         "noNewPrivileges": options.no_new_privileges,
         "rlimits": _build_rlimits(host_config.Ulimits, inputs.default_ulimits),
     }
-    # Lowering oom_score_adj needs CAP_SYS_RESOURCE. Without it, inherit the value by default.
+    # Lowering oom_score_adj needs CAP_SYS_RESOURCE. Without it, an unset value is inherited.
     if host_config.OomScoreAdj or inputs.features.may_raise_limits:
         process["oomScoreAdj"] = host_config.OomScoreAdj
     _set_security_profiles(process, inputs, options)
@@ -344,10 +344,10 @@ def _build_user(user: ProcessUser) -> dict[str, Any]:
 
 
 def _build_capability_sets(bounding: list[str]) -> dict[str, list[str]]:
-    """Return the capability sets before execve, which clears them for non-root users.
+    """Return the capability sets to apply before execve, which clears them for non-root users.
 
     Non-root users need them too: with no-new-privileges, a binary gets its file capabilities only
-    if the process had them before. Inheritable and ambient stay empty (CVE-2022-24769).
+    if the process already has them. The inheritable and ambient sets stay empty (CVE-2022-24769).
     """
     return {"bounding": bounding, "effective": bounding, "permitted": bounding}
 
