@@ -1,4 +1,4 @@
-"""Read Docker's client configuration: config.json and the store of contexts."""
+"""Read Docker's client configuration: config.json and the context store."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def get_config_dir(args: argparse.Namespace) -> Path:
 
 
 def read_config(config_dir: Path) -> DockerConfig:
-    """Return config.json, which need not exist. Errors: InvalidArgument if it is damaged."""
+    """Parse config.json, which need not exist. Errors: InvalidArgument if it is corrupt."""
     return read_json(config_dir / "config.json", DockerConfig) or DockerConfig()
 
 
@@ -66,9 +66,9 @@ def get_context_dirs(config_dir: Path, name: str) -> tuple[Path, Path]:
 
 
 def read_context(config_dir: Path, name: str) -> tuple[ContextEndpoint, Path]:
-    """Return a context's daemon, and the directory of its TLS files, which need not exist.
+    """Return a context's Docker endpoint and its TLS directory, which need not exist.
 
-    Errors:  NotFound; InvalidArgument if the context is damaged.
+    Errors:  NotFound; InvalidArgument if the context is corrupt.
     """
     meta_dir, tls_dir = get_context_dirs(config_dir, name)
     metadata = read_json(meta_dir / "meta.json", _ContextMetadata)
@@ -80,14 +80,14 @@ def read_context(config_dir: Path, name: str) -> tuple[ContextEndpoint, Path]:
 
 
 def list_context_names(config_dir: Path) -> list[str]:
-    """Return the names of all contexts. Errors: InvalidArgument if one is damaged."""
+    """Return the names of all contexts. Errors: InvalidArgument if a context is corrupt."""
     files = config_dir.glob("contexts/meta/*/meta.json")
     contexts = filter(None, (read_json(file, dict[str, object]) for file in files))
     return [DEFAULT_CONTEXT, *sorted(str(context.get("Name")) for context in contexts)]
 
 
 def read_json(file: Path, content_type: type[T]) -> T | None:
-    """Return a file's content; None if the file is missing or empty."""
+    """Decode a JSON file. Return None if the file is missing or empty."""
     try:
         content = file.read_bytes().removeprefix(b"\xef\xbb\xbf").strip()
         return msgspec.json.decode(content, type=content_type) if content else None

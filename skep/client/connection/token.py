@@ -1,4 +1,4 @@
-"""The token in the variable SKEP_TOKEN, which authenticates `skep` over TCP."""
+"""Read the SKEP_TOKEN environment variable, which authenticates `skep` over TCP."""
 
 # ruff: noqa: PLC0415 - the imports are slow, and rarely needed
 
@@ -13,12 +13,12 @@ TOKEN_VARIABLE = "SKEP_TOKEN"  # noqa: S105 - not a password
 
 
 def read_token_variable() -> str:
-    """Return the variable's value; "" if it is not set."""
+    """Return the value of SKEP_TOKEN, or "" if it is not set."""
     return os.environ.get(TOKEN_VARIABLE, "").strip()
 
 
 def check_token(token: str, source: str) -> None:
-    """Refuse text that is not a Skep token, since it may be another secret."""
+    """Reject a value that is not a Skep token, since it could be an unrelated secret."""
     from skep.api.access.credentials import TOKEN_PREFIX
 
     if not (
@@ -30,7 +30,7 @@ def check_token(token: str, source: str) -> None:
 
 
 def build_token_headers(endpoint: Endpoint) -> dict[str, str]:
-    """Return the header with the token, if one applies. Errors: InvalidArgument."""
+    """Return the Authorization header, if a token should be sent. Errors: InvalidArgument."""
     token = read_token_variable()
     if not token or endpoint.scheme != "tcp":
         return {}

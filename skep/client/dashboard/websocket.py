@@ -1,4 +1,4 @@
-"""The server's side of a WebSocket, on a blocking socket."""
+"""The server side of a WebSocket, over a blocking socket."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _CHUNK_BYTES: Final = 16 << 10
 
 
 def build_handshake_headers(method: str, headers: RequestHeaders) -> list[Header]:
-    """Return the headers that accept a handshake. Errors: InvalidArgument."""
+    """Validate a handshake request, and return the response headers. Errors: InvalidArgument."""
     key = headers.get("sec-websocket-key")
     if method != "GET" or not key or headers.get("sec-websocket-version") != "13":
         raise InvalidArgument("invalid WebSocket handshake: it needs GET, a key and version 13")
@@ -46,7 +46,7 @@ class BrowserWebSocket:
         self._received_close: CloseConnection | None = None
 
     def read_chunks(self) -> Iterator[bytes]:
-        """Yield the parts of binary messages as they arrive, until the browser closes."""
+        """Yield binary message fragments as they arrive, until the browser disconnects."""
         while True:
             for event in self._protocol.events():
                 if isinstance(event, BytesMessage) and event.data:
@@ -61,7 +61,7 @@ class BrowserWebSocket:
             self._protocol.receive_data(data)
 
     def send(self, data: str | bytes) -> None:
-        """Send a message. This blocks while the browser does not read."""
+        """Send a message. Blocks if the browser is not reading."""
         self._send(TextMessage(data) if isinstance(data, str) else BytesMessage(data))
 
     def send_close(self, code: int) -> None:
