@@ -155,7 +155,7 @@ def build_config(
     file: Path = DEFAULT_FILE,
     get_origin: Callable[[Path], Origin] = lambda _: NEW_ORIGIN,
 ) -> DaemonConfig:
-    """Build the configuration from the values of daemon.json; empty values mean the defaults.
+    """Build the configuration from the values of daemon.json, treating empty values as unset.
 
     A value that an earlier release accepted causes at most a warning, never an error.
     `get_origin` returns the legacy defaults that apply to a data root; see `agent.startup.origin`.
@@ -178,8 +178,8 @@ def build_config(
                 tls=tls,
                 allow_plain_tcp=or_default(options.allow_plain_tcp, default=False),
             ),
-            # Drop the legacy behaviour once the daemon has started without it, so that a CA file
-            # that goes missing later does not open the port to anonymous clients.
+            # Turn legacy anonymous TLS off for good once the daemon has started without it, so
+            # that a CA file that goes missing later does not open the port to anonymous clients.
             origin=msgspec.structs.replace(origin, allows_anonymous_tls=allows_anonymous_tls),
             has_dashboard=_check_dashboard(options, has_tls_port=has_tcp and tls is not None),
             pidfile=Path(options.pidfile) if options.pidfile else None,
@@ -235,7 +235,7 @@ def _is_empty(key: str, value: object) -> bool:
 
 
 def _check_dashboard(options: DaemonOptions, *, has_tls_port: bool) -> bool:
-    """Return whether the dashboard is on. Errors: InvalidConfiguration."""
+    """Return whether the dashboard is enabled; it requires TLS. Errors: InvalidConfiguration."""
     is_on = options.dashboard is True
     if is_on and not has_tls_port:
         raise InvalidConfiguration(
@@ -246,7 +246,7 @@ def _check_dashboard(options: DaemonOptions, *, has_tls_port: bool) -> bool:
 
 
 def _check_features(options: DaemonOptions) -> list[str]:
-    """Return a warning for each of Docker's features that has no effect here."""
+    """Return a warning for each entry of `features` that has no effect in Skep."""
     return [
         f"features: {name} changes nothing: {_NOOP_FEATURES.get(name, 'there is no such feature')}"
         for name in sorted(or_default(options.features, {}))

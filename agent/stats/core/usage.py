@@ -21,7 +21,7 @@ CGROUP_V2_FILES: Final = ("cpu.stat", "memory.current", "memory.stat")
 
 _TICKS_PER_S = 100
 _KIB = 1024
-# Traffic on these interfaces either stays on the node, or also passes another interface.
+# Traffic on these interfaces either stays on the node or is also counted on another interface.
 _INTERNAL_PREFIXES = ("veth", "br-", "skep", "docker", "vx", "dm-")
 
 
@@ -56,7 +56,7 @@ def parse_host_memory_bytes(meminfo: str) -> int:
 
 
 def parse_traffic(net_dev: str) -> dict[str, tuple[int, int]]:
-    """Return the received and transmitted bytes by interface, without the loopback."""
+    """Return the received and transmitted bytes by interface, excluding loopback."""
     traffic = {}
     for line in net_dev.splitlines()[2:]:
         name, _, counters = line.rpartition(":")
@@ -67,9 +67,9 @@ def parse_traffic(net_dev: str) -> dict[str, tuple[int, int]]:
 
 
 def select_uplinks(interfaces: Collection[str], devices: Collection[str]) -> list[str]:
-    """Return the interfaces that carry a node's traffic, so that each packet counts once.
+    """Return the interfaces that carry a node's traffic, so that each packet is counted once.
 
-    These are the hardware `devices`. A node that runs in a container has none.
+    Prefer the physical `devices`. A node in a container has none, so it uses all external links.
     """
     return [name for name in interfaces if name in devices] or [
         name for name in interfaces if not name.startswith(_INTERNAL_PREFIXES)
@@ -135,7 +135,7 @@ def _find_baseline(
 def _compute_sample(before: UsageCounters, after: UsageCounters) -> UsageSample | None:
     """Return the usage between two readings; None if the sampling window is too short.
 
-    A counter that decreased has the rate 0: it was reset, or an interface was removed.
+    If a counter decreased, because it was reset or an interface was removed, its rate is 0.
     """
     window_s = after.time_s - before.time_s
     if window_s < _MIN_WINDOW_S:
