@@ -1,4 +1,4 @@
-"""Check a local image against a policy, using a stored signature or its registry."""
+"""Check a local image against a trust policy, using stored signatures or the image's registry."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _WARNING_TTL_S: Final = 300
 _PLUGIN_TIMEOUT_S: Final = 30
 
 _CacheKey = tuple[str, ImageNames, TrustMode, tuple[str, ...]]
-"""An image's id and names, and the rule's mode and signers."""
+"""An image's id and names, followed by the mode and signer fingerprints of its policy rule."""
 
 
 class ImageChecker:
@@ -65,7 +65,7 @@ class ImageChecker:
             images, image, names, rule
         ):
             return []
-        key = _build_key(image, names, rule), images.event_owner  # each owner gets an event
+        key = _build_key(image, names, rule), images.event_owner  # report once per owner
         problem = self._problems.get(key) if rule.mode is TrustMode.WARN else None
         if problem is None:
             outcome = await self._search(images, image, names, rule, auth)
@@ -154,7 +154,7 @@ class ImageChecker:
         rule: RuleMatch,
         auth: AuthConfig | None,
     ) -> StoredSignature | str:
-        """Return a new signature, or the reason why there is none."""
+        """Search for a signature that the rule accepts; on failure, return the error message."""
 
         async def search() -> StoredSignature | str:
             try:

@@ -46,7 +46,7 @@ async def create(
     """Return the named volume, creating it if necessary; without a name, create an anonymous one.
 
     As in Docker, an existing volume is returned unchanged, and `labels` and `options` are ignored.
-    Without a `driver` it may be any driver's volume, and a new volume is local.
+    If `driver` is empty, an existing volume of any driver matches, and a new volume uses `local`.
 
     Errors:  InvalidArgument (name, options), NoSuchVolumeDriver, VolumeNameTaken,
              VolumeDirectoryNotEmpty, Internal; a plugin's errors.
@@ -57,8 +57,8 @@ async def create(
     if not is_plugin(driver):
         _validate(name, options or {})
     elif env.plugins is not None:
-        with suppress(NotFound):  # the driver reports it
-            driver = (await env.plugins.get(driver, PLUGIN_CAPABILITY)).name  # it may be an id
+        with suppress(NotFound):  # a missing plugin is reported below, by the volume driver
+            driver = (await env.plugins.get(driver, PLUGIN_CAPABILITY)).name  # resolve a plugin id
     requested = VolumeRecord(
         name=name,
         created=format_created(env.clock.now_ns()),

@@ -18,7 +18,7 @@ from skep.process.clock import Clock
 class VolumesEnv:
     """The store and the adapters that volume operations use.
 
-    `repairs` are the tasks that finish unmounts and removals for plugins, by volume.
+    `repairs` maps a plugin volume's name to the background task that unmounts or removes it.
     """
 
     store: VolumeStore
@@ -31,7 +31,7 @@ class VolumesEnv:
 
 
 def find_source(env: VolumesEnv, name: str, container_id: str) -> str:
-    """Return a volume's path for a container; "" if its plugin has not mounted it."""
+    """Return the host path that a container mounts; "" if the plugin has not mounted the volume."""
     record = env.store.find(name)
     if record is None or record.is_local:
         return str(env.disk.mountpoint(name))

@@ -35,11 +35,11 @@ class VolumeStore:
 
     @property
     def unfiltered(self) -> VolumeStore:
-        """The unfiltered store, even in a user's view. Used to track plugin volumes."""
+        """The underlying store, without per-user filtering. Used to track plugin volumes."""
         return self
 
     async def load(self) -> None:
-        """Read all volumes from the records."""
+        """Load all volumes from the database."""
         documents = await self._records.load("plugin volume") | await self._records.load("volume")
         self._volumes = {
             key: msgspec.json.decode(document, type=VolumeRecord)
@@ -70,7 +70,7 @@ class VolumeStore:
         return self._volumes.get(name)
 
     def find(self, name: str) -> VolumeRecord | None:
-        """Return a volume, None if there is none."""
+        """Return a volume, or None if it does not exist or is being removed."""
         record = self._volumes.get(name)
         return None if record is None or record.removing else record
 
@@ -153,7 +153,7 @@ class VolumeStore:
 
 
 def _get_kind(record: VolumeRecord) -> RecordKind:
-    # Plugin volumes use a separate kind, or an older daemon would create directories for them.
+    # A separate record kind keeps older daemons from creating directories for plugin volumes.
     return "volume" if record.is_local else "plugin volume"
 
 

@@ -1,7 +1,7 @@
-"""Choose the rule for a local image, and the places to look for its signatures.
+"""Select the trust policy rule for a local image, and list the possible sources of its signatures.
 
 Anyone can give a local image any name. A name alone can therefore make the rule stricter, but not
-more lenient, except in the mode `allow-local`.
+more lenient, unless the name matches an `allow-local` rule.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class ImageNames(Struct, frozen=True):
 
 
 def select_rule(policy: TrustPolicy, names: ImageNames, mirrors: Sequence[str]) -> RuleMatch:
-    """Return an image's rule; if requested by id, use the most lenient rule among its names."""
+    """Return an image's rule. An image requested by id gets the most lenient rule of its names."""
     fallback = _find_most_lenient([find_rule(policy, name, mirrors) for name in names.origins])
     fallback = fallback or get_rule(policy, CATCH_ALL)
 
