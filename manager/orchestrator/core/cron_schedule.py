@@ -97,7 +97,7 @@ def parse_schedule(spec: ServiceSpec) -> CronSchedule | None:
 
 
 def has_seconds_field(spec: ServiceSpec) -> bool:
-    """Return whether a cron expression has six fields, of which the first is the seconds."""
+    """Return whether a cron expression has six fields, and so starts with a seconds field."""
     return len(spec.Labels.get(SCHEDULE.name, "").replace(", ", ",").split(maxsplit=6)) == 6
 
 
@@ -159,14 +159,14 @@ def compute_due_ns(schedule: CronSchedule, run: JobRun, now_ns: int) -> int:
 
 
 def find_next_run_ns(service: Service, now_ns: int) -> int:
-    """Return the time of a job's next scheduled run; 0 without a valid schedule."""
+    """Return the time of a job's next scheduled run, or 0 if it has no valid schedule."""
     if service.job is None or (schedule := find_schedule(service)) is None:
         return 0
     return compute_due_ns(schedule, service.job, now_ns)
 
 
 def find_schedule(service: Service) -> CronSchedule | None:
-    """Return a job's schedule; None without a valid one."""
+    """Return a job's schedule, or None if it is missing or invalid."""
     try:
         return parse_schedule(service.spec)
     except InvalidSpec:  # stored by an older release; reported in the job's update status
@@ -184,7 +184,7 @@ def has_active_run(tasks: Iterable[Task], run: JobRun) -> bool:
 def run_if_forced(
     old: Service, new: Service, tasks: Iterable[Task], now_ns: int
 ) -> tuple[Service, list[str]]:
-    """Start a scheduled job if its update is forced. Return it, and warnings if it does not start.
+    """Start a scheduled job on a forced update, and return the service and any warnings.
 
     A forced run does not count as scheduled, so it does not shift the next scheduled run.
     """
@@ -219,7 +219,7 @@ def apply_overlap_policy(
 
 
 def normalize_cron(text: str) -> str:
-    """Return an expression in upper case, with macros, long names and wrapping ranges replaced.
+    """Uppercase an expression, expand macros and wrap-around ranges, and abbreviate long names.
 
     Any other expression changes only in case and whitespace.
     Errors:  ValueError, with the reason.

@@ -39,7 +39,7 @@ _NONE_OMITTED = OmittedSlots()
 
 
 def get_slot_key(task: Task) -> SlotKey:
-    """Return a task's slot."""
+    """Return the key of a task's slot: the slot number, or the node id for a global task."""
     return task.slot or task.node_id
 
 
@@ -154,7 +154,7 @@ class ServiceDraft:
             return old
         if self.view.stable is not None:
             return None
-        # While an update waits for dependencies, the old release is restarted.
+        # While an update waits for dependencies, the old task may have restarted with its old spec.
         newer_versions = (task.spec_version, self.service.spec_version)
         others = map(self._tasks.__getitem__, self._list_slot_ids(get_slot_key(task)))
         return next(
@@ -211,7 +211,7 @@ class ServiceDraft:
         """Return the service version to use when a task is restarted or rescheduled.
 
         While an update waits for dependencies, the task keeps its own version, so that the old
-        release keeps serving.
+        version keeps serving traffic.
         """
         service = self.service
         is_update_held = self.view.unmet_dependencies and service.job is None
@@ -324,7 +324,7 @@ class ServiceDraft:
         self._reloads.append(ReloadTask(task.id, spec, spec_version, self.now_ns))
 
     def add_action(self, action: Action) -> None:
-        """Plan any other action."""
+        """Plan an action that has no dedicated method in this class."""
         self._other_actions.append(action)
 
     def wake_at(self, time_ns: int) -> None:

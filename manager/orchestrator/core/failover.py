@@ -1,12 +1,12 @@
-"""Replace the tasks of a node that is down, but whose containers other nodes still reach.
+"""Replace the tasks of a down node whose containers are still reachable from other nodes.
 
     node down ──► create the replacement ──► it is healthy ──► stop the old task
                     meanwhile, the old task keeps serving traffic
 
-A task with persistent volumes cannot overlap with its replacement, which waits for the volumes as
-in any stop-first replacement. If the node reconnects first, the replacement is a duplicate, and the
-old task stays. A task that a volume claim pins to its node also keeps its desired state while the
-node is unreachable, since stopping it gains nothing.
+A task with persistent volumes cannot overlap with its replacement, so the replacement waits for the
+volumes, as in a stop-first update. If the node reconnects first, the replacement is a duplicate and
+the old task is kept. A task that is pinned to its node by a volume claim also keeps its desired
+state while the node is unreachable, since it could not be started anywhere else.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def _may_wait_for_node(draft: ServiceDraft, task: Task) -> bool:
 
 
 def has_healthy_successor(draft: ServiceDraft, tasks: list[Task]) -> bool:
-    """Return whether one of a slot's tasks serves on a node that is up."""
+    """Return whether a slot has a healthy, runnable task on a node that is up."""
     return any(
         draft.is_runnable(task) and is_healthy(task) and is_up(draft.nodes.get(task.node_id))
         for task in tasks
