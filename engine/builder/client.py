@@ -24,8 +24,8 @@ _DOCKER_HUB_HOST = "registry-1.docker.io"
 class RegistryCredentials(Struct, frozen=True):
     """Credentials for a registry. If `username` is empty, `secret` is an identity token.
 
-    If `provider` is set, both are empty: the client fetches tokens itself and does not reveal its
-    credentials. `identity` is then an opaque key that is equal for equal credentials.
+    If `provider` is set, `username` and `secret` are empty: the client fetches tokens itself and
+    does not reveal its credentials. `identity` is then an opaque fingerprint of the credentials.
     """
 
     username: str
@@ -58,7 +58,7 @@ class LocalFilesRequest:
 
 
 class BuildClient(Protocol):
-    """The client of a build: a BuildKit session, or a context that was uploaded as a tar."""
+    """The client of a build: a BuildKit session, or a context uploaded as a tar archive."""
 
     async def read(self, name: str, paths: Sequence[str]) -> dict[str, bytes]:
         """Read small files from the local context `name`, keyed by path; omit missing files."""
@@ -77,10 +77,10 @@ class BuildClient(Protocol):
         """
 
     async def credentials(self, host: str) -> RegistryCredentials | None:
-        """Return the client's credentials for a registry, None if it has none."""
+        """Return the client's credentials for a registry, or None if it has none."""
 
     async def secret(self, secret_id: str) -> bytes | None:
-        """Return a secret, None if the client does not provide it."""
+        """Return a secret, or None if the client does not provide it."""
 
     async def has_ssh_agent(self, agent_id: str) -> bool:
         """Return whether the client forwards this SSH agent."""
@@ -91,7 +91,7 @@ class BuildClient(Protocol):
         """Relay one connection to an SSH agent of the client, and return the agent's responses."""
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
-        """Send a tar to the client's output; return once the client has received it."""
+        """Send a tar archive to the client's output; return once the client has received it."""
 
     async def send_directory(self, exporter: int, root: Path, subdir: str = "") -> None:
         """Send a directory's files to the client's output directory, or to a new `subdir` of it."""
@@ -115,7 +115,7 @@ class BuildUploads(Protocol):
     ) -> AbstractAsyncContextManager[BuildClient]:
         """Unpack a plain or compressed tar archive, and yield a `BuildClient` that serves it.
 
-        The client serves the archive's root as both the "context" and the "dockerfile" directory.
+        The archive's root is served as both the "context" and the "dockerfile" directory.
         Both are empty if `chunks` is None. The files are deleted when the block exits.
 
         `credentials` are keyed by registry host. With `is_classic` (the classic builder), root owns

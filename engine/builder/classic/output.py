@@ -47,10 +47,9 @@ class _InstructionEntry:
     An instruction such as ENV has no step. It is shown as cached if the next instruction that
     creates a layer is cached.
 
-    next_layer_steps: the steps of that next instruction. It is empty for an instruction that
-        follows the last layer of the target stage, which is shown as cached if the image already
-        existed. It is None if the instruction has its own steps or, like FROM, is never shown as
-        cached.
+    next_layer_steps: the steps of that next instruction. The list is empty if the target stage has
+        no later layer; the instruction is then shown as cached if the image already existed. The
+        value is None if the instruction has its own steps or, like FROM, is never shown as cached.
     next_layer_index: the index of that next instruction's entry, or -1.
     """
 
@@ -104,7 +103,7 @@ class ClassicOutput:
             yield from self._flush()
 
     def fail(self) -> Iterator[str]:
-        """Yield the `Step N/M` lines up to the step that failed, or at least the first line."""
+        """Yield the pending `Step N/M` lines up to the failed step. Step 1 is always shown."""
         self._ensure_entries()
         if not self._entries:
             return
@@ -131,7 +130,7 @@ class ClassicOutput:
             self._ensure_entries()
 
     def _ensure_entries(self) -> None:
-        """Create an entry for each instruction of the stages that are built, on the first call."""
+        """Create an entry for each instruction of the stages being built, unless already done."""
         if self._entries:
             return
         if self._dockerfile is None:

@@ -31,7 +31,7 @@ def expand(
     undefined: set[str] | None = None,
     budget: ExpansionBudget | None = None,
 ) -> str:
-    """Return the expanded word. An unknown variable is empty, and its name is added to `undefined`.
+    """Return the expanded word. Unknown variables expand to "" and are added to `undefined`.
 
     Syntax:  `$name`, `${name}`, and the shell's `${name:-word}`, also with + and ?, with or
              without the colon; `${name#prefix}`, `##`, `%suffix`, `%%`, `/old/new`, `//old/new`.
@@ -113,7 +113,7 @@ class _Expander:
         return text
 
     def _read_double_quoted(self, keep_escapes: bool) -> str:
-        """Expand a double-quoted string, in which only `"`, `$` and the escape can be escaped."""
+        """Expand a double-quoted string. Only `"`, `$` and the escape character can be escaped."""
         plain = _compile_plain_text_pattern(self._escape + '"')
         parts: list[str] = []
         while True:
@@ -213,13 +213,13 @@ def _compile_plain_text_pattern(special: str, *, expands_variables: bool = True)
 
 
 def trim_prefix(value: str, pattern: str, *, greedy: bool) -> str:
-    """Return a value without the shortest or longest prefix that matches the pattern."""
+    """Remove the shortest prefix that matches the pattern, or the longest if `greedy`."""
     match = _compile(_tokenize(pattern), greedy=greedy).match(value)
     return value[match.end() :] if match else value
 
 
 def trim_suffix(value: str, pattern: str, *, greedy: bool) -> str:
-    """Return a value without the shortest or longest suffix that matches the pattern."""
+    """Remove the shortest suffix that matches the pattern, or the longest if `greedy`."""
     tokens = _tokenize(pattern)[::-1]
     match = _compile(tokens, greedy=greedy).match(value[::-1])
     return value[: len(value) - match.end()] if match else value
@@ -228,7 +228,7 @@ def trim_suffix(value: str, pattern: str, *, greedy: bool) -> str:
 def replace_glob(
     value: str, pattern: str, replacement: str, budget: ExpansionBudget, *, replace_all: bool
 ) -> str:
-    """Return a value with the first match of a pattern replaced, or all matches.
+    """Replace the first match of a pattern in `value`, or every match if `replace_all` is set.
 
     Errors:  InvalidArgument, BudgetExceeded.
     """
