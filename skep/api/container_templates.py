@@ -1,7 +1,7 @@
 """Expand template placeholders in a service's container spec.
 
-Managers expand them with sample values to validate them; agents use the task's own values.
-Source: docker service create, `--hostname`, `--env` and `--mount` may contain placeholders.
+Managers validate templates by expanding them with sample values; agents use the task's own values.
+Source: `docker service create`, which accepts placeholders in `--hostname`, `--env` and `--mount`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ TEMPLATE_NAME = "expansion"
 
 
 class TemplateContext(Struct, frozen=True, kw_only=True):
-    """The values of placeholders. A task of a global service has its node's id as its slot."""
+    """The values for template placeholders. In a global service, the task's slot is the node id."""
 
     service_id: str
     service_name: str
@@ -39,7 +39,7 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
     task_slot: str
 
     def to_record(self) -> Record:
-        """Return the context as a Go struct, the template's data."""
+        """Return the context as the Go struct that is passed to the template as its data."""
         service = {
             b"ID": self.service_id.encode(),
             b"Name": self.service_name.encode(),
@@ -67,7 +67,7 @@ class TemplateContext(Struct, frozen=True, kw_only=True):
 def build_expander(
     context: TemplateContext, budget: Budget, missing: Missing | None = None
 ) -> Expand:
-    """Return a function that expands the placeholders of a text, or raises TemplateError."""
+    """Return a function that expands the placeholders in a string, or raises TemplateError."""
     record = None
 
     def expand(text: str) -> str:
@@ -95,8 +95,8 @@ def expand_container(
 
 
 def is_valid_template(text: str) -> bool:
-    """Return whether a text expands without an error for a sample task."""
-    long = "0" * 64  # so that `slice` succeeds
+    """Return whether a template expands without errors for a sample task."""
+    long = "0" * 64  # long enough for templates that call `slice`
     context = TemplateContext(
         service_id=long, service_name=long, node_id=long, node_hostname=long, node_os=long,
         node_architecture=long, task_id=long, task_name=long, task_slot="1",

@@ -1,9 +1,9 @@
 """The errors that Skep returns to clients: HTTP status, gRPC code and message.
 
-Clients match on messages, so each text exists only once, in its class. An error that only one
+Clients match on messages, so each is defined only once, in its class. An error that only one
 feature raises is defined in that feature's package; shared errors are defined here.
 
-Source of the statuses: Engine API 1.56, the responses of each operation.
+The HTTP status codes follow the responses that Engine API 1.56 documents for each operation.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class Expired(SkepError):
 
 
 class Unsupported(SkepError):
-    """Not implemented, or missing in the kernel: 501."""
+    """The feature is not implemented, or the kernel does not support it: 501."""
 
     http = 501
     grpc = "UNIMPLEMENTED"
@@ -108,7 +108,7 @@ class Unavailable(SkepError):
 
 
 class Overloaded(Unavailable):
-    """The server has too much work, and did not start this request: 503, with Retry-After."""
+    """The server is overloaded and did not process the request: 503, with Retry-After."""
 
     def __init__(self, reason: str, retry_after_s: int = 1) -> None:
         super().__init__(

@@ -15,7 +15,7 @@ _FALSE_VALUES = frozenset({"0", "false", "False"})
 
 
 class InvalidFilter(InvalidArgument):
-    """The operation does not have this filter, or the filter does not accept this value."""
+    """The operation does not support this filter, or the filter does not accept this value."""
 
     def __init__(self, text: str) -> None:
         super().__init__(f"invalid filter '{text}'")
@@ -31,7 +31,7 @@ class Filters(Mapping[str, tuple[str, ...]]):
         values: Mapping[str, Collection[str]] | None = None,
         disabled: Collection[tuple[str, str]] = (),
     ) -> None:
-        """Create filters. `disabled` are the keys and values that a client marked as false."""
+        """Create filters. `disabled` lists the (key, value) pairs that the client set to false."""
         self._values = {
             key: tuple(dict.fromkeys(key_values)) for key, key_values in (values or {}).items()
         }
@@ -103,14 +103,14 @@ class _AnyExclusionFilters(Filters):
 
 
 def to_prune_filters(filters: Filters, level: CompatibilityLevel) -> Filters:
-    """Return a prune's filters with the meaning that they have at a compatibility level."""
+    """Return prune filters that follow the `label!` semantics of the given compatibility level."""
     if not PRUNE_EXCLUSIONS.is_disabled_at(level):
         return filters
     return _AnyExclusionFilters(filters, filters._disabled)  # noqa: SLF001 - same module
 
 
 def passes_label_filters(labels: Mapping[str, str], filters: Mapping[str, Collection[str]]) -> bool:
-    """Return whether an object has all labels of `label`, and not all labels of `label!`."""
+    """Return whether the labels match every `label` filter and are not excluded by `label!`."""
     if isinstance(filters, _AnyExclusionFilters):
         is_excluded = any(has_labels(labels, [text]) for text in filters.get("label!", ()))
     else:

@@ -49,14 +49,14 @@ class Api:
         self._middleware_stack: ASGIApp | None = None
 
     def include_router(self, router: Router) -> None:
-        """Add routes. Of two equal routes, the first wins."""
+        """Add a router's routes. If a route is registered twice, the first registration wins."""
         for route in router.routes:
             self._dispatcher.add(route)
 
     def add_forwarder(self, wrap: Callable[[ASGIApp], ASGIApp]) -> None:
-        """Add a middleware that may send requests to another process. The last one runs first.
+        """Add a middleware that may forward requests to another process.
 
-        Forwarders run before the access check, which is left to the serving process.
+        Forwarders run last-added first, before the access check, which the serving process does.
         """
         self._forwarders.append(wrap)
 
@@ -68,7 +68,7 @@ class Api:
         return self._middleware_stack(scope, receive, send)
 
     def _build_middleware_stack(self) -> ASGIApp:
-        """Return the routes behind `ApiMiddleware`, the forwarders and the access check."""
+        """Wrap the dispatcher in the access check, the forwarders and `ApiMiddleware`."""
         app: ASGIApp = AccessMiddleware(self._dispatcher, self.access)
         for wrap in self._forwarders:
             app = wrap(app)
@@ -96,7 +96,7 @@ class ApiMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request; never raises.
 
-        A request's task is cancelled at server shutdown, or when it loses its rights. Cancellation
+        The task is cancelled at server shutdown, or when the user's access is revoked. Cancellation
         closes the connection unless an error can still be sent, and is not propagated.
         """
         if scope["type"] != "http":
@@ -131,7 +131,7 @@ class ApiMiddleware:
 
 
 def _preprocess(scope: Scope) -> BufferedResponse | None:
-    """Normalize the path and extract the API version. Return a response to skip routing."""
+    """Normalize the path and extract the API version. A returned response bypasses routing."""
     if scope["client"] is not None:
         _reject_browser_request(scope)
     path: str = scope["path"]
@@ -197,7 +197,7 @@ def _render_error(error: SkepError) -> BufferedResponse:
 
 
 def _is_revoked_download(scope: Scope) -> bool:
-    """Return whether a streaming read has lost its rights.
+    """Return whether this is a streaming read whose user's access has been revoked.
 
     Such a read gets a 403. A write is aborted instead, since it may already have taken effect.
     """
