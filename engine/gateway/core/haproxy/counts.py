@@ -1,9 +1,9 @@
 """Parse the request counts of rollouts and autoscaled services from HAProxy's stick tables.
 
 table     key                         data
-requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in progress; gpc0: logged;
+requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in flight; gpc0: logged (below);
                                       gpc1: answered with 5xx by HAProxy itself
-answers   KIND/SERVICE/PERIOD/SIDE    conn_cnt: answered by a task; gpc0: with an error;
+answers   KIND/SERVICE/PERIOD/SIDE    conn_cnt: answered by a task; gpc0: error responses;
                                       gpc1: logged
 streams   SERVER                      conn_cur: open WebSockets and event streams
 
@@ -16,7 +16,7 @@ canary weight, since these requests already use all of HAProxy's sticky counters
 A request counts as logged when HAProxy formats its log line, which increments the counters above.
 If a task drops a request on a keep-alive connection, HAProxy closes the connection without running
 any rule or logging. A request that ended but was not logged therefore counts as dropped.
-A request that was logged without a response was abandoned by its client.
+A request that was logged without a response counts as abandoned by its client.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _STATUS_CLASSES: Final[dict[int, StatusClass]] = {
 def parse_counts(
     requests_table: str, responses_table: str, services: Container[str]
 ) -> tuple[SideRequestCount, ...]:
-    """Return the counts of these services, from the responses to `SHOW_TABLES`."""
+    """Parse the request counts of the given services from the responses to `SHOW_TABLES`."""
     counts: defaultdict[tuple[str, ...], RequestCount] = defaultdict(RequestCount)
     for key, counters in _parse_rows(requests_table, services):
         dropped = max(counters["conn_cnt"] - counters["conn_cur"] - counters["gpc0"], 0)

@@ -44,7 +44,7 @@ def should_abort(connection: TcpConnection, *, is_retryable: bool, is_removed: b
     """Return whether to abort a connection.
 
     is_retryable:  the connection carries retryable requests.
-    is_removed:     the task was removed from its route, so one unanswered packet is enough.
+    is_removed:    the task was removed from its route, so one unanswered packet is enough.
     """
     if connection.retransmits >= _MAX_RETRANSMITS or connection.probes >= _MAX_PROBES:
         return is_removed or is_retryable

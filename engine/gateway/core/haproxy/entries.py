@@ -2,11 +2,11 @@
 
 map      key                 value
 routes   ADDRESS:PORT        the serial number of the route that accepts connections there
-routes   SERIAL              the plan for requests to the route's port
+routes   SERIAL              the plan (see below) for requests to the route's port
 routes   acme/NAME           the ACME account thumbprint for the host's HTTP-01 challenges
-routes   https/NAME          1: the name has a certificate
-hosts    NAME/PATH/          the plan for requests with this prefix
-proxies  SERIAL/DIGITS/HEX   1: addresses with this prefix are trusted proxies
+routes   https/NAME          1 if the host name has a certificate
+hosts    NAME/PATH/          the plan for requests to this host and path prefix
+proxies  SERIAL/DIGITS/HEX   1 if addresses with this prefix are trusted proxies
 
 Each route occupies a slot (a port and its backends; see `slots.py`), and has a serial number that
 is never reused. A plan is a string that encodes everything the rules need to route a request, so
@@ -64,7 +64,7 @@ class PlanField(IntEnum):
     """
 
     TRUST = 1
-    """The trusted proxies: `nobody`, `everybody`, or their serial number in `PROXIES`."""
+    """The trusted proxies: `nobody`, `everybody`, or the serial number to look up in `PROXIES`."""
     THRESHOLD = 2
     """The canary weight, scaled to `SAMPLE_RANGE`."""
     SEQUENCE = 3
@@ -81,7 +81,7 @@ class PlanField(IntEnum):
     SETS_COOKIE = 10
     """1 if the gateway sets the sticky cookie itself."""
     MATCHES = 11
-    """The first of the header and cookie matches, which take two fields each: name and value."""
+    """The start of the header and cookie matches, which take two fields each: name and value."""
 
 
 class SplitMode(StrEnum):
@@ -191,7 +191,7 @@ def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:
 
 
 def _encode_field_name(field: RequestField) -> str:
-    """Return `c` for a cookie or `h` for a header, and the percent-encoded name."""
+    """Return the percent-encoded name, prefixed with `c` for a cookie or `h` for a header."""
     name = field.name if field.is_cookie else field.name.lower()
     return ("c" if field.is_cookie else "h") + "".join(f"%{byte:02X}" for byte in name.encode())
 
