@@ -35,7 +35,7 @@ _LINGER = struct.Struct("HH" if sys.platform == "win32" else "ii")
 
 
 class PortPair(NamedTuple):
-    """A local port, 0 for a free one, and the task's port."""
+    """A local port and the task port that it forwards to. Local port 0 selects a free port."""
 
     local: int
     remote: int
@@ -54,10 +54,10 @@ def parse_port_pair(text: str) -> PortPair:
 
 
 def listen(stack: ExitStack, addresses: Iterable[str], port: int) -> list[socket.socket]:
-    """Listen on a port of each address until the stack is closed. Errors: SkepError.
+    """Listen on `port` at each address until `stack` is closed. Errors: SkepError.
 
-    `localhost` means 127.0.0.1, and ::1 if the machine has it. Port 0 takes the same free port on
-    all addresses.
+    `localhost` means 127.0.0.1, plus ::1 if IPv6 is available. If `port` is 0, a free port is
+    chosen and used for all addresses.
     """
     listeners: list[socket.socket] = []
     for address in dict.fromkeys(addresses):
@@ -137,7 +137,7 @@ def _upload(local: socket.socket, stream: DaemonStream, has_disconnected: thread
 
 
 def _download(stream: DaemonStream, local: socket.socket) -> None:
-    """Copy the port's output, and return when the daemon has also received all input."""
+    """Copy the container's output to `local`, then wait until the daemon has received all input."""
     while True:
         kind, size = HEADER.unpack(b"".join(_read(stream, HEADER.size)))
         if kind == Stream.SYSTEM:

@@ -1,1 +1,1 @@
-"""The client's side of a login: its key, and the Docker context that holds its certificate."""
+"""Client-side login support: key generation, and Docker contexts that store the certificate."""

@@ -77,7 +77,7 @@ def check_template(text: str) -> None:
 
 
 def render_items(template: str, items: Sequence[object]) -> Iterable[str]:
-    """Return the lines of a template for each object. After `table `, tabs separate columns.
+    """Render a template for each object. If it starts with `table `, tabs separate the columns.
 
     Errors:  TemplateError, for example for an unknown field.
     """
@@ -91,7 +91,7 @@ def render_items(template: str, items: Sequence[object]) -> Iterable[str]:
 
 
 def _unescape(template: str) -> str:
-    """Replace the escapes for tabs and line breaks outside actions."""
+    """Expand tab and newline escape sequences, except inside template actions (`{{...}}`)."""
     parts = re.split(r"(\{\{.*?\}\})", template)
     parts[::2] = [text.replace(r"\t", "\t").replace(r"\n", "\n") for text in parts[::2]]
     return "".join(parts)
@@ -109,7 +109,7 @@ def _derive_heading(column: str) -> str:
 
 
 def _to_value(item: object) -> Value:
-    """Convert an object for the template. A struct keeps the fields that JSON would omit."""
+    """Convert an object to a template value, keeping struct fields that JSON would omit."""
     if isinstance(item, msgspec.Struct):
         names = map(str.encode, item.__struct_encode_fields__)
         values = map(_to_value, msgspec.structs.astuple(item))
