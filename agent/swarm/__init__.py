@@ -1,1 +1,1 @@
-"""The node's swarm membership: init, join, leave and unlock, and the loops of a member."""
+"""The node's swarm membership: init, join, leave and unlock, and a member's background tasks."""

@@ -74,16 +74,16 @@ class SwarmEnv:
 
     host_interfaces:     returns the machine's current interfaces and addresses.
     find_source_address: returns the source address of the route to the given managers, or "".
-    find_connected_source: the same, but only if one of the managers accepts a connection.
-    ask_source_address:  asks a manager, with a join token, for this node's source address.
+    find_connected_source: returns that address only if one of the managers accepts a connection.
+    ask_source_address:  asks a manager which source address it sees; requires a join token.
     list_addresses:      returns all of the machine's addresses; cheap enough to poll.
     list_link_names:     returns the names of all interfaces, including those that are down.
-    host_networks:       returns the networks that the machine is on.
+    host_networks:       returns the subnets that the machine is connected to.
     describe:            returns the node's description.
     new_node:            creates a node from a saved state.
     remove_tasks:        removes the task containers of the given node id (of any node if ""),
                          and the swarm's other resources; failures are logged.
-    prestart_manager:    a context manager that prestarts a manager process for the node to adopt.
+    prestart_manager:    a context manager that starts a manager process early, for the node to use.
     join_timeout_s:      how long a client waits for a join.
     manager_timeout_s:   how long a client waits for a new swarm's first session, or for a response
                          from the local manager.

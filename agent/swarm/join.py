@@ -109,8 +109,8 @@ async def check_not_behind_nat(
 ) -> None:
     """Raise BehindNat if a manager sees a source address that does not belong to this machine.
 
-    The join is refused only if NAT is certain. The user may have given a load balancer's address,
-    or an address on another network, so the manager is asked again at the addresses that nodes use.
+    To avoid false positives, the check is repeated on the manager's direct addresses, which nodes
+    use to reach it: the user may have given a load balancer or an address on another network.
     Failed requests are ignored: the manager may be too old for this check, and the join itself
     reports any other error.
     """
@@ -129,7 +129,7 @@ async def check_not_behind_nat(
 async def _find_nat_address(
     env: SwarmEnv, remote: str, token: str, local_addresses: Collection[str]
 ) -> str:
-    """Return the source address that a manager sees if every direct path is NATed; else ""."""
+    """Return this node's translated address if all direct paths to a manager use NAT, or ""."""
     first_response = await env.ask_source_address(remote, token)
     if first_response.source in local_addresses:
         return ""

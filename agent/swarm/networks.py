@@ -1,6 +1,6 @@
 """Network operations that span the engine's local networks and the swarm-scoped networks.
 
-Swarm-scoped networks are managed through the local manager, so this requires a manager node. A
+Swarm-scoped networks are managed through the local manager, and so only on a manager node. Any
 node whose containers use a swarm-scoped network also keeps a local copy (instance) of it.
 """
 
@@ -75,9 +75,9 @@ class ScopeDowngrade(Forbidden):
 class NodeNetworksEnv:
     """The dependencies of network operations: the engine, and the local manager's API.
 
-    `status` is reliable only after `wait_for_status` returns. For a restricted user, `engine` has
+    `status` is reliable only after `wait_for_status` returns. For a restricted user, `engine` sees
     only the user's networks, `guard` checks new networks, and the manager authorizes `principal`
-    for swarm networks. `on_forwarded` is called when the manager has responded to a change.
+    for swarm networks. `on_forwarded` is called after the manager responds to a write request.
     `drop_network` removes the node's copy of a swarm network, by id, unless a container uses it.
     """
 
@@ -160,7 +160,7 @@ async def create_node_network(
 ) -> NetworkCreateResponse:
     """Create a local network, or a swarm-scoped network through the local manager.
 
-    Errors:  any error of the engine or manager; NotManager and others if no manager runs here;
+    Errors:  any error of the engine or manager; NotManager and others without a local manager;
              ScopeDowngrade; NetworkExists, even if a network of the other scope has the name.
     """
     if request.ConfigOnly or (request.Driver != _OVERLAY and request.Scope != SWARM):
