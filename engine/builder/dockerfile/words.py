@@ -38,10 +38,10 @@ def split_at_whitespace(text: str) -> list[str]:
 def parse_key_values(
     name: str, text: str, escape: str = BACKSLASH
 ) -> tuple[list[tuple[str, str]], bool]:
-    """Return the keys and values of ENV or LABEL, and whether they have the legacy form.
+    """Return the keys and values of ENV or LABEL, and whether the legacy form was used.
 
     Syntax:  `key=value key2="a b"`, or the legacy form `key value with spaces`.
-    Errors:  InvalidArgument with the instruction's `name`.
+    Errors:  InvalidArgument. `name` is the instruction's keyword, for use in the message.
     """
     words = split_words(text, escape)
     if not words:
@@ -81,7 +81,7 @@ def parse_json_array(text: str) -> list[str] | None:
 
 
 def split_flags(text: str, escape: str = BACKSLASH) -> tuple[list[str], str]:
-    """Split off the leading words that start with `--`; return them unquoted, and the rest.
+    """Return the leading `--` flags, with quotes removed, and the remaining text.
 
     A bare `--` ends the flags and is dropped.
     Errors:  InvalidArgument for too many flags.
@@ -149,7 +149,7 @@ class Flags:
     values: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     def get(self, name: str) -> str:
-        """Return a flag's value, "" if it is missing."""
+        """Return a flag's value, or "" if the flag is not set."""
         return self.values.get(name, ("",))[0]
 
     def get_all(self, name: str) -> tuple[str, ...]:
@@ -157,14 +157,14 @@ class Flags:
         return self.values.get(name, ())
 
     def get_bool(self, name: str) -> bool | None:
-        """Return the value of a boolean flag, None if it is missing."""
+        """Return the value of a boolean flag, or None if the flag is not set."""
         return self.get(name) == "true" if name in self.values else None
 
 
 def parse_flags(words: Sequence[str], spec: FlagSpec) -> Flags:
     """Parse words of the form `--name=value`.
 
-    Errors:  InvalidArgument for a flag that is unknown, repeated or without its value.
+    Errors:  InvalidArgument for a flag that is unknown, is repeated, or is missing a value.
     """
     values: dict[str, tuple[str, ...]] = {}
     for word in words:

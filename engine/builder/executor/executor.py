@@ -34,8 +34,8 @@ class RunExecutor:
     """The host configuration, network sandboxes and inputs of one build's RUN steps.
 
     `open_source` returns the files of a local context, download, Git checkout or here-document.
-    They stay valid until the build ends. `reset_cache_ids` lists the cache mounts that `--no-cache`
-    has emptied in this build. `warnings` name the limits that the kernel cannot apply.
+    The files stay valid until the build ends. `reset_cache_ids` lists the cache mounts that
+    `--no-cache` has emptied in this build. `warnings` reports limits that the kernel cannot apply.
     """
 
     env: BuildEnv
@@ -77,7 +77,7 @@ class SandboxPool:
     """
 
     def __init__(self, env: ContainersEnv) -> None:
-        # Publish no network events: the containers of steps are not visible to clients.
+        # Discard network events, because build containers are not visible to clients.
         networks = replace(env.networks, events=EventBus(env.clock))
         self._env = replace(env, networks=networks)
         self._free: dict[str, list[tuple[str, Sandbox]]] = {}
@@ -107,7 +107,7 @@ class SandboxPool:
                 free.append((sandbox_id, sandbox))
 
     async def close(self) -> None:
-        """Close all sandboxes. No sandbox may still be leased."""
+        """Close all sandboxes. All leases must have ended before this is called."""
         sandbox_ids = [sandbox_id for free in self._free.values() for sandbox_id, _ in free]
         self._free.clear()
         await asyncio.gather(*map(self._close, sandbox_ids))
