@@ -1,4 +1,4 @@
-"""Tell whether a service's last update is a rollback, and whether that rollback is *immediate*.
+"""Check whether a service's last update is a rollback, and whether that rollback is *immediate*.
 
 An immediate rollback replaces all tasks at once, without delays or connection draining.
 """
@@ -36,7 +36,7 @@ def is_rolling_back_immediately(service: Service) -> bool:
 
 
 def make_immediate(service: Service) -> Service:
-    """Mark a service's running rollback as immediate; without one, return the service unchanged."""
+    """Return the service with its rollback marked as immediate, if a rollback is in progress."""
     status = service.update_status
     if status is None or status.State != UpdateState.ROLLBACK_STARTED or is_immediate(service):
         return service

@@ -49,7 +49,7 @@ from skep.api.types.stacks import NAMESPACE_LABEL
 from skep.api.types.tasks import TaskSpec
 
 _CLOCK_FILES: Final = ("/etc/localtime", "/etc/timezone")
-"""Treated as read-only, since Compose files often omit `ro` for them. Devices are not exempt."""
+"""These files (but not devices) are treated as read-only, since Compose files often omit `ro`."""
 
 
 def with_safe_order(state: State, service: Service) -> Service:
@@ -211,8 +211,8 @@ def _asks_for_start_first(spec: ServiceSpec) -> bool:
 def explain_stop_first(spec: ServiceSpec, old: TaskSpec, *, requires_opt_in: bool = False) -> str:
     """Return why a task must stop before a task of `spec` replaces it; "" if they may overlap.
 
-    requires_opt_in: the compatibility level lets tasks overlap only if the service opts in
-                 with the label `skep.drain.order`.
+    requires_opt_in:  if true, tasks overlap only if the service opts in with the label
+                      `skep.drain.order`. This depends on the cluster's compatibility level.
     """
     if is_stateful(spec):
         return "its slot is bound to a volume of this node"
@@ -240,7 +240,7 @@ def _explain_default_stop_first(spec: ServiceSpec, old: TaskSpec) -> str:
 
 
 def check_order_label(spec: ServiceSpec) -> None:
-    """Reject an order that a drain could not follow. Errors: InvalidSpec."""
+    """Reject `skep.drain.order=start-first` with a writable volume. Errors: InvalidSpec."""
     volume = find_written_source("volume", spec.TaskTemplate)
     if DRAIN_ORDER.find(spec.Labels) is UpdateOrder.START_FIRST and volume:
         raise DRAIN_ORDER.error(
@@ -252,7 +252,7 @@ def check_order_label(spec: ServiceSpec) -> None:
 def find_written_source(mount_type: str, *templates: TaskSpec) -> str:
     """Return the source of a writable mount of this type; "" if there is none.
 
-    Every mount counts, since managers cannot tell whether its storage is shared between nodes.
+    All mounts are considered, since managers cannot tell whether storage is shared between nodes.
     """
     mounts = (mount for template in templates for mount in list_mounts(template))
     return next(

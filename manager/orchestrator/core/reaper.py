@@ -24,8 +24,8 @@ def reap(view: ServiceView) -> list[DeleteTask]:
     """Return the tasks to delete: removed tasks, and the oldest beyond the history limit.
 
     Never deletes a task that may still be running. A slot's last task is kept too, because it
-    records that the slot was filled, and its attempt count. Tasks created by an update in progress
-    are kept, since their states decide its outcome.
+    records that the slot was filled and how often it was restarted. Tasks created by an update in
+    progress are kept, since their states determine the outcome of the update.
     """
     deletions = []
     slots: dict[int | str, list[Task]] = {}
@@ -45,7 +45,7 @@ def reap(view: ServiceView) -> list[DeleteTask]:
 def _retention_limit(view: ServiceView) -> int:
     """Return the number of tasks to keep per slot.
 
-    The history limit is raised if necessary, to keep all of `--restart-max-attempts`.
+    The history limit is raised if necessary, to keep every attempt up to `--restart-max-attempts`.
     """
     attempts = restart_policy(view.service.spec.TaskTemplate).max_attempts
     if view.history_limit <= 0 or not attempts:
@@ -67,7 +67,7 @@ def _select_tasks_to_prune(view: ServiceView, tasks: list[Task], history_limit: 
 
 
 def _is_reapable(task: Task) -> bool:
-    """Return whether a task can be deleted: it is not meant to run, and is not on an agent."""
+    """Return whether a task can be deleted: it should not run, and no agent is running it."""
     is_runnable = task.desired_state <= TaskState.COMPLETE
     is_known_to_agent = TaskState.ASSIGNED <= task.status.State <= TaskState.RUNNING
     return not is_runnable and not is_known_to_agent

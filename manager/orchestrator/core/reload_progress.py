@@ -5,7 +5,7 @@
         └────────────┴────────────┴──► failed: the node cannot switch the files,
                                                or the task becomes unhealthy or exits
 
-The request changes the task's spec at once. The node's reports cause the other steps.
+The request updates the task's spec immediately. Status reports from the node drive the later steps.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def list_notified_ids(task: Task) -> list[str]:
 
 
 def get_reload_error(task: Task) -> str:
-    """Return why the node could not perform a task's last reload; "" if it could."""
+    """Return the error that the node reported for a task's last reload; "" if there is none."""
     report = task.status.Reload
     if report is None or not report.Err or report.Number != get_reload_number(task):
         return ""
@@ -71,7 +71,7 @@ def is_reloading(task: Task) -> bool:
 def get_ready_ns(task: Task) -> int:
     """Return when a task's last reload finished or, without a reload, when the task started.
 
-    If the task ended first, return its end time. The update delay and monitor period start here.
+    If the task ended first, return its end time. The update delay and monitor period begin then.
     """
     if task.reload is None:
         return task.running_ns or task.ended_ns
