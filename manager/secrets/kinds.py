@@ -29,12 +29,12 @@ Spec: TypeAlias = SecretSpec | ConfigSpec
 
 @dataclass(frozen=True, slots=True)
 class SecretOrConfigKind(Generic[T]):
-    """The differences between secrets and configs.
+    """The types and hooks that specialize the shared operations for secrets or for configs.
 
-    factory:   returns a new object with an id and a spec.
-    check:     refuses an invalid spec. Errors: InvalidSpec.
-    to_api:    returns an object in the API's form.
-    is_hidden: returns whether an object is internal, and left out of listings.
+    factory:   builds a new object from an id and a spec.
+    check:     rejects an invalid spec. Errors: InvalidSpec.
+    to_api:    converts a stored object to its API representation.
+    is_hidden: returns whether an object is internal and therefore omitted from listings.
     """
 
     table: Table[T]
@@ -46,7 +46,7 @@ class SecretOrConfigKind(Generic[T]):
 
 
 def check_changed_labels(spec: SecretSpec | ConfigSpec, stored: Mapping[str, str]) -> None:
-    """Reject new labels that do not suit the object's source or name. Errors: InvalidSpec."""
+    """Reject new labels that conflict with the object's source or name. Errors: InvalidSpec."""
     check_source_labels(spec, stored)
     check_version_label(spec.Name, spec.Labels, stored)
 

@@ -1,6 +1,6 @@
 """Roll a secret or config back: make an older version current again, under a new number.
 
-The version keeps its id, so the tasks that still run with it are not replaced.
+The version keeps its id, so the tasks that still use it are not replaced.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ async def roll_back_secret_or_config(
 ) -> RotateResponse:
     """Restore the content of version `number`, or of the previous version if `number` is 0.
 
-    The labels and the driver stay as they are now, except for an expiry date.
+    The current labels and driver are kept, except that an expiry date stays with its version.
     Errors:  a NotFound subclass, AmbiguousRef, Conflict, and the errors of a service update.
     """
 

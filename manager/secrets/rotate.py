@@ -93,7 +93,7 @@ async def prepare_rotation(
 
 
 def resolve_newest(kind: SecretOrConfigKind[T], rows: Rows[T], ref: str) -> T:
-    """Resolve `ref` to the current version, or to the version it names if none is current."""
+    """Return the current version of `ref`, or `ref`'s own version if there is no current one."""
     requested = resolve(kind.table, rows, ref)
     return rows.find(name=get_original_name(requested)) or requested
 
@@ -109,12 +109,12 @@ def _store_version(
     labels: Mapping[str, str] | None = None,
     expires: str = "",
 ) -> RotateResponse:
-    """Store a new version, and update the services that use an older one. `ref` is any version.
+    """Store a new version, and update services that use an older one. `ref` may be any version.
 
     Unchanged data creates no version, but services that rolled back to an older version are still
     updated. Empty data always creates a version: each task then fetches its value again.
 
-    labels:   the labels of the new version; None keeps the current labels, except an expiry date.
+    labels:   the labels of the new version; None inherits all labels except a fixed expiry date.
     expires:  a new value for the label `skep.expires`.
     Errors:   a NotFound subclass, AmbiguousRef, InvalidSpec, and any error of a service update.
     """

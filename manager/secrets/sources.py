@@ -1,6 +1,6 @@
 """Registry of the sources of secret values. No other module imports a source's package.
 
-A source supplies the value when a create, a deploy or a rotation has no data.
+A source supplies the value when a create, deploy or rotate request contains no data.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ Rotation: TypeAlias = Callable[[Transaction], RotateResponse]
 
 
 class SourceClient(Protocol):
-    """The leader's connection to an external store, for one term."""
+    """The leader's connection to an external store, kept for one Raft term."""
 
     async def close(self) -> None:
         """Close the connection. A later request may open it again."""
@@ -74,16 +74,16 @@ class SecretSource:
     validate:        rejects a secret with invalid settings. Errors: InvalidSpec.
     fetch:           returns the next value. It writes nothing, because a dry run calls it too.
                      None if each task gets its own value, which the cluster does not store.
-    cause:           the cause of a new version, in the history and in events.
+    cause:           the cause that the history and events report for a new version.
     no_data_reason:  why the source accepts no data from users; empty if it does accept data.
-    is_external:     the value is kept outside the cluster, and the spec says where.
+    is_external:     whether the value is kept outside the cluster, at a location given in the spec.
     has_same_value:  returns whether a new spec asks for the same value as the stored spec.
     collect_labels:  returns a spec's settings as labels, which then replace its driver's options.
-    check_labels:    rejects the source's labels on other objects, unless they are stored already.
+    check_labels:    rejects new or changed labels of this source on objects that do not use it.
     prepare_rotation:        used instead of `fetch` in a rotation; takes the author's name.
     list_rollback_siblings:  returns the versions to roll back together with the given version.
     compute_renewal_ns:      returns when a version is due for renewal; 0 for never.
-    list_findings:   returns problems for `skep status`, given the time.
+    list_findings:   returns the findings for `skep status`; takes the current time.
     create_client:   returns the client that the loop and `ClusterEnv.secret_clients` share.
     run_loop:        runs on the leader, once a secret with this source exists.
     """
@@ -188,7 +188,7 @@ def get_renewal_ns(version: Secret | Config) -> int:
 
 
 def iter_source_checks(view: View, now_ns: int) -> Iterator[tuple[str, FindingCheck]]:
-    """Yield the subject and the check of each source that has findings."""
+    """Yield a (subject, check function) pair for each source that can report findings."""
     for source in SOURCES:
         if source.list_findings is not None:
             yield f"{source.name} secrets", partial(source.list_findings, view, now_ns)

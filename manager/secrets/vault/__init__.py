@@ -1,4 +1,4 @@
-"""Synced secrets: the leader copies values from Vault into ordinary versions.
+"""Synced secrets: the leader copies values from Vault and stores them as secret versions.
 
     loop.py ──► sync.py ──► reader.py ──► Vault
     one task     │  ▲        one token for each stack
@@ -9,8 +9,8 @@ A *group* consists of a stack's secrets that read the same path with the same ro
 
 Invariants:
 - A group is read in one request, and is updated atomically.
-- A failure never changes a value. It is stored as a `SyncProblem`: once for all secrets if Vault is
-  sealed or unreachable.
+- A failure never changes a value. It is recorded as a `SyncProblem`. If Vault is sealed or
+  unreachable, a single problem covers all secrets.
 - A read that changes nothing writes nothing.
-- The leader reads with the identity of the secret's stack. Its tokens are only in memory.
+- The leader reads with the identity of the secret's stack. Tokens are kept only in memory.
 """

@@ -1,1 +1,1 @@
-"""Decisions about synced secrets, without I/O."""
+"""Pure logic for secrets synced from Vault: grouping, planning and problem tracking."""

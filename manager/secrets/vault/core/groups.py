@@ -53,7 +53,7 @@ def find_members(state: View | Transaction, group: SyncGroup) -> dict[str, Vault
 def list_rollback_siblings(tx: Transaction, current: Secret, target: Secret) -> list[Secret]:
     """Return the older versions that the group's other secrets had when `target` was replaced.
 
-    A group is rolled back together, so that a certificate keeps its key.
+    A group is rolled back as a whole, so that a certificate still matches its private key.
     """
     if not is_current_synced(current) or not target.records:
         return []
@@ -98,7 +98,7 @@ def compute_next_read_s(started_s: float, interval_s: float, failures: int) -> f
 
 
 def _round_down_to_tick(time_s: float, interval_s: float) -> float:
-    """Round a time down to a tick, so that reads share a wake-up. This halves their CPU time."""
+    """Round a time down to a tick, so that reads are batched, which halves their CPU cost."""
     tick_s = min(interval_s / _TICKS_PER_INTERVAL, _MAX_TICK_S)
     return time_s // tick_s * tick_s
 

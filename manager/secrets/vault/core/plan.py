@@ -30,10 +30,10 @@ class SyncMember(NamedTuple):
 
 
 class SyncPlan(Struct, frozen=True, kw_only=True):
-    """The result of one read, keyed by secret name. If `values` is set, the others are empty.
+    """The result of one read, by secret name. If `values` is set, the other fields are empty.
 
     values:     the data of the new versions.
-    failures:   why a secret does not get Vault's value.
+    failures:   why a secret could not be updated to the value in Vault.
     rollbacks:  why a secret keeps the value that a user rolled back to.
     """
 
@@ -69,7 +69,7 @@ def plan_sync(
 ) -> SyncPlan:
     """Return a group's new values, or only the failures if any of its values is unusable.
 
-    keeps_rollbacks: change nothing if Vault differs only by values that users have rolled back.
+    keeps_rollbacks: plan no changes if every differing value is one that a user has rolled back.
     """
     values, failures, rollbacks = {}, {}, {}
     for secret, source in members:

@@ -25,10 +25,10 @@ from skep.api.types.overview import FindingLevel as Level
 from skep.vault.core.sources import DRIVER
 
 SERVER_PROBLEM_ID: Final = DRIVER
-"""The id of the problem that affects all secrets."""
+"""The id of the problem that records a Vault outage."""
 
 Problems: TypeAlias = Mapping[str, SyncProblem | None]
-"""Maps ids to their problems, or to None where there is none."""
+"""Maps each problem id to its problem, or to None if the problem should be cleared."""
 
 _UNSTABLE_VERSIONS: Final = 4
 
@@ -68,7 +68,7 @@ def select_changed(state: View | Transaction, problems: Problems) -> Problems:
 
 
 def store_problems(tx: Transaction, problems: Problems) -> Problems:
-    """Create, change and remove problems; return the changes. Skip secrets removed meanwhile."""
+    """Create, update and remove problems, skipping those of deleted secrets; return the changes."""
     changed = {
         problem_id: problem
         for problem_id, problem in select_changed(tx, problems).items()
@@ -97,9 +97,9 @@ def list_synced_secrets(view: View) -> list[Secret]:
 
 
 def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
-    """Warn of each synced secret that gets a new version, and so a rollout, at every read."""
+    """Warn about synced secrets for which every read creates a version and triggers a rollout."""
     for secret in list_synced_secrets(view):
-        if _changes_at_each_read(view, secret, now_ns):
+        if _changes_on_every_read(view, secret, now_ns):
             name = secret.spec.Name
             message = (
                 "got a new version at each of its last reads; if Vault makes a value for each "
@@ -109,7 +109,7 @@ def check_unstable_secrets(view: View, now_ns: int) -> Iterator[Finding]:
             yield FindingSubject("secret", name).report(Level.WARNING, "unstable", message, command)
 
 
-def _changes_at_each_read(view: View, secret: Secret, now_ns: int) -> bool:
+def _changes_on_every_read(view: View, secret: Secret, now_ns: int) -> bool:
     """Return whether each of the last few polls has created a new version."""
     if not secret.records or secret.records[-1].cause is not Cause.SYNCED:
         return False
