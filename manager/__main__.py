@@ -1,9 +1,9 @@
 """`python -m manager`: run one manager as a process, usually as a child of the node's daemon.
 
-Once it listens, it prints a line of JSON on standard output: {"ready": true, "locked": ...,
-"node_id": ...}. With --auto-unlock, a locked manager prints such a line again for each failure,
-with "error", and once it is unlocked. If it cannot start or continue, it prints {"error": ...,
-"code": ...}. The log goes to standard error.
+When the manager is ready to accept connections, it prints a line of JSON to standard output:
+{"ready": true, "locked": ..., "node_id": ...}. With --auto-unlock, a locked manager prints another
+line after each unlock attempt, with "error" set if the attempt failed. On a fatal error, it prints
+{"error": ..., "code": ...}. Logs go to standard error.
 Exit code: 0 after a request to stop, 3 after removal from the cluster, 1 otherwise.
 """
 
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
-# How long a CPU-bound thread (one that encodes a snapshot, say) may hold the GIL. With Python's
-# default of 5 ms, a single cluster write would be delayed by that much several times.
+# How long a CPU-bound thread, such as the snapshot encoder, may hold the GIL. With Python's
+# default, each cluster write would stall for 5 ms several times while waiting for the GIL.
 _SWITCH_INTERVAL_S = 0.0005
 
 

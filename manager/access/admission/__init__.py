@@ -4,10 +4,10 @@
     core/review.py         the transaction under review, and the user's rights
     core/owners.py         assign and preserve owners; check the names of new objects
     core/services.py       the rule for services and one-off tasks
-    core/fields.py         ... the entitlements of their fields and labels
-    core/references.py     ... their secrets, configs, networks and other services
-    core/names.py          ... their DNS names on shared networks, and the names of their volumes
-    core/hidden_values.py  ... restoring the redacted values that come back as `(hidden)`
+    core/fields.py         the entitlements that a service's fields and labels require
+    core/references.py     a service's references to secrets, configs, networks and other services
+    core/names.py          a service's DNS names on shared networks, and its volume names
+    core/hidden_values.py  restore the redacted values that a client submits as `(hidden)`
     core/secrets_and_configs.py  the rule for secrets and configs
     core/networks.py       the rule for networks
     core/limits.py         a scope's host names, ports and Vault paths

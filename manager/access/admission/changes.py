@@ -48,7 +48,7 @@ def admit_deploy_step(tx: Transaction, revision: StackRevision, *, is_undo: bool
     index = GrantIndex(replace(get_access_policy(tx) or AccessPolicy(), Grants=[]))
     scope = index.scopes.by_stack.get(revision.stack)
     # The author's own role was checked when the deploy was requested, so use a synthetic grant.
-    # If the stack has no scope, grant "deployer": a cluster-wide admin would bypass every check.
+    # An unscoped stack gets the deployer role, since a cluster-wide admin would bypass every check.
     role, scope_name = ("deployer", ALL) if scope is None else (ADMIN, scope.Name)
     grant = Grant(Role=role, Scope=scope_name, Entitlements=revision.entitlements or [])
     rights = index.merge_grants(revision.author, [grant])
@@ -73,7 +73,7 @@ def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
         old = new
     services = review.tx.services.by(name=old.service_name) if old.service_name else []
     is_released = new is None or not new.node_id
-    for owned in (old, *services):  # an administrator's service may now have that service name
+    for owned in (old, *services):  # an administrator may have reused the service name
         review.rights.require(
             "delete" if is_released else "update", "claim", get_owner(owned), old.name
         )

@@ -1,6 +1,6 @@
 """Map the fields and labels of a service spec to the entitlements that they require.
 
-Each struct in the spec has an allow-list. Only administrators may set an unlisted `skep.*` label.
+Each struct has an allow-list of fields. Only administrators may set an unlisted `skep.*` label.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def list_node_label_requirements(
 def list_service_requirements(
     spec: ServiceSpec, stack: str, scope: AccessScope | None
 ) -> list[Requirement]:
-    """Return the entitlements that a service of a stack requires, except for its ports."""
+    """Return the entitlement requirements of a service in `stack`; ports are checked separately."""
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()
     requirements = [
         *list_label_requirements(spec.Labels, LabelScope.SERVICE),
@@ -113,7 +113,7 @@ def _has_own_network(spec: ServiceSpec) -> bool:
 
 
 def _iter_template_requirements(mount: Mount, name: str, field: str) -> Iterator[Requirement]:
-    """Yield a templated mount's worst-case requirements, since it expands per task and node."""
+    """Yield a templated mount's worst-case requirements; its expansion varies by task and node."""
     if TEMPLATE_START in mount.Target:
         target = expand_safe_placeholders(mount.Target, name)
         if target is None:

@@ -25,14 +25,14 @@ _ID_PLACEHOLDER: Final = re.compile(r"\{\{ *\.(?:(?:Service|Task|Node)\.ID|Task\
 
 
 def get_fixed_prefix(text: str, service_name: str) -> tuple[str, bool]:
-    """Return the prefix common to all expansions of a template, and whether it is the full text."""
+    """Return the prefix shared by all expansions of a template, and whether nothing follows it."""
     text = _TASK_NAME.sub(lambda _: f"{service_name}.{TEMPLATE_START}", text)
     prefix, opening, _ = _SERVICE_NAME.sub(lambda _: service_name, text).partition(TEMPLATE_START)
     return (prefix.rstrip(), False) if opening else (prefix, True)  # `{{-` trims white space
 
 
 def expand_safe_placeholders(text: str, service_name: str) -> str | None:
-    """Return a sample expansion; None if a placeholder may yield non-alphanumeric characters."""
+    """Expand a template with dummy ids; return None if a placeholder could yield arbitrary text."""
     expanded = _ID_PLACEHOLDER.sub("0", _SERVICE_NAME.sub(lambda _: service_name, text))
     return None if TEMPLATE_START in expanded else expanded
 
@@ -47,7 +47,7 @@ def check_dns_names(
 
 
 def _list_dns_names(spec: ServiceSpec, stack: str, network_id: str) -> set[str]:
-    """Return a service's DNS names on a shared network, except the alias without stack prefix."""
+    """Return a service's DNS names on a shared network, excluding its unprefixed short name."""
     configs = [c for c in (*spec.TaskTemplate.Networks, *spec.Networks) if c.Target == network_id]
     aliases = {alias for config in configs for alias in config.Aliases}
     container = spec.TaskTemplate.ContainerSpec or ContainerSpec()

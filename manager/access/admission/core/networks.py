@@ -1,4 +1,4 @@
-"""Admission of the swarm's networks."""
+"""The admission rules for swarm networks."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def admit_network(review: Review, old: Network | None, new: Network | None) -> N
 
 
 def admit_cluster(review: Review, old: Cluster | None, new: Cluster | None) -> None:
-    """Allow only recording a new network's subnet and VXLAN id. Errors: AdminRequired."""
+    """Reject cluster changes other than subnet and VXLAN id allocation. Errors: AdminRequired."""
     if not old or not new or replace(old, meta=new.meta, last_allocated=new.last_allocated) != new:
         raise AdminRequired(review.rights.user, "a change of the swarm")
 
@@ -56,7 +56,7 @@ def _list_driver_requirements(driver: Driver, _field: str) -> list[Requirement]:
 
 
 def _list_ipam_requirements(ipam: IPAMOptions, _field: str) -> list[Requirement]:
-    # The HTTP gateway joins the network, where a chosen subnet could hide a real route.
+    # The HTTP gateway joins the network, so a user-defined subnet could shadow one of its routes.
     return [
         *require_if(ipam.Configs, "IPAM.Config", Entitlement.HOST_NETWORKING),
         *require_if(ipam.Driver.Name not in {"", "default"}, "IPAM.Driver", None),
