@@ -1,4 +1,4 @@
-"""The node's HTTP gateway: a reverse proxy that follows the managers' overlay network updates.
+"""The node's HTTP gateway: a reverse proxy configured by the managers' overlay network updates.
 
 The gateway runs while the managers assign it an address on at least one network. If it fails, the
 node falls back to connection-level load balancing, `report` includes the error, and `repair`
@@ -50,11 +50,11 @@ class Gateway:
         self._routes = ServedRoutes(env, proxy, self._dnat)
         self._holds = ConnectionHolds(env, clock)
         self._lock = asyncio.Lock()
-        # None until the first update: an adopted gateway keeps serving unchanged.
+        # None until the first update, so that a previous daemon's proxy keeps its routes till then.
         self._addresses: AddressesByNetwork | None = None
         self._endpoints: Mapping[str, GatewayEndpoint] = {}
         self._is_running = False
-        # True if the proxy and nftables have all routes, so that updates can be incremental.
+        # True if all routes are installed in the proxy and nftables, so updates can be incremental.
         self._is_synced = False
         self._failure = ""
         self._network_problems: list[str] = []
@@ -112,7 +112,7 @@ class Gateway:
             await self._holds.release(lambda id_: id_ in addresses or bool(self._failure))
 
     async def refresh_routes(self, network_id: str, service_ids: Iterable[str]) -> None:
-        """Update routes after their usable targets changed locally, without a manager update."""
+        """Update routes after this node, not a manager, detects a change in the usable tasks."""
         async with self._lock:
             if self._is_synced:
                 await self._apply_changes(self._build_plans(network_id, service_ids))

@@ -37,7 +37,7 @@ _GWBRIDGE_LINK: Final = "eth0"
 
 
 class GatewayTable(Struct, frozen=True):
-    """An nftables table with fixed rules and changing elements. Methods return nft scripts."""
+    """An nftables table with fixed rules and dynamic sets and maps. Methods return nft scripts."""
 
     name: str
     content: str
@@ -47,7 +47,7 @@ class GatewayTable(Struct, frozen=True):
         return replace_table_script(self.name, self.content, self.update({}, elements))
 
     def update(self, before: Elements, after: Elements) -> str:
-        """Return the script that changes the elements from `before` to `after`; "" if equal."""
+        """Return the script that changes the elements from `before` to `after`; "" if unchanged."""
         batch = NftBatch(self.name)
         for element, value in before.items():
             if after.get(element) != value:
@@ -71,7 +71,7 @@ chain output {
 }
 """,
 )
-# The client retransmits a dropped SYN. The timeout ends a hold even if the daemon has crashed.
+# Dropping a SYN only delays the client, which resends it. Elements expire even if the daemon dies.
 HOLD_TABLE: Final = GatewayTable(
     "skep-gateway-hold",
     f"""
@@ -140,7 +140,7 @@ chain prerouting {{
 
 
 def build_host_table(firewall_table: str) -> GatewayTable:
-    """Return the host's table, named after the firewall table since daemons may share a host."""
+    """Return the host's table, prefixed with the firewall table's name to be unique per daemon."""
     return GatewayTable(f"{firewall_table}-gateway", _HOST_RULES)
 
 

@@ -4,8 +4,8 @@ The rules are the same for all routes. They look up a route's plan, a string wit
 canary settings, in the maps that `entries.py` builds. A plan has one destination (a group of
 backends) for the stable tasks and, during a rollout, further destinations for the canary tasks.
 
-Every rule costs time, even if its condition is false. The rules are therefore ordered from the
-common case to the rare one, and `allow` skips the rest as soon as the backend is known.
+Every rule adds latency, even if its condition is false. The rules are therefore ordered from
+the most to the least common case, and `allow` skips the rest as soon as the backend is known.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
 LATENCIES: Final = "latencies.map"
 GRPC_SERVER_FAULTS: Final = (2, 4, 12, 13, 14, 15)
-"""UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS."""
+"""gRPC's UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS codes."""
 
 # Multiples of the golden ratio form a low-discrepancy sequence, so any run of consecutive requests
 # matches the canary weight to within a few requests.
@@ -197,7 +197,7 @@ def _render_match_rules() -> str:
     """Return the rules that split by header, cookie or sticky session, and otherwise by weight.
 
     `txn.wanted` is the expected value of a header or cookie, and `txn.chosen` is the destination
-    of a matching request. `txn.place` is the sequence number that was assigned to the user.
+    of a matching request. `txn.place` is the user's sequence number, kept in the sticky cookie.
     `txn.draw` is a 32-bit sample; if it is below the threshold, the request goes to the canary.
     """
     matches = ""
