@@ -54,8 +54,8 @@ class BodyTooLarge(SkepError):
 def body(kind: type[Any], *, optional: bool = False, has_ports: bool = False) -> Depends:
     """Return the dependency that decodes a request's JSON body into `kind`, a Struct.
 
-    Null means absent, and field names ignore case; conflicting duplicate keys fail. An optional
-    body defaults to `kind()`. With `has_ports`, a container's ports are exempt from the limits.
+    Null means absent, field names ignore case, and conflicting duplicate keys are rejected. An
+    optional body defaults to `kind()`. `has_ports` exempts a container's ports from size limits.
     Use:     `Annotated[ContainerCreateRequest, body(ContainerCreateRequest)]`.
     Errors:  InvalidArgument with the field's path; BodyTooLarge.
     """
@@ -169,7 +169,7 @@ async def read_body(request: Request, limit_bytes: int = JSON_LIMIT_BYTES) -> by
 
 
 def get_header(scope: Scope, name: bytes) -> str:
-    """Return a request's first header of this lower-case name, or "". Faster than Starlette."""
+    """Return the first value of a header, or "". Faster than Starlette; `name` is lowercase."""
     headers: list[tuple[bytes, bytes]] = scope["headers"]
     for header_name, value in headers:
         if header_name == name:
@@ -178,7 +178,7 @@ def get_header(scope: Scope, name: bytes) -> str:
 
 
 def replay_body(body: bytes, receive: Receive) -> Receive:
-    """Return a `receive` that yields the already read body first, then delegates to `receive`."""
+    """Return a `receive` that yields the buffered body first, then delegates to the original."""
     is_body_sent = False
 
     async def replayed() -> Message:
@@ -228,7 +228,7 @@ class EncodedJsonResponse(BufferedResponse):
 
 
 class JsonResponse(EncodedJsonResponse):
-    """A response with a value of the API's types, encoded as JSON.
+    """A response that encodes an API object as JSON.
 
     For a restricted user, fields are redacted according to their visibility classes.
     """
@@ -302,12 +302,12 @@ async def cancel_on_disconnect(request: Request, work: Awaitable[T]) -> T:
         return await work
     watchers: list[asyncio.Task[None]] = []
 
-    async def expire_at_disconnect() -> None:
+    async def expire_on_disconnect() -> None:
         await connection.disconnected.wait()
         deadline.reschedule(0)
 
     def start_watcher() -> None:
-        watchers.append(asyncio.create_task(expire_at_disconnect()))
+        watchers.append(asyncio.create_task(expire_on_disconnect()))
 
     timer = asyncio.get_running_loop().call_later(_WATCH_DELAY_S, start_watcher)
     try:

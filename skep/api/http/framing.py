@@ -34,7 +34,7 @@ DRAIN_LIMIT_BYTES = 1 << 20
 # sending well before this limit.
 DISCARD_LIMIT_BYTES = 32 << 20
 HEAD_TIMEOUT_S = 300.0
-# Long, because closing an idle connection races with the client's reuse of it and fails a request.
+# Deliberately long: closing an idle connection just as the client reuses it makes a request fail.
 KEEP_ALIVE_S = 3600
 
 # Clients write tar archives in chunks of 512 bytes to 32 KiB, so batch them for the application.
@@ -85,7 +85,7 @@ class FramingProtocol(asyncio.Protocol):
         self._site = site
         self._request_state = request_state
         self._loop = asyncio.get_running_loop()
-        self._uvicorn: asyncio.Protocol | None = None  # only while requests are served
+        self._uvicorn: asyncio.Protocol | None = None  # None unless serving HTTP
         self._parser = RequestParser()
         self._phase = RequestPhase.HEAD
         self._partial_head = b""
@@ -111,8 +111,8 @@ class FramingProtocol(asyncio.Protocol):
         self._idle_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the timeouts for the client's first request head, and for an idle connection."""
-        self.transport = cast("asyncio.Transport", transport)  # uvloop has its own classes
+        """Attach uvicorn, and start the timers for the first request head and the idle timeout."""
+        self.transport = cast("asyncio.Transport", transport)  # uvloop's is duck-typed
         uvicorn = self._site.uvicorn
         self._uvicorn_transport = UvicornTransport(
             self.transport, uvicorn.header_lines, self._update_reading
@@ -152,8 +152,8 @@ class FramingProtocol(asyncio.Protocol):
     def eof_received(self) -> bool | None:
         """Keep the connection open if a response is still being sent to the client.
 
-        Over TCP, a client that has half-closed looks like one that has disconnected. If it
-        requested an upgrade, it counts as connected; otherwise as disconnected, as in Go.
+        Over TCP, a half-close is indistinguishable from a disconnect. As in Go, EOF is treated as a
+        disconnect, unless the client requested an upgrade.
         """
         is_connected = self.wants_upgrade or is_unix_peer(self.transport)
         if self._phase is not RequestPhase.READ_AHEAD or not is_connected:

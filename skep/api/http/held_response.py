@@ -16,12 +16,12 @@ MAX_HELD_BYTES: Final = 1 << 20
 
 
 class HeldResponse:
-    """Serves a request, and holds back a complete response or a stream's end until `release`.
+    """Serves a request, and holds back the response (or a stream's last chunk) until `release`.
 
-    before_stream: runs before the head of a stream or an upgrade is sent. Its errors reach the
-                   application, and nothing is sent.
+    before_stream: called before the headers of a stream or an upgrade are sent. If it raises, the
+                   error propagates to the application, and nothing is sent.
     body:          the complete body, or the last chunk of a stream.
-    is_truncated:  the stream has started but not finished, so it is truncated if it stops here.
+    is_truncated:  true from the start of a stream until the application sends its last chunk.
     """
 
     def __init__(self, send: Send, before_stream: Callable[[], Awaitable[None]]) -> None:
@@ -48,7 +48,7 @@ class HeldResponse:
             await self._send(message)
 
     async def begin_upgrade(self, head: bytes) -> None:
-        """Call `before_stream` for `Connection.hijack`."""
+        """Record the upgrade's status and headers, and call `before_stream` before the hijack."""
         self.status, self.is_stream = HTTPStatus.SWITCHING_PROTOCOLS.value, True
         lines = (line.partition(b": ") for line in head.splitlines()[1:])
         self.headers = [(name.lower(), value) for name, _, value in lines]

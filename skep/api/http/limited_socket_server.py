@@ -41,10 +41,10 @@ class LimitedSocketServer(ApiServer):
         self._connections: list[HijackProtocol] = []
 
     async def abort(self) -> None:
-        """Stop accepting, and end all connections at once."""
+        """Stop accepting connections, and abort all open connections immediately."""
         await self._stop_accepting()
         for connection in self._connections:
-            if hasattr(connection, "transport"):  # unless the client left before it was set up
+            if hasattr(connection, "transport"):  # unset if the client disconnected before setup
                 connection.abort()
 
     def _create_protocol(self, tls: ServerTls | None) -> asyncio.Protocol:
@@ -60,5 +60,5 @@ class _TooManyConnectionsProtocol(asyncio.Protocol):
     """Responds with 429 to a connection over the limit, without reading the request."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport.write(_REFUSAL)  # type: ignore[attr-defined] # uvloop's are not asyncio's classes
+        transport.write(_REFUSAL)  # type: ignore[attr-defined] # BaseTransport has no `write`
         transport.close()
