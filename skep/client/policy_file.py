@@ -1,7 +1,7 @@
-"""Read a trust policy or an access policy from a YAML or JSON file, with the files that it names.
+"""Read a trust or access policy from a YAML or JSON file, including any files it refers to.
 
-The keys of the file are the fields of the API's types. Their case, hyphens and underscores do not
-matter, so `public-key` is `PublicKey`.
+The file's keys correspond to the fields of the API types. Case, hyphens and underscores are
+ignored, so `public-key` matches `PublicKey`.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 _FILE_SUFFIX: Final = "file"
 _EXTENSION_PREFIX: Final = "x-"
-"""As in a compose file, such top-level keys only hold anchors."""
+"""As in a compose file, top-level keys with this prefix are ignored, but can define anchors."""
 _PEM_LABELS: Final = {
     "PublicKey": "PUBLIC KEY",
     "CA": "CERTIFICATE",
@@ -42,7 +42,7 @@ _DER_SEQUENCE: Final = b"\x30"
 
 
 def read_policy_file(path: str, policy_type: type[T]) -> T:
-    """Return the policy in a file, or in standard input for `-`. Errors: InvalidArgument."""
+    """Read a policy from `path`, where `-` means standard input. Errors: InvalidArgument."""
     files = Files(Path.cwd(), None)
     name = files.describe(path)
     documents = [node for node in files.read_yaml(path, Location("")) if not _is_null(node)]
@@ -57,7 +57,7 @@ def read_policy_file(path: str, policy_type: type[T]) -> T:
 
 
 class _PolicyReader:
-    """Converts YAML nodes to the values of a type. Relative paths start at `directory`."""
+    """Converts YAML nodes to typed values. Relative paths are resolved against `directory`."""
 
     def __init__(self, files: Files, name: str, directory: Path) -> None:
         self._files = files

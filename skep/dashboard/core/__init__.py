@@ -1,1 +1,1 @@
-"""Routing, guards and messages of the dashboard's servers. No I/O, and portable."""
+"""Platform-independent routing, security checks and messages for the dashboard servers. No I/O."""

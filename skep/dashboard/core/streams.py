@@ -1,8 +1,8 @@
 """The dashboard's streaming protocol over WebSockets.
 
 The server sends the status as a text message, then the body as binary messages. The browser's
-binary messages are the input of an exec. A page cannot read the response to a failed handshake, so
-only cross-origin requests fail there. All other errors, including 401, are status messages.
+binary messages carry exec input. A page cannot read the response to a failed handshake, so only
+cross-origin handshakes are rejected. Other errors, including 401, are sent in the status message.
 """
 
 from __future__ import annotations
@@ -37,6 +37,6 @@ def check_subprotocol(headers: RequestHeaders) -> None:
 
 
 def encode_status(status: int, message: str = "") -> str:
-    """Return the first message of a stream."""
+    """Encode the status message that starts every stream."""
     fields = {"Status": status, "message": message} if message else {"Status": status}
     return msgspec.json.encode(fields).decode()

@@ -1,1 +1,1 @@
-"""The dashboard on the TLS ports of managers. It keeps no sessions, and calls only the API."""
+"""The dashboard served on manager TLS ports. It stores no sessions and uses only the API."""
