@@ -62,7 +62,7 @@ _MAX_REDIRECTS = 3
 _LEADER_CHECK_BACKOFF = Backoff(initial_s=2.0, max_s=8.0, jitter=0)
 _LEADER_CHECK_TIMEOUT_S = 10.0
 _DESCRIPTION_CHECK_INTERVAL_S = 20.0
-# An unreachable manager fails much sooner, at the channel's connect timeout.
+# This only limits slow managers: if one is unreachable, the connect timeout expires much sooner.
 _REGISTRATION_TIMEOUT_S = 60.0
 _BUSY_REGISTRATION_S = 4.0  # the expected time to connect and register with a busy leader
 _FAILURES_PER_FOLLOWER_CHECK = 4
@@ -94,7 +94,7 @@ class SessionEnv:
     on_message:           receives each session message.
     on_session_lost:      receives the error that ended a session.
     session_loops:        returns the coroutines that run for as long as the session.
-    send_heartbeat:       sends a heartbeat, with a timeout; returns the seconds until the next.
+    send_heartbeat:       sends a heartbeat with a timeout; returns the next heartbeat period.
     before_heartbeat:     receives the delay in seconds until the next heartbeat.
     dial_address:         returns the address to dial for a manager's advertised address.
     is_own_manager:       returns whether an address belongs to this node's own manager.
@@ -238,7 +238,7 @@ class ManagerSession:
         self._recent_attempts = [*self._recent_attempts, address][-limit:]
 
     async def _connect_to_leader(self, address: str, referrer: str) -> LeaderRedirect | None:
-        """Run a session with the leader: directly, or else through the referring follower.
+        """Run a session with the leader, relaying through `referrer` if the direct link is down.
 
         Errors:  SkepError if the session failed.
         """
@@ -282,14 +282,14 @@ class ManagerSession:
             return await self._ask_for_leader(client, address) is not None
 
     async def _find_reachable(self, address: str, *, try_other_managers: bool = True) -> str:
-        """Return `address` if it accepts connections, or else, if allowed, another manager's.
+        """Return `address` if it accepts connections; optionally fall back to another manager.
 
         Errors:  Unreachable.
         """
         if self._standby.has(address):
             return address
         skipped = {address, *self._recent_attempts[-1:]}
-        # Skip the local manager: it always accepts, and may be partitioned along with this node.
+        # Skip the local manager: it is always reachable, even if this node is partitioned.
         others = [
             other
             for other in self.peers.addresses
@@ -452,7 +452,7 @@ class ManagerSession:
             )
 
     async def _keep_standby(self, credentials: Credentials) -> Never:
-        """Connect to the likely next leader of a large cluster, after the reconnect burst."""
+        """Keep a standby connection to a large cluster's likely next leader once load settles."""
         delay_s = _RECONNECT_BURST_WINDOWS * self._reconnect_window_s or _STANDBY_CHECK_INTERVAL_S
         while True:
             await self._env.clock.sleep(delay_s * (1 + self._env.random()))

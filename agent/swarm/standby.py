@@ -1,4 +1,4 @@
-"""An idle connection to the manager that is likely to lead next.
+"""An idle connection to the manager that is likely to become the next leader.
 
 TLS handshakes are the largest cost of a large cluster's failover. With this connection, each node
 completes its handshake in advance, while that manager is still a lightly loaded follower.
@@ -32,7 +32,7 @@ class StandbyConnection:
         return self._client is not None and self._target is not None and self._target[0] == address
 
     def take(self, address: str, credentials: Credentials) -> DispatcherClient:
-        """Return a client that the caller must close: the cached client if it matches, else new."""
+        """Return the cached client if it matches, or a new client. The caller must close it."""
         if self._client is None or self._target != (address, credentials):
             return self._connect(address, credentials)
         client, self._client = self._client, None
