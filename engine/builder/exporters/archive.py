@@ -50,10 +50,10 @@ async def export_archive(
 ) -> dict[str, str]:
     """Send the archive to the client, and return the exporter response.
 
-    The attribute `compression` is gzip or uncompressed; the default is gzip unless all layers are
+    The `compression` attribute is gzip or uncompressed; the default is gzip unless all layers are
     uncompressed. With `tar=false`, the client receives an OCI layout directory instead.
 
-    Errors:  Unsupported, InvalidArgument, Conflict, NoSpaceLeft, and errors of the client.
+    Errors:  Unsupported, InvalidArgument, Conflict, NoSpaceLeft, and any error from the client.
     """
     compression = parse_compression(exporter.attributes)
     if exporter.kind == "docker" and len(result.images) > 1:
@@ -105,12 +105,12 @@ async def export_archive(
 async def _create_image(
     env: BuildEnv, built_image: BuiltImage, compression: str, leases: ExitStack, blobs: list[str]
 ) -> ImageRecord:
-    """Return an unregistered image in the requested compression; add its blobs to `blobs`."""
+    """Return an unregistered image with the given compression; append its digests to `blobs`."""
     layers = [blob for _, blob in await prepare_image_layers(env, built_image.layers, leases)]
     config_digest = await write_config(env, built_image, layers, leases)
     blobs.append(config_digest)
     if not compression and select_layers_to_decompress(env.images, layers):
-        compression = GZIP  # readers of archives expect one compression for all layers
+        compression = GZIP  # archive readers expect all layers to use the same compression
     conversions = [await convert_blob(env, layer.digest, compression, leases) for layer in layers]
     blobs += [digest for digests in conversions for digest in digests]
     diff_ids = [layer.diff_id for layer in layers]
@@ -132,7 +132,7 @@ def to_exporter_response(
 
 
 async def _write_layout(images: ImagesEnv, saved_image: SavedImage, client: BuildClient) -> None:
-    """Write an image to the client's OCI layout directory. The client adds the names itself."""
+    """Write an image to the client's OCI layout directory. The client tags the image itself."""
     store = open_client_store(images, client, _STORE_NAME)
     registry, reference = store.images.registry, store.reference
     for digest in sorted(saved_image.blobs):

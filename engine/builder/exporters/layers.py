@@ -83,7 +83,7 @@ async def _create_blob(env: BuildEnv, record: StepRecord, leases: ExitStack) -> 
         upper, *lowers = reversed(layers)
         paths = LayerPaths(upper, lowers, (), env.export_id_maps)
         digest = ""
-        while not digest or not images.blobs.has(digest):  # retry if an image removal deleted it
+        while not digest or not images.blobs.has(digest):  # retry if deleted by a concurrent `rmi`
             digest, _ = await images.blobs.ingest_from_writer(
                 lambda file: env.archiver.write_changes(paths, file)
             )
@@ -103,7 +103,7 @@ async def _rename_to_chain_ids(
     """
     images = env.images
     async with AsyncExitStack() as locks:
-        # A `COPY --link` layer has a different chain ID in each image, so lock its own ID too.
+        # A `COPY --link` layer has a different chain ID in each image, so also lock its cache ID.
         ids_to_rename = {
             layer for layer in layer_ids if (entry := env.cache.get(layer)) and not entry.chain_id
         }
@@ -141,7 +141,7 @@ def parse_compression(attributes: Mapping[str, str]) -> str:
 async def convert_blob(
     env: BuildEnv, digest: str, compression: str, leases: ExitStack
 ) -> list[str]:
-    """Convert a blob to `compression`, unless that is "" or already in use.
+    """Convert a blob to the given compression if necessary. "" leaves the blob unchanged.
 
     Return the digests of the original blob, any intermediate blob, and the final blob.
     """

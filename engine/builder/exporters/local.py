@@ -21,7 +21,7 @@ _END_OF_ARCHIVE = bytes(1024)
 async def concatenate_tars(
     tars: Iterable[AsyncGenerator[bytes, None]],
 ) -> AsyncGenerator[bytes, None]:
-    """Yield one tar with the members of all `tars`. Each must end with two zero blocks."""
+    """Concatenate tar streams into one archive. Each stream must end with two zero blocks."""
     for tar in tars:
         tail = b""
         async with aclosing(tar) as chunks:
@@ -40,9 +40,9 @@ async def export_directory(
     """Send all files to the client's directory, with a subdirectory for each platform.
 
     A single-platform result has no subdirectory.
-    The attribute `platform-split=false` merges all platforms into one directory.
+    The `platform-split=false` attribute merges all platforms into one directory.
 
-    Errors:  Conflict (two platforms have a file of the same name), and errors of the client.
+    Errors:  Conflict (two merged platforms contain the same path), and any error from the client.
     """
     for image, subdirectory in await _plan_layout(env, result, exporter.attributes):
         async with mount_with_attestations(env, result, image, exporter.attributes) as tree:
@@ -52,7 +52,7 @@ async def export_directory(
 async def export_tar(
     env: BuildEnv, result: BuildResult, exporter: Export, client: BuildClient
 ) -> None:
-    """Send all files as one tar. The layout and errors are the same as for `export_directory`."""
+    """Send all files as a tar archive, with the same layout and errors as `export_directory`."""
     layout = await _plan_layout(env, result, exporter.attributes)
     await client.send_tar(
         exporter.index,

@@ -1,8 +1,8 @@
-"""Unpack the plain or compressed tar archives of ADD.
+"""Unpack plain or compressed tar archives for the ADD instruction.
 
 A chrooted child process unpacks each archive, so that no path or link can escape the layer. If
-there are lower layers, it unpacks into an overlay mount of them. The worker process imports this
-module, so its imports must stay fast.
+there are lower layers, the child unpacks into an overlay mount on top of them. This module is
+loaded by the worker process that runs file operations, so its imports must stay fast.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ def has_archive_header(fd: int) -> bool:
 
 
 def _is_archive(fd: int) -> bool:
-    """Return whether an open file is a non-empty tar, compressed or not."""
+    """Return whether an open file is a non-empty tar archive, compressed or not."""
     os.lseek(fd, 0, os.SEEK_SET)
     try:
         source = StreamSource(decompress_stream(lambda count: os.read(fd, count)))
@@ -60,7 +60,7 @@ def _is_archive(fd: int) -> bool:
 
 
 def _is_v7_tar(head: bytes) -> bool:
-    """Return whether a block is a pre-ustar header, which only its checksum identifies."""
+    """Return whether a block is a pre-ustar header, recognizable only by its checksum."""
     try:
         return next(tar.entries(StreamSource(iter((head,)))), None) is not None
     except tar.TarError:
@@ -131,7 +131,7 @@ class ArchiveUnpacker:
         return 1
 
     def _chroot(self) -> None:
-        """Chroot into the layer, or into an overlay mount of it and the lower layers."""
+        """Chroot into the layer, through an overlay mount if there are lower layers."""
         root = self._upper
         if self._lower:
             unshare_mounts()
