@@ -52,13 +52,13 @@ def find_binary() -> str:
 
 
 def inspect_host() -> HostCapabilities:
-    """Return the host's capabilities, for the configuration."""
+    """Return the host capabilities that HAProxy's configuration depends on."""
     threads = min(len(os.sched_getaffinity(0)), _MAX_THREADS)
     return HostCapabilities(threads=threads, has_ipv6=os.path.exists("/proc/net/if_inet6"))
 
 
 def is_running(directory: Path) -> bool:
-    """Return whether any of the processes is still running."""
+    """Return whether any process of the HAProxy process group is still running."""
     if not directory.exists():
         return False
     with _lock(directory) as lock:
@@ -66,13 +66,13 @@ def is_running(directory: Path) -> bool:
 
 
 def is_in_namespace(directory: Path, namespace: Path) -> bool:
-    """Return whether the processes were started in this network namespace."""
+    """Return whether HAProxy was started in the given network namespace."""
     path = directory / _NAMESPACE_FILE
     return path.exists() and path.read_text() == str(namespace.stat().st_ino)
 
 
 def ensure_running(directory: Path, binary: str, namespace: Path, cgroup: str) -> None:
-    """Start the processes unless they are running. Leaves the calling thread in `namespace`."""
+    """Start HAProxy if it is not running, which moves the calling thread into `namespace`."""
     with _lock(directory) as lock:
         if lock is None:
             return
@@ -114,7 +114,7 @@ def kill(directory: Path) -> None:
 
 @contextlib.contextmanager
 def _lock(directory: Path) -> Iterator[int | None]:
-    """Yield a descriptor that holds the lock; None if the processes hold it."""
+    """Yield a descriptor that holds the lock; None if HAProxy's processes already hold it."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         try:
