@@ -47,7 +47,7 @@ class CronJobLoop:
         self._pending_error_updates: set[str] = set()
 
     async def run(self) -> None:
-        """Start runs until cancelled."""
+        """Start jobs as they become due, until cancelled."""
         await run_controller(
             self, self._store, self._clock, WatchFilter(SERVICES), WatchFilter(TASKS)
         )
@@ -61,7 +61,7 @@ class CronJobLoop:
     def on_event(self, event: StoreEvent) -> None:
         """Reload the schedule of a changed service.
 
-        A job's tasks matter too, since a run may be waiting for the previous run to end.
+        A task event requeues its job, since a run may be waiting for the previous run to end.
         """
         if isinstance(event.object, Service):
             self._update_schedule(event.object)
@@ -95,7 +95,7 @@ class CronJobLoop:
         return self._queue.delay_s(self._clock.now_s())
 
     async def _run_if_due(self, service_id: str, now_ns: int) -> float:
-        """Return the seconds until a job's next run; 0 if this call started or skipped one."""
+        """Start or skip a due run and return 0, or return the seconds until the next run."""
         service = self._store.view().services.get(service_id)
         schedule = self._schedules.get(service_id)
         if service is None or service.job is None or schedule is None:

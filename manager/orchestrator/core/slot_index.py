@@ -3,13 +3,13 @@
 A slot is the position of one replica. Without the index, each reconciliation of a service with
 10,000 replicas would read all their tasks. With it, each slot is in one of three states:
 
-    changed   its tasks or its node have changed; `refresh` decides between the next two states
-    included  `reconcile` reads its tasks and may change them, so it is then `changed` again
+    changed   its tasks or its node have changed; `refresh` will mark it as included or omitted
+    included  `reconcile` reads its tasks and may change them, so it then returns to `changed`
     omitted   `reconcile` sees only a summary of it (`OmittedSlots`)
 
 A slot is omitted only if `reconcile` would do nothing with it until the slot or its node changes.
-When scaling or an update picks omitted slots, it loads them (`ServiceDraft.include`). So the plans
-are the same with and without the index.
+If scaling or an update selects omitted slots, their tasks are loaded (`ServiceDraft.include`), so
+the plans are the same with and without the index.
 """
 
 from __future__ import annotations
@@ -103,9 +103,9 @@ class SlotIndex:
         load: Callable[[SlotKey], list[Task]],
         now_ns: int,
     ) -> OmittedSlots | None:
-        """Include or omit a batch of changed slots, and return the summary for a reconciliation.
+        """Reclassify a batch of changed slots, and return the summary of the omitted slots.
 
-        Returns None if more changed slots remain: call it again.
+        Returns None if more changed slots remain, in which case the caller must call it again.
         load: returns the stored tasks of a slot.
         """
         omitted = self._omitted
@@ -136,7 +136,7 @@ def _try_omit(
     """Add a slot to the summary if it needs no work; return whether it was added."""
     tasks = omitted.load(key)
     updated = None if update is None else update.find_task(draft, tasks)
-    # A task of the running update can still fail it within `--update-monitor`.
+    # Until `--update-monitor` has elapsed, an updated task can still cause the update to fail.
     is_monitored = update and updated and not update.has_passed_monitoring(draft, updated)
     replaces_expiring_lease = any(task.ending_task_id for task in tasks)
     if is_monitored or replaces_expiring_lease or _has_waiting_replacement(draft, tasks):

@@ -28,13 +28,13 @@ def with_new_spec(service: Service, spec: ServiceSpec, now_ns: int) -> Service:
 def next_spec_version(service: Service) -> int:
     """Return an unused version number for a service's next spec.
 
-    The object's version is not sufficient: it is provisional if one Raft entry has two updates.
+    The object's version may not be final yet if one Raft entry updates the service twice.
     """
     return max(service.meta.version_index, service.spec_version + 1)
 
 
 def next_job_run(job: JobRun | None, spec: ServiceSpec, now_ns: int) -> JobRun | None:
-    """Return the job run that an update starts; a cron job keeps its schedule."""
+    """Return the job run that an update starts. Updating a cron job starts no new run."""
     if job is None or SCHEDULE.is_set(spec.Labels):
         return job
     return JobRun(iteration=job.iteration + 1, started_ns=now_ns)
