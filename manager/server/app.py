@@ -32,10 +32,10 @@ def create_app(
     access: AccessControl,
     forwarders: Sequence[Middleware] = (),
 ) -> FastAPI:
-    """Return an application with API versions, Docker's error bodies and the access check.
+    """Return an application with API versioning, Docker-style error bodies and access control.
 
-    A `SkepError` has no exception handler, because the middleware must see it: the audit log
-    records it, and the leader proxy may retry. `ApiMiddleware` renders it last.
+    `SkepError` has no exception handler, because it must propagate through the middleware: the
+    audit log records it, and the leader proxy may retry. `ApiMiddleware` finally renders it.
 
     forwarders:  middleware that may send a request elsewhere, outermost first. It runs before the
                  access check, which is left to the process that serves the request.
@@ -84,7 +84,7 @@ def _route_lifespan(app: ASGIApp, router: ASGIApp) -> ASGIApp:
 
 
 class _FrameworkError(SkepError):
-    """An `HTTPException`, with its status."""
+    """Wraps an `HTTPException`, preserving its status code."""
 
     def __init__(self, error: HTTPException) -> None:
         super().__init__(str(error.detail))
@@ -93,7 +93,7 @@ class _FrameworkError(SkepError):
 
 async def _translate_http_exception(_: Request, error: HTTPException) -> NoReturn:
     if error.status_code in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
-        raise PageNotFound from error  # Docker's response to both
+        raise PageNotFound from error  # Docker responds with 404 in both cases
     raise _FrameworkError(error) from error
 
 

@@ -60,7 +60,7 @@ class _Poller:
 
 
 class SyncLoop:
-    """Runs one polling task per group of secrets that share a path; restarts it on changes."""
+    """Runs a polling task per group of secrets with the same path, restarting it if they change."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, vault: FieldSource) -> None:
         self._store = store
@@ -109,7 +109,7 @@ class SyncLoop:
 
     def _update_member(self, view: View, name: str) -> list[SyncGroup]:
         """Move a secret into its current group; return the groups that have changed."""
-        secret = view.secrets.find(name=name)  # this ignores case
+        secret = view.secrets.find(name=name)  # the lookup is case-insensitive
         new = None
         if secret is not None and secret.spec.Name == name and is_current_synced(secret):
             new = parse_member(secret)
@@ -133,7 +133,7 @@ class SyncLoop:
         if not poller.sources:
             del self._pollers[group]
             return
-        # Read at once if the group has changed (a new member may have a newer value than the
+        # Read immediately if the group has changed (a new member may have a newer value than the
         # others) or has a recorded problem.
         is_urgent = poller.task is not None or any(
             format_problem_id(name) in view.sync_problems for name in poller.sources
@@ -145,7 +145,7 @@ class SyncLoop:
     ) -> None:
         interval_s = min(source.interval_s for source in sources.values())
         now_s, failures = self._clock.now_s(), 0
-        # Read static roles at once: they may rotate before the initial delay ends.
+        # Read static roles immediately: they may rotate before the initial delay ends.
         is_urgent = is_urgent or _STATIC_ROLE_SEGMENT in group.path
         due_s = now_s if is_urgent else compute_first_read_s(group, now_s, interval_s)
         while True:
@@ -170,7 +170,7 @@ class SyncLoop:
             result = await self._vault.read(*group, is_polling=True)
         except (VaultError, InvalidSpec) as error:
             if isinstance(error, VaultUnavailable) and not is_retry:
-                return None  # one lost connection is not worth a report
+                return None  # a single failure may be transient, so retry before reporting it
             is_outage = isinstance(error, VaultSealed | VaultUnreachable | InvalidSpec)
             if is_outage and response_count == self._response_count:
                 await self._store_problems(describe_outage(_format_reason(error)))

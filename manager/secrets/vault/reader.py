@@ -38,7 +38,7 @@ _MIN_REREAD_S: Final = 1.0
 class VaultReadResult(Struct, frozen=True):
     """The key-value pairs at a path in Vault.
 
-    is_static:  the data is stored. Otherwise a secrets engine may generate it for each read.
+    is_static:  whether the data comes from a KV store. Other engines may generate it on each read.
     reread_s:   seconds until the fields must be read again, because they rotate or expire.
     """
 
@@ -56,7 +56,7 @@ class FieldSource(Protocol):
     async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReadResult:
         """Return the fields at a path. An empty role means the swarm default.
 
-        is_polling: a background read, for which a denial need not trigger an immediate re-login.
+        is_polling: true for background reads, which rate-limit re-logins after a permission error.
         Errors:  a subclass of VaultError; InvalidSpec if the swarm's Vault settings are invalid.
         """
         ...
