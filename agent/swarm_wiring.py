@@ -1,4 +1,4 @@
-"""Wiring of the daemon's swarm support: operations, manager proxy, and status for the engine."""
+"""Wire up swarm support in the daemon: operations, the manager proxy, and the swarm status."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ ROUTERS = (
 
 
 class SwarmWiring(Struct, frozen=True):
-    """The swarm's components that are created before the engine."""
+    """The swarm components that must be created before the engine."""
 
     config: DaemonConfig
     membership: SwarmMembership
@@ -81,7 +81,7 @@ class SwarmWiring(Struct, frozen=True):
         return SwarmView(self.membership, self.manager)
 
     async def find_volumes(self, request: Request) -> cluster_volumes.ManagerVolumes | None:
-        """Return the cluster volumes for a request; None unless this node is a manager."""
+        """Return a cluster volume client for a request, or None if this node is not a manager."""
         await self.membership.wait_for_status()
         if not is_control_available(self.membership.status):
             return None

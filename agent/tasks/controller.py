@@ -67,8 +67,8 @@ class TaskContainerRemoved(TaskFailed):
 class ControllerEnv:
     """The dependencies of task controllers.
 
-    `build_container` and `build_files` convert a task to its container, and to its secret and
-    config files.
+    `build_container` and `build_files` return a task's container configuration and its secret and
+    config files, respectively.
 
     `wait_for_drain` waits, with a timeout, until all nodes have removed the task from load
     balancing. `pin_networks` is a context manager that prevents the removal of the task's networks.
@@ -204,7 +204,7 @@ class TaskController:
     async def _wait_for_ports(self, container_id: str) -> None:
         """Wait until the container listens on its ports, so that it gets no traffic too early.
 
-        This applies to tasks with an HTTP port, and to the new tasks of a rollout or a drain.
+        This applies to tasks with an HTTP port, and to tasks started by a rollout or node drain.
         """
         labels = self._task.ServiceLabels
         ports = {port} if (port := get_http_port(self._task)) else set()
@@ -220,7 +220,7 @@ class TaskController:
         """Check a container that exited while the daemon was down; raise TaskFailed on failure."""
         exit_status = await self._env.executor.wait_exit(container_id)
         if exit_status.code == 0 and exit_status.error and MAY_EXIT.read(self._task.ServiceLabels):
-            # A server exits with 0 when the node shuts down; report a failure so that it restarts.
+            # Servers exit cleanly on node shutdown. Report a failure so the task is restarted.
             raise TaskFailed(f"task: {exit_status.error}: {NODE_RESTARTED}")
         if exit_status.code != 0:
             raise NonZeroExit(

@@ -1,4 +1,4 @@
 """The node's side of tunnels: dial a manager on request, and serve its engine API calls.
 
-`manager.tunnel` describes the whole path.
+See `manager.tunnel` for how a request travels from the client to the node.
 """

@@ -55,7 +55,7 @@ class TunnelConnection:
             await self._stream.write(message.get("body", b""))
 
     async def hijack(self, head: bytes) -> Duplex:
-        """Send the head, and hand over the stream. Errors: ConnectionResetError."""
+        """Send the upgrade response, and return the raw stream. Errors: ConnectionResetError."""
         if self._stream.ended.is_set():
             raise ConnectionResetError("the client has disconnected")
         lines = (line.partition(b": ") for line in head.splitlines()[1:])
@@ -99,4 +99,4 @@ class _HijackedStream:
         await self._stream.closed()
 
     def close(self) -> None:
-        """Do nothing: failed requests call this too, and their output must not look complete."""
+        """Do nothing: this also runs on failure, when EOF would make the output look complete."""
