@@ -37,7 +37,7 @@ _MAX_WARNINGS_PER_NODE: Final = 10
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditSearchEnv:
-    """The cluster's nodes, and clients for this manager, other managers and daemons."""
+    """The dependencies of an audit search: the node list, and clients for managers and daemons."""
 
     node_id: str
     nodes: Sequence[Node]
@@ -82,7 +82,7 @@ def _select_nodes(nodes: Sequence[Node], names: Collection[str]) -> list[Node]:
 
 
 async def _search_node(env: AuditSearchEnv, node: Node, query: AuditQuery) -> list[AuditPage]:
-    """Query a node's manager and daemon. If no manager responds, the daemon reads both logs."""
+    """Query a node's manager and daemon. If the manager fails, the daemon searches both logs."""
     parameters = encode_query(query)
     pages, has_manager_responded = [], False
     if node.manager is not None:
@@ -99,7 +99,7 @@ async def _search_node(env: AuditSearchEnv, node: Node, query: AuditQuery) -> li
 async def _read_page(
     node: Node, process: str, response: Awaitable[bytes], query: AuditQuery
 ) -> tuple[AuditPage, bool]:
-    """Return a process's page and whether it responded. On failure, the page holds a warning."""
+    """Return a page of results and whether the query succeeded. A failure becomes a warning."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             page = msgspec.json.decode(await response, type=AuditPage)
@@ -110,12 +110,12 @@ async def _read_page(
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         reason = "its response is malformed"
     else:
-        return _attribute_page(page, node.display_name, query), True
+        return _stamp_node_name(page, node.display_name, query), True
     warning = f"{node.display_name}: the records of its {process} could not be searched: {reason}"
     return AuditPage(Warnings=[warning]), False
 
 
-def _attribute_page(page: AuditPage, node_name: str, query: AuditQuery) -> AuditPage:
+def _stamp_node_name(page: AuditPage, node_name: str, query: AuditQuery) -> AuditPage:
     """Stamp a node's name on its records and warnings, so it cannot impersonate another node."""
     warnings = page.Warnings[:_MAX_WARNINGS_PER_NODE]
     return AuditPage(
@@ -133,7 +133,7 @@ async def _query_manager(env: AuditSearchEnv, node_id: str, address: str, query:
         try:
             await env.managers.connect(address)
             response = await env.managers.forward(address, request)
-        except (NotDone, OutcomeUnknown) as error:  # their messages mention the leader
+        except (NotDone, OutcomeUnknown) as error:  # these errors wrongly blame the leader
             raise Unavailable("it cannot be reached, or runs an older version") from error
     _check_status(response.status)
     return response.body

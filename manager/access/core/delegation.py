@@ -27,7 +27,7 @@ _KEEP_GRANT: Final = "keep a grant of admin in the scope '*' for yourself or one
 
 
 def with_grant(policy: AccessPolicy, grant: Grant, rights: Rights | Unrestricted) -> AccessPolicy:
-    """Return the policy with a grant added, replacing any that differs only in entitlements.
+    """Return the policy with `grant` added; it replaces a grant that differs only in entitlements.
 
     rights: the granting user's rights.
     Errors:  InvalidArgument, PermissionDenied.
@@ -111,7 +111,7 @@ def run_without_lockout(
 ) -> R:
     """Run a change, and raise Lockout if the caller would lose administrator access.
 
-    has_logged_in:  the caller is a stored user, not a node's own account or certificate.
+    has_logged_in:  the caller used a stored user's credential, not a unix: or cert: identity.
     """
     old_policy = get_access_policy(tx)
     result = change(tx)
@@ -126,7 +126,7 @@ def run_without_lockout(
 
 
 def _require_login(tx: Transaction, name: str) -> User:
-    """Return a user who can still log in, with a valid credential or through a provider."""
+    """Return the named user; raise Lockout if they have no valid credential or OIDC provider."""
     if get_access_policy(tx) is None:
         outcome = "lose your login, since a cluster without a policy accepts none"
         raise Lockout(name, outcome, "do this at a manager's socket")

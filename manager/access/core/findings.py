@@ -32,7 +32,7 @@ def check_access(view: View) -> Iterator[Finding]:
 
 
 def check_audit_log(problems: Iterable[str]) -> Iterator[Finding]:
-    """Report why this manager cannot write its audit records."""
+    """Report the errors that prevent this manager from writing its audit log."""
     for problem in problems:
         message = f"the leader's audit log is incomplete: {problem}"
         subject = FindingSubject("cluster")
@@ -59,7 +59,7 @@ def to_access_event(event: StoreEvent) -> ObjectEvent | None:
 
 
 def check_socket_grant(tx: Transaction, spec: ServiceSpec, stored: Service | None) -> None:
-    """Reject a change to socket labels that name no valid role or scope. Errors: InvalidSpec."""
+    """Validate the role and scope in new or changed API socket labels. Errors: InvalidSpec."""
     labels = _select_socket_labels(spec.Labels)
     if not labels or (stored is not None and _select_socket_labels(stored.spec.Labels) == labels):
         return

@@ -138,9 +138,9 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
 
 
 def choose_confinement(review: Review, stack: str) -> Confinement:
-    """Return the confinement: the restrictions that nodes apply to the user's services.
+    """Choose the confinement level, which determines how nodes restrict the user's services.
 
-    Returns NONE if the stack is in a scope of the access policy, which already restricts them.
+    Returns NONE if the stack is in a scope of the access policy, since the scope's limits apply.
     """
     if review.rights.get_scope(stack) is None:
         return Confinement.CLUSTER
@@ -150,7 +150,7 @@ def choose_confinement(review: Review, stack: str) -> Confinement:
 def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
     """Authorize a one-off task's creation, start or removal. Errors: PermissionDenied.
 
-    A one-off task gives the same access as `exec` in its service, so it needs the same right.
+    It gives the same access as an `exec` in the service's containers, so it needs the same right.
     """
     service = review.tx.services.get(task.service_id)
     stack = get_owner(service)
@@ -195,7 +195,7 @@ def _check_claims(review: Review, stack: str, new: Service) -> None:
 
 
 def _check_audience(review: Review, stack: str, service: Service) -> None:
-    """Reject the Vault token audience, which would let a task bypass the scope's `VaultPaths`."""
+    """Deny identity tokens for the Vault audience, which would bypass the scope's `VaultPaths`."""
     audience = IDENTITY_AUDIENCE.read(service.spec.Labels)
     scope = review.rights.get_scope(stack)
     if audience != identity_token.VAULT_AUDIENCE or (scope and "*" in scope.VaultPaths):
@@ -229,7 +229,7 @@ def _check_registry_auth(old: Service, new: Service) -> None:
 
 
 def _has_credentials(header: str) -> bool:
-    """Return whether the header holds a secret. Docker sends the header even if logged out."""
+    """Return whether a registry auth header has credentials; Docker sends one without a login."""
     try:
         auth = auth_from_header(header)
     except MalformedAuth:
