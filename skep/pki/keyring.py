@@ -1,11 +1,11 @@
 """keys.json: a manager's data keys, each encrypted with a key-encryption key (KEK).
 
-Without autolock, the KEK is in the file itself, which protects only copies of the database.
-With autolock, it is the operator's unlock key, and never on disk. All data is encrypted with data
-keys, so that locking, or changing the KEK, changes only this file.
+Without autolock, the KEK is stored in this file, so encryption protects only database copies. With
+autolock, the file is locked: the KEK is the operator's unlock key and is never on disk. All data
+is encrypted with the data keys, so enabling autolock or rotating the KEK rewrites only this file.
 
     data keys   for Raft log records: the newest key encrypts, older keys only decrypt
-    node key    number 0: the passphrase of node.key
+    node key    the passphrase of node.key, stored as key number 0
 
 Source:  AES-256-GCM (NIST SP 800-38D); a key's number and purpose are the associated data.
 """
@@ -148,7 +148,7 @@ def unwrap(file: KeyFile, kek: bytes | None, path: str) -> Keyring:
 def kek_digest(kek: bytes) -> str:
     """Return a digest that identifies a KEK.
 
-    It reveals nothing, since a KEK has 256 random bits.
+    The digest is safe to store, since a KEK consists of 256 random bits.
     """
     return hashlib.sha256(b"skep key-encryption key" + kek).hexdigest()
 

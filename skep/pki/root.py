@@ -32,9 +32,9 @@ ChannelT = TypeVar("ChannelT")
 async def fetch_root(address: str, token: JoinToken, timeout_s: float = 10) -> bytes:
     """Return the PEM root certificate of the cluster at host:port, checked against the token.
 
-    Errors:  ManagerUnreachable without a response from a manager; FingerprintMismatch if no
-             certificate matches the token; InvalidJoinToken if the managers refuse the token;
-             BadCertificate if this machine's clock is outside the certificate's dates.
+    Errors:  ManagerUnreachable if no manager responds; FingerprintMismatch if no certificate
+             matches the token; InvalidJoinToken if the managers reject the token; BadCertificate
+             if the local time is outside the certificate's validity period.
     """
     try:
         async with asyncio.timeout(timeout_s):
@@ -113,7 +113,7 @@ async def open_join_channel(
 ) -> AsyncIterator[ChannelT]:
     """Open a channel to the manager at host:port, trusting only the root that the token pins.
 
-    Errors:  the errors of `fetch_root`; InvalidJoinToken if the token is rotated during the block.
+    Errors:  as for `fetch_root`; InvalidJoinToken if the token is rotated while it is in use.
     """
     root = await fetch_root(address, token)
     try:
