@@ -71,7 +71,7 @@ class ServerState(Struct, frozen=True):
 class FramingProtocol(asyncio.Protocol):
     """An HTTP/1.1 connection that serves one request at a time and supports half-close.
 
-    request_state: the initial `state` of each request's scope.
+    site: the server-wide state. request_state: the initial `state` of each request's scope.
     """
 
     transport: asyncio.Transport

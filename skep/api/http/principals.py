@@ -27,9 +27,9 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.http.hijack import get_connection
 
 PRINCIPAL_KEY: Final = "principal"
-"""The key in a scope's state for the principal of a token, or of an authenticated hop."""
+"""The scope state key for a principal identified by a token or by an authenticated previous hop."""
 TUNNELLED_KEY: Final = "is_tunnelled"
-"""Set in a scope's state if a manager sent the request through a tunnel, so it is served here."""
+"""Set in a scope's state if a manager tunnelled the request; it must then be served locally."""
 FROM_DAEMON_SOCKET_KEY: Final = "is_behind_daemon"
 """Set in a scope's state if the request arrived on the socket that the daemon forwards to."""
 
@@ -69,7 +69,7 @@ def get_access_request(scope: Scope) -> AccessRequest | None:
 
 
 def get_rights(scope: Scope) -> Rights | Unrestricted:
-    """Return the caller's rights. Errors: NotChecked if no access check ran, as in a forwarder."""
+    """Return the caller's rights. Errors: NotChecked if the access check has not run yet."""
     if ACCESS_KEY not in scope["state"]:
         raise NotChecked
     request = get_access_request(scope)
@@ -110,7 +110,7 @@ def annotate(
 
 
 def build_principal_headers(principal: Principal) -> list[Header]:
-    """Return the headers that identify a client to the manager. Send them before the client's."""
+    """Return headers that identify a client to the manager. They must precede client headers."""
     return [
         (_PRINCIPAL_HEADER, encode_principal(principal).encode()),
         build_author_header(principal),

@@ -21,7 +21,7 @@ from skep.api.http.unix_peers import is_unix_peer, peer_process_name, start_grou
 class DetachedBody(NamedTuple):
     """An unread request body: `buffered`, followed by data on the non-blocking `descriptor`.
 
-    `remaining_bytes` is the rest of the body, or of the current chunk and its CRLF if `is_chunked`.
+    `remaining_bytes` counts what is left of the body or, if `is_chunked`, the chunk and its CRLF.
     The descriptor still belongs to the connection, so it is valid only until the next `await`.
     """
 
@@ -35,7 +35,7 @@ class HijackProtocol(FramingProtocol):
     """One client connection.
 
     It implements `hijack.Connection`, and is exposed as the ASGI extension `skep.connection`.
-    If `fixed_principal` is set, it is used instead of the peer's identity.
+    `site` is the server-wide state. If `fixed_principal` is set, it overrides the peer's identity.
     """
 
     def __init__(
@@ -114,7 +114,7 @@ class HijackProtocol(FramingProtocol):
             or self._uvicorn is None
             or self.transport.is_closing()
             or self.transport.get_extra_info("ssl_object") is not None
-            or self._fixed_principal is not None  # its server must be able to abort the upload
+            or self._fixed_principal is not None  # uploads on a limited socket must be abortable
         ):
             return None
         self._hold_input(is_held=True)
@@ -125,7 +125,7 @@ class HijackProtocol(FramingProtocol):
         return DetachedBody(buffered, descriptor, is_chunked, remaining_bytes)
 
     def abort(self) -> None:
-        """Abort the connection and the response."""
+        """Abort the connection, along with any response in progress."""
         self._stop_serving()
         self.transport.abort()
 

@@ -1,6 +1,6 @@
 """TLS with half-close, which Go clients rely on.
 
-At the end of its input, a client sends close_notify and continues to read (RFC 8446 §6.1). The TLS
+When a client has finished sending, it sends close_notify and keeps reading (RFC 8446 §6.1). The TLS
 transports of asyncio and uvloop then close both directions, which loses the remaining output. This
 module reports close_notify as `eof_received`, as for a plain TCP stream. A connection that ends
 without close_notify counts as a disconnect.
@@ -22,7 +22,7 @@ _READ_BYTES = 256 << 10
 class TlsProtocol(asyncio.Protocol):
     """The TLS layer on a TCP transport; `app` gets a TlsTransport after the handshake.
 
-    unauthenticated: if given, the connection counts against its limit, even during the handshake.
+    unauthenticated: an optional connection limiter, which also counts pending handshakes.
     """
 
     def __init__(
@@ -72,8 +72,8 @@ class TlsProtocol(asyncio.Protocol):
             # Send the TLS alert with the reason, such as a missing certificate.
             self._flush()
             if self._sent_close_notify:
-                # The client may send after our close_notify, and must still get the rest of our
-                # output. But OpenSSL decrypts no more input.
+                # OpenSSL cannot decrypt data that the client sends after our close_notify. Discard
+                # it rather than close, so that the client still receives our remaining output.
                 self._is_discarding_input = True
             else:
                 self.tcp.close()
@@ -212,7 +212,7 @@ class TlsTransport(asyncio.Transport):
         return self._protocol.tcp.is_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Set the limits of flow control, in encrypted bytes."""
+        """Set the high- and low-water marks for write flow control, in encrypted bytes."""
         self._protocol.tcp.set_write_buffer_limits(high, low)
 
     def get_write_buffer_size(self) -> int:
