@@ -73,7 +73,7 @@ class SourceDirectory:
 
 
 class Copier:
-    """Copies source matches into the layer whose root directory is `root`."""
+    """Copies matched files and directories into the layer whose root directory is `root`."""
 
     def __init__(self, root: LayerDirectory, copy_attributes: CopyAttributes) -> None:
         self._root = root
@@ -175,7 +175,7 @@ class Copier:
         path: str,
         depth: int,
     ) -> None:
-        """Copy the included entries of a directory; `path` is its path as the filter sees it."""
+        """Copy a directory's entries that pass the filter. `path` is relative to the copy root."""
         if depth > MAX_DEPTH:
             raise OSError(errno.ELOOP, "directories are nested too deeply", path[:200])
         subdirs = []
@@ -203,7 +203,7 @@ class Copier:
         *,
         may_link: bool,
     ) -> None:
-        """Copy a non-directory entry. With `may_link`, try a hard link before any stat."""
+        """Copy a non-directory entry. With `may_link`, try a hard link first to avoid a stat."""
         if may_link and source.layers:
             self._remove_existing(target, entry.name)
             if _hard_link(source, entry.name, target.ensure_upper(), entry.name):
@@ -324,7 +324,7 @@ class Copier:
 
 
 def _open_in_layers(source: SourceDirectory, open_: Callable[[int], int]) -> tuple[int, list[int]]:
-    """Open a directory in the view, and in the layers that have it."""
+    """Open a directory in the merged overlay mount, and in each layer that contains it."""
     view = open_(source.view)
     layers = []
     for layer in source.layers:

@@ -1,8 +1,8 @@
 """On-disk cache of content hashes, so that unchanged directories are not read again.
 
-Each directory tree, such as a build context, has one cache file. It holds the tree's path and a
-newline, a CRC-32, and then a marshalled mapping of paths to `DirectoryRecord`.
-A corrupt file, or a file of another version, is ignored.
+Each directory tree, such as a build context, has one cache file. The first line is the tree's path,
+followed by a CRC-32 and a marshalled mapping of paths to `DirectoryRecord`.
+A file that is corrupt or has a different format version is ignored.
 """
 
 from __future__ import annotations
@@ -70,13 +70,13 @@ def get_cache_file(cache_dir: Path, root: Path) -> Path:
 
 
 def remove_temporary_files(cache_dir: Path) -> None:
-    """Delete the temporary files of killed builds. No build may be running."""
+    """Delete temporary files left by killed builds. Call this only while no build is running."""
     for file in cache_dir.glob("*.*"):
         file.unlink()
 
 
 def remove_stale_files(cache_dir: Path) -> None:
-    """Delete the cache files of removed trees. Other builds may write and delete concurrently."""
+    """Delete the cache files of removed trees. This is safe while other builds are running."""
     for file in cache_dir.iterdir():
         try:
             with file.open("rb") as stream:
