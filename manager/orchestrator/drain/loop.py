@@ -28,7 +28,7 @@ log = structlog.get_logger(__name__)
 
 
 class DrainLoop:
-    """Records the progress of drains in their nodes. `now_ns` returns the wall-clock time."""
+    """Stores each drain's progress in its node object. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
@@ -49,7 +49,7 @@ class DrainLoop:
             self._track(node)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Enqueue a draining node that has changed, or whose tasks or volumes may have."""
+        """Enqueue a draining node when the node, one of its tasks or any volume changes."""
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
                 self._draining.pop(node_id, None)
@@ -87,7 +87,7 @@ class DrainLoop:
 
 
 def is_draining(node: Node) -> bool:
-    """Return whether a node's drain has not ended."""
+    """Return whether a node has a drain in progress."""
     return node.drain is not None and node.drain.state.is_active
 
 

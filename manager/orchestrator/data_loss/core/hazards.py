@@ -173,7 +173,7 @@ def check_stranded_data(view: View) -> Iterator[Finding]:
 
 
 def list_cluster_risks(view: View) -> list[Hazard]:
-    """Return the hazards that have not caused data loss yet, and so are not problems."""
+    """Return the cluster's risks, which are not reported as problems since no data is lost yet."""
     return list_risks(view, _list_services_with_volumes(view))
 
 

@@ -1,7 +1,7 @@
 """A service's disruption budget: how many of its slots may be without a healthy task.
 
-Drains and rolling updates stop a healthy task only within the budget. Both count the same stored
-tasks in one reconciliation, so they share it.
+Drains and rolling updates stop a healthy task only if the budget allows it. They share one budget,
+since both count the same stored tasks in the same reconciliation.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def get_budget(spec: ServiceSpec) -> int | None:
 def count_drain_stops(draft: ServiceDraft, slots: Iterable[list[Task]]) -> int:
     """Return how many healthy tasks in these slots a drain may stop now.
 
-    The default budget counts only slots that are about to recover, so it never blocks a drain.
+    Only slots that will soon recover count against the default budget, so it never blocks a drain.
     """
     spec, unavailable = draft.service.spec, _list_unavailable(draft, slots)
     if (budget := get_budget(spec)) is not None:
@@ -63,7 +63,7 @@ def count_pending_stops(draft: ServiceDraft, replacements: Iterable[Task]) -> in
 
 
 def is_available(draft: ServiceDraft, task: Task) -> bool:
-    """Return whether a task serves its clients, and is not about to stop."""
+    """Return whether a task is healthy on a node that is up, and has not been told to stop."""
     return draft.is_runnable(task) and is_healthy(task) and is_up(draft.nodes.get(task.node_id))
 
 
