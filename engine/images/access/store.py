@@ -17,17 +17,17 @@ from skep.api.references import parse_normalized
 
 @dataclass(frozen=True, slots=True)
 class _VisibleImages:
-    """The visible part of the store, and a map from visible names to namespaced stored names."""
+    """The visible part of the store, and a map from each visible name to its namespaced form."""
 
     catalog: ImageCatalog
     stored_names: dict[str, str]
 
 
 class ScopedImageStore(ImageStore):
-    """An image store that overlays the namespaces of an `ImageAccess` on the shared images.
+    """A view of the shared images plus the private namespaces that an `ImageAccess` allows.
 
-    Writes change only those namespaces. Layers, blobs and garbage collection holds (leases) are
-    shared with the underlying store.
+    A namespace is a scope's private set of image names, and writes affect only the allowed ones.
+    Layers, blobs and garbage collection holds (leases) are shared with the underlying store.
     `is_used_by_others` returns whether another user's container uses an image. If `include_shared`
     is false, the view contains only the images and names that the user may remove.
     """
@@ -95,8 +95,8 @@ class ScopedImageStore(ImageStore):
     ) -> None:
         """Store an image and its names in the user's namespaces. `owners` is ignored."""
         default_namespace = self._access.default_namespace
-        # Pulls and pushes use the user's own credentials, so their names are stored in the
-        # default namespace.
+        # Pulls and pushes use the user's own credentials, so the resulting names are stored in
+        # the user's default namespace.
         is_pull_or_push = any("@" in name for name in references)
         namespaces = {
             name: default_namespace
@@ -202,7 +202,7 @@ class ScopedImageStore(ImageStore):
         return _VisibleImages(catalog, stored_names)
 
     def _map_visible_names(self) -> dict[str, str]:
-        """Map visible names to stored names. Precedence: default namespace, scopes, shared."""
+        """Map visible names to stored ones, preferring the default namespace, then a scope's."""
         candidates = []
         for stored_name, image_id in self._store.by_reference().items():
             namespace, name = split_namespace(stored_name)

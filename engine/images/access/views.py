@@ -1,4 +1,4 @@
-"""Build an `ImagesEnv` that is restricted to the access scopes of a user, a container or a task."""
+"""Restrict an `ImagesEnv` to the access scopes (groups of stacks) of a user, container or task."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def get_default_namespace(scope_names: frozenset[str] | Unrestricted) -> str:
 def restrict_images(
     env: ImagesEnv, rights: Rights, verb: Action, kind: Resource = "image"
 ) -> ImagesEnv:
-    """Return an environment limited to the scopes in which the user may `verb` a `kind`."""
+    """Return an environment limited to the scopes that grant the user `verb` on `kind`."""
     return restrict_to_scopes(
         env, rights, list_scopes(rights, verb, kind), include_shared=verb != "delete"
     )
