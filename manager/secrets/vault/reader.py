@@ -103,7 +103,7 @@ class VaultReader:
         self._connect_lock = asyncio.Lock()
 
     async def read(self, stack: str, role: str, path: str, *, is_polling: bool) -> VaultReadResult:
-        """Return the fields at a path. Refuse a response with a lease, and revoke the lease."""
+        """Return the fields at a path. If the response has a lease, revoke it and fail."""
         connection = await self._connect()
         key = stack, role or connection.settings.sync_role
         if len(connection.logins) >= _MAX_LOGINS:

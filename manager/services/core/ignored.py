@@ -17,16 +17,16 @@ def list_ignored_service_fields(spec: ServiceSpec) -> list[str]:
     preferences = task.Placement and task.Placement.Preferences
     configs = task.ContainerSpec.Configs if task.ContainerSpec else []
     has_runtime_config = any(config.File is None for config in configs)
-    has_two_lists = spec.Networks and task.Networks and spec.Networks != task.Networks
+    networks_differ = spec.Networks and task.Networks and spec.Networks != task.Networks
     return _format_warnings(
         ("Placement.Preferences", is_global and preferences, "a global service is not spread"),
-        ("Networks", has_two_lists, "TaskTemplate.Networks takes precedence"),
+        ("Networks", networks_differ, "TaskTemplate.Networks takes precedence"),
         ("Configs.Runtime", has_runtime_config, "it is for credential specs on Windows"),
     )
 
 
 def list_ignored_network_fields(request: NetworkCreateRequest, spec: NetworkSpec) -> list[str]:
-    """Return a warning for each field of a request that the network's spec cannot apply."""
+    """Return a warning for each field of a create request that has no effect on the network."""
     if request.IPAM is None:
         return []
     pools = request.IPAM.Config
@@ -44,7 +44,7 @@ def list_ignored_network_fields(request: NetworkCreateRequest, spec: NetworkSpec
 
 
 def list_ignored_swarm_fields(spec: SwarmSpec, schema: int) -> list[str]:
-    """Return a warning for each setting of the swarm that is changed, but has no effect."""
+    """Return a warning for each non-default swarm setting that has no effect."""
     raft = spec.Raft
     has_ca_options = any(external.Options for external in spec.CAConfig.ExternalCAs)
     return _format_warnings(
