@@ -1,4 +1,4 @@
-"""Track which image namespaces own each private image; an access scope sees only its own."""
+"""Track the owners of private images. An owner is an access scope's namespace of image names."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class OwnerTable:
         return self._by_image.get(image_id, set()) - {_PRIVATE}
 
     def plan_addition(self, image_id: str, namespaces: Collection[str]) -> list[RecordChange]:
-        """Return the changes that make an image private, and add owners."""
+        """Return the changes that make an image private and add these namespaces as owners."""
         return _to_changes(image_id, (_PRIVATE, *namespaces), b"")
 
     def plan_removal(

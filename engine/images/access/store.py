@@ -202,7 +202,7 @@ class ScopedImageStore(ImageStore):
         return _VisibleImages(catalog, stored_names)
 
     def _map_visible_names(self) -> dict[str, str]:
-        """Map visible names to stored ones, preferring the default namespace, then a scope's."""
+        """Map visible to stored names, preferring the default, then scope, then shared names."""
         candidates = []
         for stored_name, image_id in self._store.by_reference().items():
             namespace, name = split_namespace(stored_name)
