@@ -1,4 +1,4 @@
-"""Create the host files behind `RUN --mount=type=secret`, `type=ssh` and `type=cache`.
+"""Create the host files that back `RUN --mount=type=secret`, `type=ssh` and `type=cache`.
 
 <data root>/build/folders/<name>/tree   a cache directory
 """
@@ -36,7 +36,7 @@ StreamForwarder = Callable[[AsyncIterator[bytes]], Awaitable[AsyncIterator[bytes
 
 
 class FilePermissions(Struct, frozen=True):
-    """The owner and permission bits of a file. The IDs are those inside the container."""
+    """The owner and permission bits of a file. The IDs are as seen inside the container."""
 
     uid: int = 0
     gid: int = 0
@@ -68,7 +68,7 @@ class StepMounts:
     async def listen(
         self, directory: Path, permissions: FilePermissions, forward: StreamForwarder
     ) -> AsyncIterator[Path]:
-        """Serve a unix socket in an empty directory, and yield the socket's path."""
+        """Listen on a Unix socket in an empty directory, and yield the socket's path."""
         directory_fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             # Bind through /proc/self/fd: the real path may be too long for a socket address.

@@ -86,7 +86,7 @@ def parse_git_url(url: str, *, keep_git_dir: bool = False, checksum: str = "") -
 
 
 def resolve_ref(ref: str, refs: Mapping[str, str]) -> str:
-    """Return the full name of a ref among a repository's `refs` (name -> object), "" if absent.
+    """Look up a ref in `refs` (name -> object ID); return its full name, or "" if not found.
 
     As in `git checkout`, a branch takes precedence over a tag of the same name.
     """
@@ -95,7 +95,7 @@ def resolve_ref(ref: str, refs: Mapping[str, str]) -> str:
 
 
 def resolve_commit(ref: str, refs: Mapping[str, str]) -> str:
-    """Return the commit of the ref that `resolve_ref` finds, "" if absent."""
+    """Return the commit that a ref points to, or "" if the ref is not found."""
     name = resolve_ref(ref, refs)
     return refs.get(f"{name}^{{}}") or refs.get(name, "")
 
@@ -106,7 +106,7 @@ def is_commit_prefix(ref: str) -> bool:
 
 
 def compute_url_cache_key(url: str) -> str:
-    """Return a cache key for a URL. Credentials affect the key, but only as a hash."""
+    """Return a cache key for a URL. Credentials are hashed, so the key does not reveal them."""
     redacted_url = redact_credentials(url)
     if redacted_url == url:
         return url
@@ -156,7 +156,7 @@ def _apply_query(url: str, parsed: GitUrl, query: str) -> GitUrl:
 
 
 def _merge_value(url: str, name: str, current: str, value: str) -> str:
-    """Merge a value that is specified twice. Errors: InvalidGitUrl if the values conflict."""
+    """Return a query value. Errors: InvalidGitUrl if it is empty or conflicts with `current`."""
     if not value:
         raise InvalidGitUrl(url, f"query {name!r} has no value")
     if current and current != value:
