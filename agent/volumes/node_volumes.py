@@ -143,7 +143,7 @@ class NodeVolumes:
         return rewrite_cluster_mounts(container, paths)
 
     def release(self, task_id: str) -> None:
-        """Record that the agent will not start a task's container again."""
+        """Release a task's volumes, once the agent will no longer start its container."""
         self._admitted_task_ids.discard(task_id)
         self._changed.notify()
 
@@ -242,9 +242,9 @@ def check_start(
 ) -> None:
     """Refuse to start a container that would write to a cluster volume without authorization.
 
-    `authorized_tasks` maps each publication id to the tasks that may use it. A volume stays mounted
-    for a node's readers after its writer has moved to another node. A standalone container may
-    write only while a running task also writes.
+    `authorized_tasks` maps each publication id to the tasks that may use it. The check is needed
+    because a volume stays mounted for read-only tasks after the writing task moves to another node.
+    A standalone container may write only while a running task has the volume mounted read-write.
     Errors:  Conflict.
     """
     for id_, task_ids in authorized_tasks.items():

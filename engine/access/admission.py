@@ -1,7 +1,7 @@
 """Admission control for a restricted user's new container.
 
-A stack owns the container, and a scope is a set of stacks that the access policy isolates. The
-checks see the final record, after the image's configuration and the daemon's defaults are
+Each container belongs to a stack; a scope is a set of stacks that the access policy isolates. The
+checks run on the final record, after the image's configuration and the daemon's defaults are
 merged in and all references are resolved.
 """
 
@@ -45,7 +45,7 @@ class UserAdmission:
     rights: Rights
 
     def select_images(self, stack: str) -> ImagesEnv:
-        """Return the shared images, the scope's images, and the user's images."""
+        """Return the images that the container may use: shared, scope-owned and user-owned."""
         return restrict_to_container(self.env.images, self.rights, stack)
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:

@@ -60,7 +60,7 @@ class ContainerGuard:
     def check_node(self, stack: str, kinds: str) -> None:
         """Reject a workload if the stack's scope excludes this node.
 
-        `kinds` names the type of workload in the error message, for example "builds".
+        `workload_type` is a plural noun for the error message, for example "builds".
         """
         scope = self.rights.get_scope(stack)
         if scope is not None and not self.env.scopes.may_run(scope.Name):
@@ -130,7 +130,7 @@ class ContainerGuard:
     async def resolve_connect(
         self, ref: str, request: NetworkConnectRequest
     ) -> tuple[str, NetworkConnectRequest]:
-        """Authorize a connect; return the network id and the request with the container id."""
+        """Authorize a network connect request; return the network id and the resolved request."""
         container = self._resolve_for_update(request.Container)
         self.check_entitlements(container.id)
         network = await fetch_network(self.env, container, ref)
@@ -141,7 +141,7 @@ class ContainerGuard:
         return network.id, replace(request, Container=container.id, EndpointConfig=settings)
 
     def resolve_disconnect(self, request: NetworkDisconnectRequest) -> NetworkDisconnectRequest:
-        """Authorize a disconnect; return the request with the container resolved to its id."""
+        """Authorize a network disconnect request; return it with the container's id resolved."""
         return replace(request, Container=self._resolve_for_update(request.Container).id)
 
     def _resolve_for_update(self, ref: str) -> ContainerRecord:

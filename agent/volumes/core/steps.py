@@ -1,4 +1,4 @@
-"""Decide the next step and the report for a publication (a CSI volume published to this node).
+"""Decide when to mount, unmount and report a publication (a CSI volume published to this node).
 
     absent ── record on disk, stage, publish ──► mounted ── unpublish, unstage, forget ──► absent
 
@@ -47,7 +47,7 @@ def choose_step(volume: AssignedVolume | None, state: VolumeMountState) -> Volum
 
 
 def may_start(volume: AssignedVolume, state: VolumeMountState, task_id: str) -> bool:
-    """Return whether a task's container may start on a volume."""
+    """Return whether a task's container may start using a volume."""
     return task_id in volume.TaskIDs and task_id in state.ready_task_ids
 
 
@@ -60,8 +60,8 @@ def build_report(
     """
     released_ids = [task_id for task_id in volume.EndedTaskIDs if not may_run(task_id)]
     error = state.error
-    # Report no task as released while a standalone container uses a single-writer volume: the next
-    # writer waits only for the release, not for an unmount.
+    # Do not report that tasks have released a single-writer volume while a standalone container
+    # uses it: the next writer would start at once, without waiting for an unmount.
     if released_ids and volume.AccessMode.Sharing == "onewriter" and may_run(NO_TASK):
         released_ids, error = [], STILL_MOUNTED
     report = VolumeReport(

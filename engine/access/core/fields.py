@@ -1,7 +1,7 @@
-"""The entitlement required for each field of a container or exec request.
+"""The entitlement (permission to use a privileged feature) that each request field requires.
 
-A field without a rule is for administrators only. `CHECKED_AT_ADMISSION` marks references to other
-objects, which `engine.access.admission` checks once they are resolved.
+Only administrators may set a field that has no rule. `CHECKED_AT_ADMISSION` marks references to
+other objects, which `engine.access.admission` checks once they are resolved.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ HOST_CONFIG_RULES: Final[Mapping[str, FieldRule]] = {
 ENDPOINT_RULES: Final[Mapping[str, FieldRule]] = {
     **_rule_for("Links GwPriority", HARMLESS),
     **_rule_for("IPAMConfig MacAddress Aliases", CHECKED_AT_ADMISSION),
-    # Clients send these back as inspect showed them, and the engine ignores them.
+    # Clients copy these fields from an inspect response, and the engine ignores them.
     **_rule_for("NetworkID EndpointID Gateway IPAddress IPPrefixLen DNSNames", HARMLESS),
     **_rule_for("IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen", HARMLESS),
     "DriverOpts": list_endpoint_requirements,
