@@ -1,4 +1,4 @@
-"""Mark tasks as ORPHANED when their node was removed, or has been unreachable for 24 hours."""
+"""Mark tasks as ORPHANED when their node was removed, or has been down for 24 hours."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _MIN_DOWN_TIMEOUT_S = 600.0
 
 
 class OrphanLoop:
-    """Orphans the tasks of lost nodes. `now_ns` returns the wall-clock time."""
+    """Orphans the tasks of down or removed nodes. `now_ns` returns the wall-clock time."""
 
     def __init__(self, store: ReplicatedStore, clock: Clock, now_ns: Callable[[], int]) -> None:
         self._store = store
@@ -88,7 +88,7 @@ def _is_gone(node: Node) -> bool:
 
 
 def _build_orphan_change(node_id: str) -> Callable[[Transaction], int]:
-    """Return a change that orphans the tasks of a lost node, and returns their number."""
+    """Return a change that orphans the tasks of a down or removed node, and returns the count."""
 
     def change(tx: Transaction) -> int:
         node = tx.nodes.get(node_id)

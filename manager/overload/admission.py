@@ -23,8 +23,8 @@ class QueueLimits:
 class AdmissionQueue:
     """`async with queue:` waits for admission. Errors: Overloaded, before the block runs.
 
-    A limit on concurrency alone would not protect the event loop, since work that never awaits is
-    never concurrent. So the queue also admits callers for only one time slice in each iteration.
+    A concurrency limit alone would not protect the event loop, since work that never awaits runs
+    serially. The queue therefore also limits admissions to one time slice per event loop iteration.
     """
 
     def __init__(self, name: str, limits: QueueLimits, clock: Clock) -> None:
@@ -47,7 +47,7 @@ class AdmissionQueue:
 
     @property
     def wait_s(self) -> float:
-        """How long the caller at the head has waited; 0 if the queue is empty."""
+        """How long the first caller in the queue has waited; 0 if the queue is empty."""
         now_s = self._clock.now_s()
         return now_s - next(iter(self._arrivals_s.values()), now_s)
 
@@ -105,7 +105,7 @@ class AdmissionQueue:
         try:
             while self._time_slice.is_over():
                 if not self._is_slice_requested:
-                    # The callback runs just before the first of the callers that yield here.
+                    # The callback runs just before the callers that yield below are resumed.
                     self._is_slice_requested = True
                     asyncio.get_running_loop().call_soon(self._start_slice)
                 await asyncio.sleep(0)

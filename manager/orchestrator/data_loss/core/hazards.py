@@ -1,6 +1,6 @@
 """Report services without volume claims that have left data on another node, or could do so.
 
-A *hazard* is one such finding, with a remedy. A *risk* is a hazard that has not yet lost any data.
+A *hazard* is one such finding, with a remedy. A *risk* is a hazard where no data has been lost yet.
 """
 
 from __future__ import annotations
