@@ -1,9 +1,9 @@
-"""Import a large library at its first use, without blocking the event loop.
+"""Import a large library on first use, without blocking the event loop.
 
     await import_library("aiohttp")
     import aiohttp
 
-Skep's own modules are all imported at the start: docs/decisions/0082-imports-at-the-start.md.
+Skep's own modules are all imported at startup; see docs/decisions/0082-imports-at-the-start.md.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _lock = threading.Lock()
 
 
 async def import_library(name: Library) -> None:
-    """Import a library in a thread. An `import` statement then finds it at once."""
+    """Import a library in a thread, so that later `import` statements do not block."""
     if name not in _imported:
         await asyncio.to_thread(_import, name)
 

@@ -1,7 +1,7 @@
 """Configure logging: events with key-value pairs on stderr, as text or JSON lines.
 
-systemd's journal records time and priority itself: text lines for it start with the priority
-(sd-daemon(3)) and have neither time nor level.
+The systemd journal records the time and priority itself, so text lines sent to it start with a
+priority prefix (see sd-daemon(3)) and omit the timestamp and level.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _SYSLOG_PRIORITIES = {"debug": 7, "info": 6, "warning": 4, "error": 3, "critical
 
 
 def configure_logging(level: str, log_format: str) -> None:
-    """Configure logging at this level and above; may be called again to reconfigure.
+    """Set the minimum log level and the output format. May be called again to reconfigure.
 
     Libraries that use the standard `logging` module log only warnings and errors.
     """
