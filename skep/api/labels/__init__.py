@@ -1,12 +1,12 @@
 """The `skep.*` labels: one table that defines them, and the code that checks and reads them.
 
-table/        one row for each label, in one file for each feature
-registry.py   all rows, by name
-row.py        the type of a row; value_types.py has the types of its values
-check.py      validation: mistyped labels, invalid values, and labels without effect
-tasks.py      the labels whose change replaces a service's tasks
+table/        the label definitions (the table's rows), in one file per feature
+registry.py   all definitions, indexed by label name
+row.py        `Label`, the class of a definition; value_types.py defines the value types
+check.py      validation: mistyped labels, invalid values, and labels that have no effect
+tasks.py      the labels that cause a service's tasks to be replaced when they change
 
-The other modules combine the labels of a feature that several layers or processes read.
+Each of the other modules parses the labels of one feature that several layers or processes use.
 The `skep` command imports the table, so the table must stay fast to import.
 After changing the table, run packaging/label_reference.py and packaging/man_page.py.
 """

@@ -70,8 +70,8 @@ class _LabelledObject(NamedTuple):
 def normalize_labels(spec: SpecT, stored: Sequence[SpecT] = ()) -> SpecT:
     """Normalize a spec's label values for storage.
 
-    `stored` lists the object's current spec, followed by any earlier ones. If changing a label
-    would replace the service's tasks, it keeps its current value when the new one is equivalent.
+    `stored` lists the object's current spec, followed by any earlier ones. A label that would
+    replace the service's tasks if changed keeps its current value when the new one is equivalent.
     """
     labels = spec.Labels | convert_new_syntax(spec, stored)
     for key, old in stored[0].Labels.items() if stored and isinstance(spec, ServiceSpec) else ():
@@ -103,10 +103,10 @@ def check_labels(
     *,
     level: CompatibilityLevel = NEWEST_LEVEL,
 ) -> list[str]:
-    """Validate an object's normalized labels; return a warning for each that has no effect.
+    """Validate an object's normalized labels; return warnings for those that have no effect.
 
-    stored: the object's current and earlier labels. Existing errors are only warnings, so that
-            the object can still be updated.
+    stored: the object's current and earlier labels. Errors that are already present in them are
+            reported as warnings, so that the object can still be updated.
     Errors:  same as `check_names`; InvalidSpec for an invalid value or an unmet requirement.
     """
     warnings = check_names(labels, scope, stored, level=level)
@@ -221,7 +221,7 @@ def _describe_no_effect(key: str, reason: str) -> str:
 
 
 def _has_effect(key: str, value: str, scope: LabelScope) -> bool:
-    """Return whether a label applies in this scope. An invalid auto/off label does not."""
+    """Return whether a label applies in this scope. An auto/off label also needs a valid value."""
     label = find_label(key)
     if label is None or scope not in label.scopes:
         return False
