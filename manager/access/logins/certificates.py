@@ -1,7 +1,7 @@
 """Log a user in: sign a CSR, and store the certificate's digest as a credential.
 
 User certificates are signed by a separate CA, which the cluster port (2377) does not trust.
-A certificate holds only a name. Its rights come from the stored credential with its digest.
+A certificate holds only a name; rights come from the stored credential, looked up by its digest.
 A client that cannot use a certificate, such as a browser, gets a *session*: a short-lived token.
 """
 
@@ -87,7 +87,7 @@ def _to_name(text: str) -> x509.Name:
 
 
 async def log_in_with_token(env: AccessEnv, request: TokenLoginRequest) -> LoginResponse:
-    """Return a certificate for the user of a token. See `issue_certificate` for errors."""
+    """Exchange a token for a client certificate. See `issue_certificate` for errors."""
     token_id = compute_credential_id(request.Token.encode())
     return await issue_certificate(env, request, partial(redeem_token, token_id=token_id))
 
@@ -95,7 +95,7 @@ async def log_in_with_token(env: AccessEnv, request: TokenLoginRequest) -> Login
 async def issue_certificate(
     env: AccessEnv, request: CertificateRequest, authenticate: Callable[[Transaction], Login]
 ) -> LoginResponse:
-    """Return a certificate for the user that `authenticate` returns, once all nodes accept it.
+    """Issue a certificate to the authenticated user, and wait for the nodes to learn of it.
 
     `authenticate` runs in the same transaction, so a failed login does not consume a token.
     Errors:  InvalidArgument; Conflict if the cluster has no policy or too many credentials.
@@ -126,7 +126,7 @@ def check_has_policy(tx: Transaction) -> None:
 
 
 def _get_authority_key(tx: Transaction) -> str:
-    """Return the key of the users' CA, which the first login creates."""
+    """Return the private key of the user CA, creating the CA on the first login."""
     settings = tx.access_settings.require(ACCESS_SETTINGS_ID)
     if not settings.authority_key:
         certificate, key = create_authority(get_now_s(tx))
@@ -136,7 +136,7 @@ def _get_authority_key(tx: Transaction) -> str:
 
 
 async def start_session_with_token(env: AccessEnv, request: SessionRequest) -> TokenResponse:
-    """Return a session for the user of a token. Errors: Unauthenticated, Conflict."""
+    """Exchange a token for a session. Errors: Unauthenticated, Conflict."""
     token_id = compute_credential_id(request.Token.encode())
     return await issue_session(env, 0, partial(redeem_token, token_id=token_id))
 
@@ -144,7 +144,7 @@ async def start_session_with_token(env: AccessEnv, request: SessionRequest) -> T
 async def issue_session(
     env: AccessEnv, ttl_s: int, authenticate: Callable[[Transaction], Login]
 ) -> TokenResponse:
-    """Return a session for the user that `authenticate` returns, once all nodes accept it.
+    """Issue a session token to the authenticated user, and wait for the nodes to learn of it.
 
     Errors:  Conflict if the cluster has no policy or too many credentials.
     """

@@ -1,4 +1,4 @@
-"""Decide who may create, list and revoke which credentials."""
+"""Authorization rules for creating tokens, and for listing and revoking credentials."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _MIN_PREFIX_CHARS: Final = 4
 
 
 class Caller(Struct, frozen=True):
-    """The sender of a request: its name as used in grants, and its credential, if any."""
+    """The user who sent a request. `credential_id` is "" if the user has not logged in."""
 
     name: str
     is_admin: bool
@@ -79,7 +79,7 @@ def list_valid_credentials(
 
 
 def find_revocable_credential(tx: Transaction, caller: Caller, prefix: str) -> Credential:
-    """Return the credential with an id or prefix, if the caller may revoke it."""
+    """Look up a credential by id or id prefix among the credentials that the caller may revoke."""
     if len(prefix) < _MIN_PREFIX_CHARS:
         raise InvalidArgument(f"name a credential by at least {_MIN_PREFIX_CHARS} digits of its id")
     if caller.is_admin:
@@ -87,7 +87,7 @@ def find_revocable_credential(tx: Transaction, caller: Caller, prefix: str) -> C
     else:
         matches = [c for c in _list_own_credentials(tx, caller) if c.ID.startswith(prefix)]
     if not matches:
-        # The prefix is left out, since a client may have sent the token in its place.
+        # Don't echo the prefix: the client may have sent the secret token instead of its id.
         raise NotFound("no such credential: `skep token ls` lists the ids")
     if len(matches) > 1:
         raise AmbiguousPrefix(prefix)

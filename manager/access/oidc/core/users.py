@@ -52,7 +52,7 @@ def admit_user(
 
 
 def record_refused_login(tx: Transaction, claimed: ProviderUser, token: IdToken) -> bool:
-    """Replace a known user's groups, so that earlier certificates lose the old groups' rights.
+    """Update a known user's groups after a refused login, so older certificates lose stale rights.
 
     Returns whether the groups have changed.
     """
@@ -79,7 +79,7 @@ def remove_orphaned_users(tx: Transaction, policy: AccessPolicy) -> None:
 
 
 def _check_rename(policy: AccessPolicy, old_name: str, new_name: str) -> None:
-    """Refuse a rename if the old name has grants, since its next owner would inherit them."""
+    """Refuse a rename if the old name has grants, which a later user of that name would inherit."""
     if any(grant.User == old_name for grant in policy.Grants):
         raise UserRefused(
             f"{old_name} is now called {new_name}, but has grants under the old name: an "
@@ -98,7 +98,7 @@ def _require_grant(policy: AccessPolicy, claimed: ProviderUser) -> None:
 
 
 def _find_by_subject(tx: Transaction, claimed: ProviderUser) -> User | None:
-    """Return a subject's user. Providers that share an issuer have separate users."""
+    """Look up a user by OIDC subject. Providers that share an issuer have separate users."""
     prefix = f"{claimed.name.partition(':')[0]}:"
     users = (stored.user for stored in tx.users.by(subject=claimed.subject))
     return next(
