@@ -16,15 +16,15 @@ _HTTP_DATE = "%a, %d %b %Y %H:%M:%S GMT"
 
 
 def is_temporary(error: SkepError) -> bool:
-    """Return whether a transfer may succeed at the next attempt."""
+    """Return whether a failed transfer may succeed if it is retried."""
     return isinstance(error, (RegistryUnreachable, RegistryBusy))
 
 
 def is_temporary_for_manifest(error: SkepError) -> bool:
     """Return whether to retry the first request of a pull.
 
-    Network errors are not retried, so that a mistyped host name fails immediately. A rate limit is
-    retried only with Retry-After, since pull quotas last for hours.
+    Network errors are not retried, so that a mistyped host name fails immediately. A rate-limited
+    request is retried only if the response has Retry-After, since pull quotas take hours to reset.
     """
     if isinstance(error, TooManyRequests):
         return error.retry_after_s is not None
@@ -43,7 +43,7 @@ def retry_delay_s(error: SkepError, attempt: int) -> float | None:
 
 
 def parse_retry_after(header: str, now_s: float) -> float | None:
-    """Return the seconds that a Retry-After header requests, None if it is absent or invalid."""
+    """Parse a Retry-After header into seconds. Return None if it is missing or invalid."""
     if header.isascii() and header.isdecimal():
         return float(header)
     try:
