@@ -207,7 +207,7 @@ def _is_layer_shared(env: ImagesEnv, image: ImageRecord, chain: str) -> bool:
 
 
 def _resolve_stored_references(env: ImagesEnv, ref: str, image: ImageRecord) -> list[Reference]:
-    """Return the stored references that match `ref`. A locally computed digest matches tags."""
+    """Resolve `ref` to stored references; a locally computed digest resolves to its tags."""
     reference = parse_normalized(ref)
     names = env.store.catalog.find_references(reference)
     matching = [
@@ -250,7 +250,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
 
 
 def _iter_top_level_images(env: ImagesEnv) -> Iterator[ImageRecord]:
-    """Yield the images that are not part of another image's index.
+    """Yield the images that are not secondary platforms of a multi-platform index.
 
     Skipped images are checked again, because the caller may delete their index in the meantime.
     """
@@ -268,7 +268,7 @@ def _iter_top_level_images(env: ImagesEnv) -> Iterator[ImageRecord]:
 
 
 def _find_used_image_ids(env: ImagesEnv) -> set[str]:
-    """Return the images used by containers, and the default image of each index that lists one."""
+    """Return the images that containers use, plus the default images of their indexes."""
     used = {ref.image_id for ref in env.container_image_refs()}
     indexes = env.store.indexes.all().values()
     return used | {index.image for index in indexes if not used.isdisjoint(index.images)}

@@ -28,7 +28,7 @@ from engine.ports.records import RecordChange, Records
 
 
 class ImageStore:
-    """All local images. Reads use memory; writes return once they are durable.
+    """All local images. Reads are served from memory; writes return once they are durable.
 
     References are stored in full (normalized) form: `docker.io/library/busybox:latest`,
     `docker.io/library/busybox@sha256:...`. Each points to one image, and optionally to an index
@@ -45,7 +45,7 @@ class ImageStore:
         self._catalog = ImageCatalog()
         self.owners = OwnerTable()
         self.has_policy: Callable[[], bool] = lambda: False
-        """Returns whether access control is enabled."""
+        """A callback that returns whether access control is enabled."""
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedBlobInfo] = {}
         self._signatures: dict[str, bytes] = {}
@@ -173,7 +173,7 @@ class ImageStore:
         return not self.owners.get(image_id)
 
     def find_index(self, ref: str) -> IndexRecord | None:
-        """Return the index of a reference in familiar or full form; None for an image id."""
+        """Return the index that a short or full reference points to; None for an image id."""
         return find_index(self.catalog, ref)
 
     def find(self, image_id: str) -> ImageRecord | None:
@@ -385,7 +385,7 @@ class ImageStore:
 
     @contextmanager
     def holding(self, keys: Iterable[str]) -> Iterator[None]:
-        """Hold blobs (digests), layers (chain ids) and images (ids) for the duration of a block."""
+        """Hold blobs, layers and images, by digest, chain id or id, during a `with` block."""
         held = list(keys)
         self.hold(held)
         try:
@@ -414,7 +414,7 @@ class ImageStore:
 
     @asynccontextmanager
     async def named_lock(self, key: str) -> AsyncIterator[None]:
-        """Acquire the lock for a key, such as a chain id, so that a layer is unpacked only once."""
+        """Acquire a per-key lock, for example on a chain id so that a layer is unpacked once."""
         with self.holding([f"lock {key}"]):
             async with self._named_locks.setdefault(key, asyncio.Lock()):
                 yield
