@@ -1,4 +1,4 @@
-"""List and compare the revisions of a service, roll back to one, and retry an aborted one."""
+"""List and compare a service's revisions, roll back to a revision, and retry an aborted rollout."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ async def list_revisions(env: TrustEnv, ref: str) -> list[ServiceRevision]:
     view = env.store.view()
     service = resolve_service(view.services, ref)
     revisions = revisions_of(view, service.id)
-    if not revisions:  # stored by release 0.1.0; its next change records this spec as revision 1
+    if not revisions:  # a service from release 0.1.0; its next update saves this as revision 1
         created_at = to_api_time(service.meta.updated_ns)
         return [
             ServiceRevision(
@@ -93,7 +93,7 @@ async def roll_back_to_revision(
 
     The replica count and the service's labels, other than task labels, are preserved.
     restores_secrets: whether to restore the revision's secret versions; None for the default.
-    is_immediate: replace all tasks at once, without delays or draining the old tasks' streams.
+    is_immediate: replace all tasks at once, skipping update delays and connection draining.
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
     image = await admit_revision(env, await find_current_service(env, ref), number)

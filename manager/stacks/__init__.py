@@ -1,4 +1,4 @@
-"""Stacks: plan, deploy and roll back a group of services, networks, secrets and configs as one.
+"""Stacks: plan, deploy and roll back a set of services, networks, secrets and configs as a unit.
 
     deploy.py               plan and start a deploy; rollback.py does the same for rollbacks
     forecast.py             simulate task scheduling, and predict downtime
@@ -10,16 +10,16 @@
     phases.py               split the writes into steps (core/phases.py, core/pulls.py)
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader
-    core/hotfix.py          let a deploy supersede a deploy in progress
+    core/hotfix.py          let a new deploy supersede the one in progress
     core/exited_servers.py  distinguish a server that has exited from a completed command
     task_output.py          read the last output of failed tasks; core/masking.py hides secrets
     status.py               list stacks, their progress and their history
 
 Invariants:
-- A plan is a deploy in a transaction that is discarded, so both run the same checks.
-- One transaction checks all changes of a deploy. One transaction writes each step's changes, with
-  the revision that can undo them, and a rollback undoes all steps in one transaction. Nothing
-  depends on the client, or on a leader's in-memory state.
+- A plan is a dry run of a deploy, in a discarded transaction, so both run the same checks.
+- A deploy's changes are all validated in one transaction. Each step's changes are committed
+  atomically with the revision that can undo them, and a rollback undoes all steps in one
+  transaction. Nothing depends on the client or on a leader's in-memory state.
 - A stack's objects are those with Docker's namespace label, whichever command created them.
-- Revisions refer to secrets by id. Only pending steps store a new version's data.
+- Revisions refer to secrets by id. They hold a new version's data only while its step is pending.
 """

@@ -79,7 +79,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
 
 
 def write_objects(changeset: Changeset, request: StackDeployRequest) -> None:
-    """Write the objects of a request: the whole stack, or the part for one step of its deploy.
+    """Write the objects of a request, which covers the whole stack or one step of its deploy.
 
     Later steps call this function directly, with a request that `apply_spec` has prepared.
     """
@@ -120,7 +120,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
         spec = with_current_secrets_and_configs(changeset.tx, saved.spec)
         current = changeset.tx.services.find(name=spec.Name)
         if current is not None and changeset.defaults is not StackDefaults.V0_3:
-            # Keep the current ForceUpdate: restoring it would needlessly restart, say, a database.
+            # Keep the current ForceUpdate: restoring it would needlessly restart tasks.
             force_update = current.spec.TaskTemplate.ForceUpdate
             spec = replace(spec, TaskTemplate=replace(spec.TaskTemplate, ForceUpdate=force_update))
         restore_service(changeset, replace(saved, spec=spec))
@@ -212,7 +212,7 @@ def _strip_generated_fields(spec: NetworkSpec) -> NetworkSpec:
 
 
 def _list_members(changeset: Changeset) -> Collection[tuple[str, str, str]]:
-    """Return the kind, name and id of each of the stack's objects, without older versions."""
+    """Return (kind, name, id) for each stack object, except older secret and config versions."""
     tx, stack = changeset.tx, changeset.stack
     current = [v for v in list_secrets_and_configs(tx, stack) if not is_older_version(v)]
     return [

@@ -1,1 +1,1 @@
-"""Pure decisions about stacks: history, phases, placement, progress, the state machine."""
+"""Pure logic for stacks: history, phases, placement, progress and the deploy state machine."""

@@ -44,8 +44,8 @@ def has_exited_server(view: View | Transaction, service: Service, now_ns: int) -
 def is_exited_server(view: View | Transaction, service: Service, task: Task) -> bool:
     """Return whether a task that exited with code 0 was a server that other services depend on.
 
-    A setup command can also have dependents and be briefly healthy, so a task counts as a server
-    only if it ran for a long time, or was a health dependency still running when a deploy ended.
+    A setup command can also have dependents and be briefly healthy. A server must therefore have
+    run for a long time, or have outlived a deploy while another service required it to be healthy.
     """
     if not has_completed(task) or not task.running_ns:
         return False
