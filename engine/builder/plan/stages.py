@@ -24,8 +24,8 @@ _MAX_INDEX_DIGITS = 20
 
 SCRATCH = "scratch"
 
-# The target of a name in FROM or `--from`: a stage index, an image, the files of a named context,
-# or None for `scratch`.
+# A name in FROM or `--from` resolves to a stage index, an image, the files of a named context, or
+# None for `scratch`.
 FromTarget = int | ImageRequest | Source | None
 
 
@@ -112,9 +112,8 @@ def _resolve_stage(
 def _needs_stage_labels(dockerfile: Dockerfile) -> bool:
     """Return whether step names are prefixed with their stage, as in `[build 2/4]`.
 
-    The prefix is omitted only if there is a single stage, without `--from` or cache mounts.
-
-    BuildKit also counts mounted images and caches as stages.
+    The prefix is omitted only if there is a single stage with no `--from` flags or cache mounts.
+    This matches BuildKit, which counts mounted images and caches as additional stages.
     """
     return len(dockerfile.stages) > 1 or any(
         (isinstance(item, Copy) and item.from_)
@@ -136,7 +135,7 @@ def _resolve_platform(scope: PlatformScope, stage: Stage) -> OciPlatform:
 
 
 def resolve_external_name(options: BuildOptions, name: str, platform: OciPlatform) -> FromTarget:
-    """Resolve a name that is not a stage to a named context, or otherwise to an image.
+    """Resolve a non-stage name: to a named context if one matches, and otherwise to an image.
 
     Errors:  InvalidArgument.
     """
