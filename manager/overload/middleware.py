@@ -23,7 +23,7 @@ _SLOW_READER_TIMEOUT_S: Final = 2.0
 
 
 class RequestLimit:
-    """ASGI middleware that refuses a request if its lane has too many in flight.
+    """ASGI middleware that rejects a request if its lane has too many requests in flight.
 
     It runs before the leader proxy, so it also counts the requests that wait for the leader.
     """
@@ -72,15 +72,15 @@ class RequestPacer:
         if lane is Lane.LIST:
             await self._serve_list(queue, scope, receive, send)
         else:
-            queue.leave()  # a route may wait for a registry, and must not hold up the queue
+            queue.leave()  # a slow handler, such as a registry call, must not block the queue
             await self._app(scope, receive, send)
 
     async def _serve_list(
         self, queue: AdmissionQueue, scope: Scope, receive: Receive, send: Send
     ) -> None:
-        """Hold the queue's slot until the list ends, or until its client stops reading.
+        """Serve a list request, holding a queue slot until it ends or the client stops reading.
 
-        A large list uses a time slice in every event loop iteration, so only a few may run at once.
+        A large response uses a time slice per event loop iteration, so only a few may run at once.
         """
         with ExitStack() as slot:
             slot.callback(queue.leave)

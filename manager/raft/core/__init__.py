@@ -11,8 +11,8 @@ apply. It behaves like etcd's raft, and is tested with that project's public tra
                                                          outbox, messages_after_append
 
 Roles: a follower starts a pre-vote after an election timeout, becomes a candidate if a quorum
-grants it, and a leader with a quorum of votes. Every role becomes a follower at a higher term. A
-leader also steps down when the quorum check fails, or after applying its own removal.
+grants it, and leader if it wins a quorum of votes. Any member that sees a higher term becomes a
+follower. A leader also steps down when the quorum check fails, or after applying its own removal.
 
 Invariants:
 - Votes and acknowledgements, the member's own included, are sent only once they are persisted:
@@ -28,7 +28,7 @@ Invariants:
   member does not campaign while it has an unapplied conf change. These two rules make it safe for a
   conf change to take effect when it is applied (as in etcd), not when it is appended.
 - Inconsistent storage is rejected at startup (validation.py), and never repaired by truncation.
-- No step scans the whole log: searches bisect, reads are bounded.
+- No step scans the whole log: lookups use binary search, and reads are bounded in size.
 
 Rules for the driver (`manager/raft`):
 - A cluster's first manager stores the result of `build_bootstrap_entries`. A joining manager starts
@@ -38,7 +38,7 @@ Rules for the driver (`manager/raft`):
   responses to `step`; all other messages are sent immediately.
 - Pass `step` only messages whose `sender` was checked against the certificate. On `MessageRefused`,
   drop and count the message.
-- Call `report_unreachable` when sending fails, and `report_snapshot` at the end of every snapshot,
+- Call `report_unreachable` when sending fails, and `report_snapshot` after every snapshot transfer,
   successful or not: replication to that follower is paused until then.
 - Call `report_contact` while a large message arrives. Messages may overtake each other.
 - Storage reads from memory (`MemoryLog`), and exposes writes before they are acknowledged. Compact
@@ -51,7 +51,7 @@ Rules for the driver (`manager/raft`):
 - A leader transfers leadership before it removes itself: in a cluster of two, the other member
   might otherwise never learn of the removal.
 
-Terms: entry, term, index, commit and apply are as in the paper. *match*, *next*: the last entry
+Glossary: entry, term, index, commit and apply are as in the paper. *match*, *next*: the last entry
 that a member is known to have, and the next to send. *joint*: a configuration that needs two
 majorities. *learner*: a member without a vote. *Ready*: a batch of work for the driver.
 
