@@ -51,7 +51,7 @@ def create_admission(
 
 @dataclass(frozen=True, slots=True)
 class TaskAdmission:
-    """The `Admission` of a task whose spec a restricted user may have written."""
+    """Implements `Admission` for a task whose spec may have been written by a restricted user."""
 
     env: ContainersEnv
     scopes: ScopeIndex
@@ -61,7 +61,7 @@ class TaskAdmission:
         return restrict_to_task(self.env.images, self.scopes, stack)
 
     def adjust(self, record: ContainerRecord) -> ContainerRecord:
-        """Confine the task, and drop labels that name another stack."""
+        """Apply the scope's restrictions, and drop labels that refer to another stack."""
         labels = {
             key: value
             for key, value in (record.config.Labels or {}).items()
@@ -145,7 +145,7 @@ class TaskAdmission:
         return ""
 
     def _is_local_tag(self, stack: str, ref: str, image_id: str) -> bool:
-        """Return whether `ref` is a scope-local tag of an image not pulled from that repository."""
+        """Return whether `ref` was tagged within the scope rather than pulled from a registry."""
         with suppress(NoSuchImage):
             if self.env.images.store.resolve(ref).id == image_id:
                 return False

@@ -1,4 +1,4 @@
-"""Forward UDP datagrams of one published port to the container, and its replies back.
+"""Forward UDP datagrams from one published port to the container, and relay the replies.
 
 Each client has its own socket to the container, so that replies can be matched. Idle sockets are
 closed after a timeout, like idle conntrack entries.
@@ -25,7 +25,7 @@ MAX_CLIENTS = 1024
 _IDLE_TIMEOUT_S = 90.0
 _READ_BATCH = 64
 _BUFFER = memoryview(bytearray(64 << 10))
-# Source: ip(7) and ipv6(7), the `socket` module does not define IP_PKTINFO.
+# The `socket` module does not define IP_PKTINFO. See ip(7) and ipv6(7).
 _IP_PKTINFO = 8
 _ANCILLARY_BYTES = 256
 # Maps an address family to (socket level, option that enables pktinfo, control message type).
@@ -81,7 +81,7 @@ class DatagramPort:
         self.close()
 
     def close(self) -> None:
-        """Close the sockets of all clients, and the port."""
+        """Close the listening socket and the sockets of all clients."""
         for address in list(self._clients):
             self._close_client(address)
         self._selector.unregister(self._listener)

@@ -52,7 +52,7 @@ class DiskStagedArchive:
         self._holes_bytes = 0
 
     def names(self) -> set[str]:
-        """Return the members' names, `a/b`, never with `..` or a leading slash."""
+        """Return the members' normalized names, such as `a/b`, without a leading slash."""
         return {*self._files, *self._links}
 
     def digest(self, name: str) -> str:
@@ -64,7 +64,7 @@ class DiskStagedArchive:
         return self._get_file(name).size
 
     def read(self, name: str, limit: int) -> bytes:
-        """Return a small member. Errors: NotFound, InvalidArgument when it exceeds the limit."""
+        """Return a member's content. Errors: NotFound; InvalidArgument if it exceeds `limit`."""
         file = self._get_file(name)
         if file.size > limit:
             raise InvalidArgument(f"{name} in the archive is larger than {limit} bytes")
@@ -147,7 +147,7 @@ def _hash_zeros(hasher: hashlib._Hash, count: int) -> None:
 async def stage_archive(
     chunks: AsyncIterator[bytes], directory: Path, blobs: Path
 ) -> DiskStagedArchive:
-    """Unpack a plain or compressed archive in a thread while it arrives.
+    """Unpack a plain or compressed archive in a thread as it is received.
 
     Errors:  InvalidArgument for a malformed tar, Internal; the staged files are deleted.
     """
