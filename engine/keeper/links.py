@@ -19,7 +19,7 @@ from skep.api.errors import SkepError
 
 log = structlog.get_logger(__name__)
 
-# Each port requires a conntrack dump. Above this many ports, use a single dump for all ports.
+# Deleting one port's flows takes a conntrack dump. Above this many ports, use one dump for all.
 _MAX_FLOW_DUMPS = 16
 _ALL_PORTS = 0
 
@@ -120,7 +120,7 @@ async def _recreate_subinterface(env: NetworksEnv, container_id: str, network_id
         for endpoint in sandbox.endpoints:
             if endpoint.network_id == network_id:
                 spec = _build_link_spec(env, sandbox, endpoint)
-                await env.links.remove_link(container_id, spec)  # left by a failed attempt
+                await env.links.remove_link(container_id, spec)  # a failed attempt may leave it
                 await env.links.attach(container_id, spec)
 
 
@@ -149,7 +149,7 @@ async def delete_untranslated_flows(env: OverlayEnv) -> None:
     """Delete the conntrack entries of UDP flows that bypassed DNAT. Errors: Internal.
 
     The kernel translates a flow's addresses only on its first packet. A client that keeps sending
-    from one port would otherwise never reach its container.
+    from the same source port would never reach the container unless its entry is deleted.
     """
     ports = {number for protocol, number in env.state.published_ports if protocol == "udp"} | {
         mapping.host_port
