@@ -36,7 +36,7 @@ _PREDICATE_ANNOTATION = "dev.sigstore.bundle.predicateType"
 
 
 def format_referrers_tag(digest: str) -> str:
-    """Return the tag of an image's referrers in a registry without the referrers API."""
+    """Return the fallback tag that lists an image's referrers if there is no referrers API."""
     return f"{algorithm_of(digest)}-{hex_of(digest)[:64]}"
 
 
@@ -64,9 +64,9 @@ def order_referrers(referrers: Sequence[Descriptor]) -> list[Descriptor]:
 
 
 def detect_format(manifest: Manifest, layer: Descriptor) -> SignatureFormat | None:
-    """Return the format of a layer; None if it is not a signature.
+    """Return a layer's signature format, or None if it is not a signature.
 
-    Errors:  SignatureRejected, for an attestation, which is then not downloaded.
+    Errors:  SignatureRejected if the layer is an attestation, so that it is never downloaded.
     """
     if layer.mediaType == _SIMPLE_SIGNING_LAYER:
         return SignatureFormat.COSIGN_TAG
@@ -79,7 +79,7 @@ def detect_format(manifest: Manifest, layer: Descriptor) -> SignatureFormat | No
 
 
 def check_size(size: int, max_bytes: int) -> None:
-    """Reject a document that exceeds its limit."""
+    """Reject a document that is larger than `max_bytes`."""
     if size > max_bytes:
         raise SignatureRejected(f"it is larger than the limit of {max_bytes >> 10} KiB")
 

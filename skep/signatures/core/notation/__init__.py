@@ -1,1 +1,1 @@
-"""Signatures of Notation, the Notary Project's tool."""
+"""Verify signatures created by Notation, the Notary Project's signing tool."""
