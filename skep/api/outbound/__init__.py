@@ -1,1 +1,1 @@
-"""Outbound HTTP for every client: proxies, CAs, time-outs, and detection of proxies' responses."""
+"""Shared outbound HTTP support: proxies, CAs, timeouts, and detecting proxy-generated responses."""

@@ -1,4 +1,4 @@
-"""Choose the HTTP proxy of a request, by the same rules as Go.
+"""Choose the HTTP proxy for a request, following the same rules as Go.
 
 Source:  documentation of Go's package golang.org/x/net/http/httpproxy, type Config.
 """
@@ -36,7 +36,7 @@ class Proxies:
         return f"Proxies(direct={self.direct})"
 
     def applies_to(self, url: str) -> bool:
-        """Return whether a URL has a proxy. Loopback addresses never have one."""
+        """Return whether requests to a URL use a proxy. Loopback addresses are never proxied."""
         if not self.http and not self.https:
             return False
         parts = urlsplit(url)
@@ -69,7 +69,7 @@ def read_proxies(environment: Mapping[str, str], *, reads_all_proxy: bool = Fals
 
 
 def select_proxy(proxies: Proxies, url: str) -> str:
-    """Return the URL of the proxy for a URL, "" for none.
+    """Return the proxy to use for a URL, or "" for a direct connection.
 
     Errors:  InvalidArgument if the proxy's scheme is not http or https.
     """
@@ -102,7 +102,7 @@ def _matches_no_proxy(entry: str, host: str, port: int, address: _Address | None
 
 
 def _split_host_port(entry: str) -> tuple[str, str]:
-    """Return host and port of `host`, `host:port`, an IPv6 address or `[address]:port`."""
+    """Split `host`, `host:port`, an IPv6 address or `[address]:port` into its host and port."""
     if entry.startswith("["):
         name, _, rest = entry[1:].partition("]")
         return name, rest.removeprefix(":")
