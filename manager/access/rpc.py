@@ -18,7 +18,7 @@ _MESSAGE_BYTES: Final = 1 << 20
 
 
 class AccessService:
-    """Serves only on the leader; `get_feed` returns None on a follower."""
+    """The Access service. Only the leader serves it; `get_feed` returns None on a follower."""
 
     def __init__(self, get_feed: Callable[[], AccessFeed | None]) -> None:
         self._get_feed = get_feed
@@ -26,7 +26,7 @@ class AccessService:
     async def Watch(
         self, request: wire.AccessWatchRequest, context: ServerCall
     ) -> AsyncIterator[wire.AccessMessage]:
-        """Send the caller's node all documents, then changes. Errors: NoSession, NotLeader."""
+        """Stream a full snapshot, then changes, to the node. Errors: NoSession, NotLeader."""
         updates = self._require_feed().watch(caller().node_id, request.session_id)
         async with aclosing(updates):
             async for update in updates:
@@ -37,7 +37,7 @@ class AccessService:
     async def Confirm(
         self, request: wire.AccessConfirmRequest, context: ServerCall
     ) -> wire.AccessConfirmResponse:
-        """Record that the caller's node enforces its updates. Errors: NoSession, NotLeader."""
+        """Record the last update that the node has applied. Errors: NoSession, NotLeader."""
         self._require_feed().confirm(caller().node_id, request.session_id, request.sequence)
         return wire.AccessConfirmResponse()
 

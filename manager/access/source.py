@@ -97,10 +97,10 @@ class ManagerAccess:
 async def follow_access_changes(
     store: ReplicatedStore, enforcer: PolicyEnforcer, persist_commit_index: Callable[[], None]
 ) -> None:
-    """After each change of the policy or a credential, end revoked streams. Runs until cancelled.
+    """Watch access changes until cancelled, and close the streams of callers who lose access.
 
-    Raft stores its commit index only with the next entry. Without `persist_commit_index`, a manager
-    that restarts without a leader could therefore forget the last change.
+    Raft normally persists the commit index only when it appends the next entry. Calling
+    `persist_commit_index` ensures that a manager that restarts with no leader sees the last change.
     """
     while True:
         with store.watch(*ACCESS_CHANGES) as changes, suppress(LaggedBehind):

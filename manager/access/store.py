@@ -52,7 +52,7 @@ _SENSITIVE_TABLES: Final[tuple[tuple[Table[Any], Resource], ...]] = (
     (SYNC_PROBLEMS, "secret"),
     (CONFIGS, "config"),
 )
-"""Tables that require their own list permission in every operation, including the overview."""
+"""Tables that always require their own list permission, even in the cluster overview."""
 
 _MAX_WRITES_ON_EVENT_LOOP: Final = 8
 
@@ -105,7 +105,7 @@ class CheckedStore(_StoreWrapper):
 
 
 def build_request_env(env: ClusterEnv, request: Request) -> ClusterEnv:
-    """Return a request's environment, whose store audits writes and checks rights or lockouts."""
+    """Wrap the store for a request, to audit writes and to enforce rights or prevent lockout."""
     if (annotations := get_annotations(request.scope)) is not None:
         # Make this the innermost wrapper, so that only changes that pass admission are audited.
         env = replace(env, store=AuditedStore(env.store, annotations))
@@ -183,7 +183,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, access: AccessRequ
         or Arguments(parse_pairs(access.query)).strict_boolean("force")
     ):
         return env
-    if principal.kind is PrincipalKind.UNVERIFIED:  # no grant can name an older daemon's client
+    if principal.kind is PrincipalKind.UNVERIFIED:  # relayed by an older daemon; matches no grant
         identity = UserIdentity(f"unverified {principal.name}")
     else:
         identity = identify(principal, enforcer.source, env.store.now_ns() / SECOND_NS)

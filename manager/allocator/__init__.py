@@ -1,7 +1,7 @@
 """The allocator: assigns subnets, addresses and published ports.
 
-loop.py           allocates for networks, services, tasks and nodes, with the pools of core/
-gateways.py       adds an address for each node's HTTP gateway
-host_networks.py  records the nodes' own networks, which new subnets avoid
+loop.py           the allocation loop for networks, services, tasks and nodes (pools are in core/)
+gateways.py       allocates addresses for each node's HTTP gateway
+host_networks.py  records the subnets of the nodes' hosts, which new networks must not overlap
 network_keys.py   rotates the keys of encrypted networks
 """

@@ -77,7 +77,7 @@ def list_providers(env: OidcEnv) -> list[LoginProvider]:
 async def log_in_with_id_token(
     env: OidcEnv, request: IdTokenLoginRequest, annotate: Callable[..., None]
 ) -> LoginResponse:
-    """Return a certificate for a token's user. `annotate` adds fields to the audit record.
+    """Exchange an ID token for a certificate. `annotate` adds fields to the audit record.
 
     Errors:  Unauthenticated, UserRefused, ProviderUnavailable, InvalidArgument, Conflict.
     """
@@ -94,7 +94,7 @@ async def log_in_with_id_token(
 async def start_session_with_id_token(
     env: OidcEnv, request: IdTokenSessionRequest, annotate: Callable[..., None]
 ) -> TokenResponse:
-    """Return a session for a person's token. See `log_in_with_id_token` for errors."""
+    """Exchange a human user's ID token for a session. See `log_in_with_id_token` for errors."""
     provider = _require_provider(get_access_policy(env.store.view()), request.Provider)
     if not provider.ClientID:
         raise InvalidArgument(f"the provider {provider.Name} is for CI jobs: use `skep login`")
@@ -109,7 +109,7 @@ async def start_session_with_id_token(
 async def _add_userinfo(
     env: OidcEnv, provider: Provider, token: IdToken, access_token: str
 ) -> IdToken:
-    """Add claims from `/userinfo`, which a provider may omit from a code flow's ID token."""
+    """Fetch missing claims from `/userinfo`; in the code flow, the ID token may omit them."""
     policy = get_access_policy(env.store.view()) or AccessPolicy()
     if not access_token or not needs_userinfo(policy, provider, token.claims):
         return token
@@ -117,7 +117,7 @@ async def _add_userinfo(
     try:
         userinfo = await env.id_tokens.fetch_userinfo(access_token, provider)
     except ProviderUnavailable as error:
-        # The endpoint may be on a host that managers cannot reach, as Entra ID's is.
+        # The endpoint may be on another host (as with Entra ID) that managers cannot reach.
         if not has_direct_grant(policy, provider, token.claims):
             raise
         log.warning("provider.no_userinfo", provider=provider.Name, error=error.reason)
