@@ -1,8 +1,8 @@
 """Create the missing mount points of a RUN step without adding them to its layer.
 
-The runtime would create them in the snapshot, and they would end up in the layer. So they are
-created in a separate directory, which is mounted between the layers and the upper directory. This
-stub directory also holds their parent directories, whose owner and mode are copied from the
+If the runtime created them in the snapshot, they would end up in the layer. Instead, empty stubs
+are created in a separate directory, which becomes the topmost lower directory of the overlay mount.
+That directory also holds the stubs' parent directories, whose owner and mode are copied from the
 rootfs, because overlayfs shows the attributes of the topmost directory.
 """
 
@@ -53,7 +53,7 @@ def create_mount_points(
 def _resolve_path(root_fd: int, path: str) -> tuple[list[str], list[str]]:
     """Resolve the symlinks in a path; return its existing components and its missing ones.
 
-    A path through a file or a symlink loop has no missing components: the runtime rejects it later.
+    If the path crosses a file or a symlink loop, report nothing as missing; the runtime rejects it.
     """
     existing: list[str] = []
     pending = path.split("/")[::-1]

@@ -1,4 +1,4 @@
-"""Execute a step that is not cached (RUN, COPY, ADD or WORKDIR), and commit it as a layer."""
+"""Execute an uncached step (RUN, COPY, ADD or WORKDIR), and commit the result as a layer."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from skep.process.tasks import run_to_completion
 async def execute_step(
     job: BuildJob, query: CacheQuery, results: Mapping[str, LayerChain], output: OutputHandler
 ) -> StepRecord:
-    """Execute a step in a new snapshot, and commit it as a layer. A failure discards it.
+    """Execute a step in a new snapshot; commit the snapshot on success, discard it on failure.
 
     Errors:  StepFailed, NoSuchSource, InvalidArgument, NoSpaceLeft, Internal.
     """
