@@ -60,7 +60,7 @@ class ContainerGuard:
     def check_node(self, stack: str, kinds: str) -> None:
         """Reject a workload if the stack's scope excludes this node.
 
-        `workload_type` is a plural noun for the error message, for example "builds".
+        `kinds` is the plural noun for the workload in the error message, such as "builds".
         """
         scope = self.rights.get_scope(stack)
         if scope is not None and not self.env.scopes.may_run(scope.Name):

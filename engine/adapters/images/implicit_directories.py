@@ -5,7 +5,7 @@ directory must therefore inherit them from the same directory in the lower layer
 unpacked in any order, so this is deferred until a layer is first mounted.
 
 <layer>/unlisted   the NUL-terminated paths of these directories. The file is emptied once their
-                   attributes are set, and is missing in layers that the first release unpacked.
+                   attributes are set, and is missing in layers unpacked by release 0.1.0.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def inherit_attributes(layer: Path, lower_root: Path | None, owner: tuple[int, i
 
 
 def _read_names(list_file: Path) -> Iterator[bytes]:
-    """Yield the names incrementally: an untrusted image can have any number of them."""
+    """Yield the file's paths one by one, since an untrusted image can make the list huge."""
     rest = b""
     with list_file.open("rb") as file:
         while chunk := file.read(_CHUNK_BYTES):
@@ -100,7 +100,7 @@ def _open_directory(root_fd: int, name: str) -> int | None:
 def _find_unlisted(diff_dir: Path, owner: tuple[int, int]) -> Iterator[bytes]:
     """Detect the implicit directories of a layer that has no `unlisted` file.
 
-    A listed directory has its mtime from the tar. In an implicit directory, mtime and ctime were
+    An explicit directory takes its mtime from the tar. In an implicit one, mtime and ctime were
     both set when its last entry was created, so they are equal.
     """
     top = os.fsencode(diff_dir)

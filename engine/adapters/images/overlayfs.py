@@ -2,7 +2,7 @@
 
 <data root>/layers/<chain hex>/
     diff              the layer's files
-    link              the layer's short name, which the code calls its link, as overlay2 does
+    link              the layer's short name, called a "link" here and in Docker's overlay2 driver
     unlisted          its implicit directories; see implicit_directories.py
 <data root>/layers/l/<short name>
                       a symlink to the layer's `diff`, which keeps the `lowerdir` option short
@@ -15,7 +15,7 @@
                       staging directories, which are renamed when they are complete
 <data root>/trash/    files being deleted
 
-With `userns-remap`, all owners in these directories are host ids. The remapped root user can
+With `userns-remap`, files in these directories are owned by host ids. The remapped root user can
 traverse down to a container's rootfs, but cannot read or modify the directories above it.
 """
 
@@ -67,7 +67,7 @@ _STAGING_PREFIX = "new-"
 class OverlaySnapshotter:
     """Implements `Snapshotter`.
 
-    The working directory of its threads is `layers`, so that mount options can use relative paths.
+    Worker threads run in the `layers` directory, so that mount options can use relative paths.
     """
 
     def __init__(self, data_root: Path, ids: IdMaps | None = None) -> None:
@@ -258,7 +258,7 @@ class OverlaySnapshotter:
             return await run_to_completion(loop.run_in_executor(self._executor, work, *args))
 
     async def _inherit_attributes(self, links: Sequence[str]) -> None:
-        """Set the attributes of implicit directories; `links` are top first."""
+        """Set the attributes of implicit directories; `links` start with the top layer."""
         if not self._links_awaiting_attributes.isdisjoint(links):
             with _translate_errors():
                 await run_in_new_thread(partial(self._inherit_attributes_blocking, links))
@@ -298,7 +298,7 @@ class OverlaySnapshotter:
         return links
 
     def _read_rootfs_links(self) -> dict[str, list[str]]:
-        """Return each container's layers; skip directories that lack a `layers` file."""
+        """Return each container's layer links; skip directories without a `layers` file."""
         links: dict[str, list[str]] = {}
         for directory in self._roots.iterdir():
             if directory.name.startswith(_STAGING_PREFIX):
