@@ -1,6 +1,6 @@
 """A gRPC client channel that implements the subset of the grpc.aio interface used by Skep.
 
-Unlike in grpcio, a failed call raises the server's SkepError, and a stream starts at its first use.
+Unlike in grpcio, a failed call raises the server's SkepError, and a stream starts on first use.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class Channel:
             await asyncio.wait([self._attempt])
 
     async def _try_to_connect(self) -> str | None:
-        """Connect, and wait for the server's settings; return the reason for a failure."""
+        """Connect and wait for the server's SETTINGS frame. Return the failure reason, or None."""
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 tls_socket = await dial(self.address, self._context, self.server_name)
@@ -174,7 +174,7 @@ class _ClientConnection(Connection["ClientCall"]):
         self._outcome: asyncio.Future[str | None] = self.loop.create_future()
 
     async def wait_accepted(self) -> str | None:
-        """Wait for the server's settings; return the reason if it closes the connection instead.
+        """Wait for the server's SETTINGS frame. If the connection closes first, return why.
 
         In TLS 1.3, a server checks the client's certificate after the client's handshake is done.
         """
@@ -294,7 +294,7 @@ class ClientCall(Call):
         self._on_done = callback
 
     def cancel(self) -> None:
-        """End the call, and cancel its handler at the server. Idempotent."""
+        """End the call, and cancel its server-side handler. Idempotent."""
         if not self._is_done:
             self._finish(Unavailable("the call was cancelled"))
 
