@@ -1,8 +1,8 @@
-"""Let a deploy, such as a hotfix, supersede a deploy in progress.
+"""Let a new deploy, such as a hotfix, supersede the deploy in progress (`replaced` in the code).
 
 The new deploy starts from the partially updated stack, but inherits the *baseline*, the snapshot
-that a rollback restores. If the new deploy fails, its rollback therefore undoes both deploys. It
-never stops a running job of the superseded deploy, which the code calls `replaced`. A snapshot's
+that a rollback restores. If the new deploy fails, its rollback therefore undoes both deploys. The
+new deploy never stops a running job that the superseded deploy started. A snapshot's
 `contents` are its secrets and configs; a *rotation* updates one of them outside a deploy.
 """
 

@@ -15,7 +15,7 @@ While DEPLOYING or PAUSED, a deploy runs through its steps (phases.py). Each ste
 Empty steps are skipped. If a step fails, the remaining steps are discarded without being applied.
 
 Once a service is ready it stays ready, so that a node failure during a long canary rollout does not
-undo the deploy. The functions are pure: transitions.py carries out the effects of a new state.
+undo the deploy. The functions are pure: transitions.py performs a transition's side effects.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ def without_next_steps(revision: StackRevision) -> StackRevision:
 
 
 def to_stack_event(event: StoreEvent) -> ObjectEvent | None:
-    """Return the event for a change of a revision, with its state as the action, or None."""
+    """Return an event whose action is the revision's new state; None if the state is unchanged."""
     revision: StackRevision = event.object
     # Emit no event for a revision created in a final state: it only records out-of-band changes.
     is_unchanged = (
@@ -127,7 +127,7 @@ def _wait(
         if (state, reason) != (revision.state, revision.reason):
             return _enter(revision, state, now_ns, reason), 0
     wake_times_ns = [service.wake_ns for service in unready if service.wake_ns]
-    if late := _find_subject_to_deadline(unready):
+    if late := _find_service_to_blame(unready):
         progress_ns = max(revision.progress_ns, *(service.progress_ns for service in unready))
         due_ns = progress_ns + revision.deadline_ns
         if now_ns >= due_ns:
@@ -137,7 +137,7 @@ def _wait(
     return revision, min(wake_times_ns, default=0)
 
 
-def _find_subject_to_deadline(unready: Sequence[ServiceProgress]) -> ServiceProgress | None:
+def _find_service_to_blame(unready: Sequence[ServiceProgress]) -> ServiceProgress | None:
     """Return the service to blame at the deadline; None while only rollouts are active."""
     active = _find(unready, ServiceState.CRASHING, ServiceState.STARTING, ServiceState.STOPPING)
     if active is not None or _find(unready, *_IN_ROLLOUT):

@@ -102,7 +102,7 @@ def _iter_pending_services(
 def _is_inherited_job_running(
     view: View | Transaction, revision: StackRevision, pending: WatchedService
 ) -> bool:
-    """Return whether a job from a replaced deploy is running, which an update would kill."""
+    """Return whether a superseded deploy's job is still running; an update would kill it."""
     service = view.services.get(pending.id) if pending.name in revision.inherited_names else None
     return service is not None and is_running_job(view, service)
 
@@ -123,7 +123,7 @@ def _describe_concurrent_change(
     if service.spec_version == pending.spec_version:
         return ""
     if pending.name in revision.inherited_names:
-        # Accept any earlier spec: the replaced deploy's update is still running, and may roll back.
+        # Accept any earlier spec: the superseded deploy's update is ongoing, and may roll back.
         is_same = any(
             earlier.meta.created_ns <= revision.meta.created_ns
             and is_same_release(service.spec, earlier.spec)
@@ -321,7 +321,7 @@ def _describe_startup(
 def _has_succeeded(
     view: View | Transaction, task: Task, revision: StackRevision, now_ns: int
 ) -> bool:
-    """Return whether a task is healthy, has done its work, or had finished before the deploy."""
+    """Return whether a task is healthy, has completed, or had already ended before the deploy."""
     if is_finished(task, now_ns):
         return task.status.State is TaskState.COMPLETE or task.ended_ns < revision.meta.created_ns
     if task.job_iteration is not None or is_reloading(task):

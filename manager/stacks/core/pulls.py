@@ -1,7 +1,7 @@
 """Pre-pull a deploy's new images on the nodes, using tasks that are never started.
 
-A *pull task* has only an image, and belongs to no service. A node of any release pulls the image
-if it is missing, and reports READY, or REJECTED on failure. Pull tasks are hidden from clients.
+A *pull task* has only an image, and belongs to no service. The node, regardless of its version,
+pulls a missing image and reports READY, or REJECTED on failure. Pull tasks are hidden from clients.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from skep.api.types.tasks import TaskSpec, TaskState, TaskStatus
 from skep.process.times import SECOND_NS, to_api_time
 
 SLOW_NODE_NS: Final = 30 * SECOND_NS
-"""How long a deploy waits for the other nodes once one node has an image."""
+"""How long a deploy waits for the other nodes after the first node has pulled an image."""
 
 _MAX_LISTED_NODES: Final = 3
 _MAX_TASKS: Final = 750
@@ -91,7 +91,7 @@ def remove_leftover_pull_tasks(tx: Transaction, stack: str) -> None:
 def assess_pulls(
     view: View | Transaction, revision: StackRevision, now_ns: int
 ) -> dict[str, tuple[ServiceState, str, int]]:
-    """Return the state, message and wake time of each service whose image has not arrived."""
+    """Return the state, message and wake time of each service whose image is not pulled yet."""
     tasks = {
         (task.service_name, task.node_id): task
         for task in view.tasks.by(pull=revision.stack)
@@ -117,7 +117,7 @@ def assess_pulls(
 
 
 def _is_awaited(view: View | Transaction, task: Task, revision_id: str) -> bool:
-    """Return whether a task pulls for this revision, on a node that is neither down nor drained."""
+    """Return whether a pull task belongs to this revision, and its node is not down or drained."""
     return task.pull_for == revision_id and may_keep_tasks(view.nodes.get(task.node_id))
 
 
