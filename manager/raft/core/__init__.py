@@ -33,7 +33,7 @@ Invariants:
 Rules for the driver (`manager/raft`):
 - A cluster's first manager stores the result of `build_bootstrap_entries`. A joining manager starts
   empty. Raft ids are never reused.
-- After each call, while `has_ready()`: do the work of `ready()` in the order of its docstring, then
+- After each call, while `has_ready()`: process `ready()` in the order that `Ready` describes, then
   call `advance()`. With `async_storage_writes`, an append worker and an apply worker pass their
   responses to `step`; all other messages are sent immediately.
 - Pass `step` only messages whose `sender` was checked against the certificate. On `MessageRefused`,

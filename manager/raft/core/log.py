@@ -21,7 +21,7 @@ from manager.raft.core.unstable import Unstable
 
 
 class RaftLog:
-    """All entries, with the committed and applied positions."""
+    """A member's log entries, together with its commit index and applied index."""
 
     __slots__ = (
         "_applying_bytes",
@@ -84,7 +84,7 @@ class RaftLog:
             return False
 
     def entries(self, lo: int, max_bytes: int) -> list[Entry]:
-        """Return entries from `lo` on, within max_bytes, but at least one if there is any."""
+        """Return up to `max_bytes` of entries starting at `lo`; the first may exceed the limit."""
         last = self.last_index()
         return [] if lo > last else self.slice(lo, last + 1, max_bytes)
 
@@ -103,7 +103,7 @@ class RaftLog:
         return limit_size(entries + self.unstable.entries[: hi - offset], max_bytes)
 
     def scan(self, lo: int, hi: int, page_bytes: int) -> Iterator[Entry]:
-        """Yield entries lo to hi-1, reading a page at a time."""
+        """Yield the entries in [lo, hi), reading a page at a time."""
         while lo < hi:
             page = self.slice(lo, hi, page_bytes)
             yield from page

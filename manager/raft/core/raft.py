@@ -60,7 +60,7 @@ class Raft:
         self._ready_tracker = ReadyTracker(self._state)
 
     def tick(self) -> None:
-        """Advance time by one tick, the unit of elections, heartbeats and the quorum check."""
+        """Advance the logical clock, which drives elections, heartbeats and the quorum check."""
         state = self._state
         if state.role is RaftRole.LEADER:
             leader.tick(state)
@@ -93,8 +93,8 @@ class Raft:
     def propose_conf_change(self, change: ConfChange, key: bytes = b"") -> EntryId | None:
         """Propose a conf change, like `propose`. Only one conf change may be pending.
 
-        Errors:  also ChangeRefused, if this is the leader and the change is invalid. An invalid
-                 change that was forwarded is committed as an empty entry with its key.
+        Errors:  as for `propose`; ChangeRefused if the change is invalid (on the leader only). An
+                 invalid change that was forwarded is committed as an empty entry with the same key.
         """
         if self._state.role is RaftRole.LEADER and self._config.validate_conf_changes:
             proposing.check_conf_change(self._state, change)
@@ -128,7 +128,7 @@ class Raft:
         return self._state.tracker.is_quorum_ahead_of(peer, self._state.id)
 
     def transfer_leader(self, to: int) -> None:
-        """Transfer leadership to a voter, within one election timeout. Ignored without a leader."""
+        """Transfer leadership to a voter, if there is a leader. Abort after an election timeout."""
         state = self._state
         if state.role is RaftRole.LEADER:
             leader.transfer_leadership(state, to)
@@ -161,7 +161,7 @@ class Raft:
     def set_timing(self, election_ticks: int, heartbeat_ticks: int) -> None:
         """Change the timers. Errors: InvalidArgument.
 
-        Members may use different timers. Lease reads need fixed timers, and must be disabled.
+        Members may use different timers. Do not call this in lease mode, which needs fixed timers.
         """
         assert self._config.read_mode is ReadMode.SAFE, "a lease needs fixed timers"
         self._config = self._state.config = replace(
@@ -170,7 +170,7 @@ class Raft:
         self._state.randomize_election_timeout()
 
     def report_snapshot(self, peer: int, is_ok: bool) -> None:
-        """Report whether a snapshot was sent; until then the peer gets no more entries."""
+        """Report the result of a snapshot transfer. Appends to the peer are paused until then."""
         if self._state.role is RaftRole.LEADER:
             leader.on_snapshot_sent(self._state, peer, is_ok=is_ok)
 

@@ -16,7 +16,7 @@ class ReadState(msgspec.Struct, frozen=True):
 
 
 class Ready(msgspec.Struct, frozen=True):
-    """Work for the driver, in this order.
+    """A batch of work, which the driver must process in the following order.
 
     With synchronous storage:
       1. write `hard_state`, `snapshot` and `entries`, in one transaction; it must be on disk if
@@ -26,10 +26,10 @@ class Ready(msgspec.Struct, frozen=True):
       4. `Raft.advance()`
     Nothing may be sent before the write is durable: messages may acknowledge the written data.
 
-    With asynchronous storage, `messages` carry all the work. Two workers process the messages to
-    LOCAL_APPEND and LOCAL_APPLY in order, then pass their `responses` to `step` or send them to
-    peers. All other messages are sent immediately. There is no `advance`, and `ready` may be called
-    again while the workers are busy.
+    With asynchronous storage, `messages` carry all the work. Those addressed to LOCAL_APPEND and
+    LOCAL_APPLY go to two workers, which process them in order and then deliver their `responses` to
+    `step` or to peers. All other messages are sent immediately. The driver does not call `advance`,
+    and may call `ready` again while the workers are busy.
 
     soft_state, hard_state and snapshot are None when nothing changed.
     """
