@@ -1,6 +1,6 @@
 """Errors about swarm membership, with Docker's messages. Managers and nodes raise them.
 
-Source of the statuses: Engine API 1.56, the operations under /swarm and their 503s.
+The HTTP status codes follow the /swarm operations of Engine API 1.56, including their use of 503.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class QuorumLeaves(ManagerLeaves):
 
 
 class CutOffManagerLeaves(ManagerLeaves):
-    """The manager cannot leave, because it cannot tell whether the others would keep quorum."""
+    """A partitioned manager cannot leave: it cannot tell whether the others would keep quorum."""
 
     def __init__(self) -> None:
         super().__init__("Doing so may lose the consensus of your cluster. ")
@@ -179,7 +179,7 @@ class FingerprintMismatch(InvalidArgument):
 
 
 class NoLeader(Unavailable):
-    """The managers have no quorum, and so no leader. Docker returns 500."""
+    """There is no leader, because the managers have no quorum. Docker returns 500."""
 
     def __init__(self) -> None:
         super().__init__(

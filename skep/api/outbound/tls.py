@@ -37,8 +37,8 @@ def create_client_context(
 
 
 def load_client_certificate(context: ssl.SSLContext, cert_file: str, key_file: str = "") -> None:
-    """Load a client certificate. Errors: OSError, also for an encrypted key."""
-    # Without a password, OpenSSL would ask on the terminal for an encrypted key's password.
+    """Load a client certificate. Errors: OSError, including when the key is encrypted."""
+    # Pass an empty password, or OpenSSL would prompt on the terminal for an encrypted key.
     context.load_cert_chain(cert_file, key_file or None, password=b"")
 
 
@@ -53,9 +53,9 @@ def allow_partial_chain(context: ssl.SSLContext) -> None:
 
 
 def add_ca_certificates(context: ssl.SSLContext, document: bytes) -> int:
-    """Trust the certificates in a PEM document; return their number.
+    """Trust the certificates in a PEM document, and return how many were loaded.
 
-    Ignores other content, and broken certificates among valid ones.
+    Malformed certificates and any other content are skipped.
     """
     count = 0
     for match in _CERTIFICATE.finditer(document):
