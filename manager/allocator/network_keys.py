@@ -25,12 +25,12 @@ from skep.process.times import SECOND_NS
 
 log = structlog.get_logger(__name__)
 
-# The wall clock may jump while the loop sleeps.
+# Wake up regularly, because the wall clock may jump while the loop sleeps.
 _MAX_SLEEP_S = 60.0
 
 
 class NetworkKeyLoop(StatelessController):
-    """Rotates the keys.
+    """The control loop that rotates the IPsec keys on schedule.
 
     `now_ns` returns the wall-clock time, and `new_secret` returns the random bytes of a new key.
     """
@@ -54,7 +54,7 @@ class NetworkKeyLoop(StatelessController):
         )
 
     async def reconcile(self) -> float:
-        """Rotate the keys if that is due; return the seconds until the next check."""
+        """Rotate the keys if a rotation is due; return the seconds until the next check."""
         view = self._store.view()
         cluster = next(iter(view.clusters), None)
         if cluster is None:
@@ -80,7 +80,7 @@ class NetworkKeyLoop(StatelessController):
 
 
 def _rotate_if_due(tx: Transaction, secrets: Sequence[bytes], *, is_overused: bool) -> int:
-    """Rotate the keys if that is due; return the keys' logical (Lamport) clock."""
+    """Rotate the keys if a rotation is due; return the keyring's logical (Lamport) clock."""
     cluster = next(iter(tx.clusters))
     is_needed = _has_encrypted_network(tx)
     if _seconds_until_due(cluster, tx.now_ns, is_needed=is_needed, is_overused=is_overused) <= 0:

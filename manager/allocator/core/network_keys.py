@@ -1,11 +1,11 @@
-"""IPsec keys of encrypted overlay networks. Nodes hold three, so that rotation drops no packets.
+"""The IPsec keyring of encrypted overlays. It has three keys, so that rotation drops no packets.
 
-    next       nodes can decrypt with it, but do not encrypt yet
+    next       nodes can decrypt with it, but do not encrypt with it yet
     current    nodes encrypt with it
     previous   nodes that missed the latest rotation still encrypt with it
 
-A rotation adds a new `next` key, shifts the other keys, and deletes the oldest. So a node can miss
-one rotation. Keys exist only while there is an encrypted network.
+A rotation adds a new `next` key, shifts the other keys, and deletes the oldest, so a node that
+misses one rotation can still communicate. Keys exist only while there is an encrypted network.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def compute_next_rotation_ns(
 def rotate_keys(
     cluster: Cluster, now_ns: int, secrets: Sequence[bytes], *, is_needed: bool
 ) -> Cluster:
-    """Return the cluster after a due rotation.
+    """Return the cluster with its keys rotated.
 
     Without an encrypted network, all keys are deleted. Otherwise the keyring gets one new key from
     `secrets`, or three if it was empty. Each key has a unique, increasing Lamport `clock`.

@@ -30,7 +30,7 @@ OVERLAY = "overlay"
 DEFAULT_VXLAN_PORT = 4789
 """The default VXLAN UDP port. Any other `--data-path-port` is passed as a driver option."""
 INGRESS_SUBNET = "10.0.0.0/24"
-# The ingress network allocates from an overflow subnet once its first subnet is full. The block is
+# The ingress network allocates from an overflow subnet once its first subnet is full. This range is
 # reserved (RFC 1112) and not routed, so its million addresses neither use up the address pools nor
 # shadow any real host.
 _OVERFLOW_POOL = "252.0.0.0/7"
@@ -115,7 +115,7 @@ def allocate_network(
 ) -> Network:
     """Return a new network with its allocations, if its driver needs any.
 
-    Automatic subnets stay clear of `avoided`, the nodes' own networks, as far as the pools allow.
+    Where possible, automatically chosen subnets do not overlap the host networks in `avoided`.
     Errors:  SubnetOverlaps, PoolsExhausted, VnisExhausted, VniTaken.
     """
     driver = network.spec.DriverConfiguration or Driver(Name=OVERLAY)
@@ -189,7 +189,7 @@ def list_subnets(networks: Iterable[Network]) -> list[str]:
 
 
 def has_ipv4(spec: NetworkSpec) -> bool:
-    """Return whether a network gets an IPv4 subnet: always, unless it specifies only IPv6."""
+    """Return whether a network gets an IPv4 subnet, which all but IPv6-only networks do."""
     versions = _requested_versions(spec)
     return versions != {6} or not spec.IPv6Enabled or spec.Ingress
 
@@ -231,7 +231,7 @@ def _allocate_subnets(
         pools = [(_derive_ula_prefix(cluster), _IPV6_PREFIX_LENGTH)]
         configs.append(_choose_subnet(pools, used_subnets, avoided, cluster.last_allocated.subnet6))
     if network.spec.Ingress and 4 not in versions:
-        with suppress(PoolsExhausted):  # the user has taken the block for other networks
+        with suppress(PoolsExhausted):  # user-defined subnets or pools fill the overflow pool
             pools = [(_OVERFLOW_POOL, _OVERFLOW_PREFIX_LENGTH)]
             configs.append(
                 _choose_subnet(pools, [*used_subnets, *cluster.address_pools], avoided, "")
