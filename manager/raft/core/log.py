@@ -89,7 +89,7 @@ class RaftLog:
         return [] if lo > last else self.slice(lo, last + 1, max_bytes)
 
     def slice(self, lo: int, hi: int, max_bytes: int) -> list[Entry]:
-        """Return entries lo to hi-1 within max_bytes, at least one. Errors: EntriesCompacted."""
+        """Like `entries`, but stop before index `hi`. Errors: EntriesCompacted."""
         assert lo <= hi <= self.last_index() + 1, "read past the end of the log"
         if lo < self.first_index():
             raise EntriesCompacted(lo)

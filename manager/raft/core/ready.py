@@ -22,7 +22,7 @@ class Ready(msgspec.Struct, frozen=True):
       1. write `hard_state`, `snapshot` and `entries`, in one transaction; it must be on disk if
          `must_sync` is set or there is a snapshot
       2. send `messages`
-      3. restore from `snapshot`, then apply `committed` (conf changes by `Raft.apply_conf_change`)
+      3. restore from `snapshot`, then apply `committed` (call `apply_conf_change` for conf changes)
       4. `Raft.advance()`
     Nothing may be sent before the write is durable: messages may acknowledge the written data.
 
