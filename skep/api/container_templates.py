@@ -96,10 +96,10 @@ def expand_container(
 
 def is_valid_template(text: str) -> bool:
     """Return whether a template expands without errors for a sample task."""
-    long = "0" * 64  # long enough for templates that call `slice`
+    dummy = "0" * 64  # long enough for templates that call `slice`
     context = TemplateContext(
-        service_id=long, service_name=long, node_id=long, node_hostname=long, node_os=long,
-        node_architecture=long, task_id=long, task_name=long, task_slot="1",
+        service_id=dummy, service_name=dummy, node_id=dummy, node_hostname=dummy, node_os=dummy,
+        node_architecture=dummy, task_id=dummy, task_name=dummy, task_slot="1",
     )  # fmt: skip
     try:
         build_expander(context, Budget())(text)
