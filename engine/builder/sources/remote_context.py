@@ -1,4 +1,4 @@
-"""Serve a remote build context, a Git repository or a tar archive, for `docker build URL`."""
+"""Provide the remote build context of `docker build URL`: a Git repository or a tar archive."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from skep.registry.port import Registry
 
 
 class RemoteContext:
-    """A `BuildClient` that serves the main context from a fetched tree, and delegates the rest.
+    """Wraps a `BuildClient`, and replaces its main context with the fetched remote files.
 
     As in BuildKit, `.dockerignore` does not apply to a remote context.
     """
@@ -62,7 +62,7 @@ class RemoteContext:
         return await self._client.forward_ssh_agent(agent_id, reader)
 
     async def send_tar(self, exporter: int, chunks: AsyncIterator[bytes]) -> None:
-        """Send a tar to the client."""
+        """Send a tar archive to the client."""
         await self._client.send_tar(exporter, chunks)
 
     async def send_directory(self, exporter: int, root: Path, subdir: str = "") -> None:

@@ -59,7 +59,7 @@ class SourceCache:
         return self._entries.get(self._by_key.get(key, ""))
 
     def create_staging(self) -> Path:
-        """Create a staging directory. Blocks.
+        """Create a staging directory. This method does blocking I/O.
 
         The caller fills its `files` subdirectory, then calls `commit` or `discard_staging`.
         """
@@ -110,7 +110,7 @@ class SourceCache:
         ]  # fmt: skip
 
     def remove(self, ids: Sequence[str]) -> None:
-        """Delete the entries that are not leased."""
+        """Delete the entries with these IDs, skipping any that are leased."""
         for entry_id in ids:
             if entry_id in self._entries and not self._ref_counts[entry_id]:
                 self._by_key.pop(self._entries[entry_id].key, None)
@@ -127,7 +127,7 @@ class SourceCache:
             self._trash.discard(self._root / entry_id)
 
     def _load(self) -> dict[str, SourceMetadata]:
-        """Load the entries of earlier runs, and delete incomplete ones."""
+        """Load the existing entries from disk, and delete incomplete ones."""
         entries: dict[str, SourceMetadata] = {}
         for directory in self._root.iterdir():
             if directory.name == _TRASH:
@@ -141,7 +141,7 @@ class SourceCache:
 
 
 def _write_metadata(staging: Path, metadata: SourceMetadata) -> None:
-    sync_filesystems(staging)  # about.json marks the files as complete, even after a power failure
+    sync_filesystems(staging)  # the files must be durable before about.json marks them complete
     replace_file(
         staging / "about.json",
         msgspec.json.encode(metadata),
