@@ -51,7 +51,7 @@ class Call:
 
     @property
     def pending_bytes(self) -> int:
-        """The size of the incomplete message that the call holds."""
+        """The number of bytes buffered for a partially received message."""
         return len(self._pending)
 
     def header(self, name: str) -> str:
@@ -59,7 +59,7 @@ class Call:
         return next((value for key, value in self.headers if key == name), "")
 
     def send_nowait(self, *messages: bytes) -> None:
-        """Queue messages, without waiting for the peer's window."""
+        """Queue messages without blocking on flow control."""
         if not self.is_ended:
             self.unsent += b"".join(map(add_prefix, messages))
             self._connection.flush(self)
@@ -72,7 +72,7 @@ class Call:
     async def send(self, *messages: bytes) -> None:
         """Send messages, and wait until the connection has accepted all of them.
 
-        Errors:  the call's status; Unavailable if the peer has closed the stream.
+        Errors:  the error that ended the call; Unavailable if the peer has closed the stream.
         """
         self.send_nowait(*messages)
         while self.unsent:
@@ -85,7 +85,7 @@ class Call:
         """Wait for messages, and return all that have arrived; [] after the last one.
 
         The previous batch now counts as processed, so its bytes return to the peer's window.
-        Errors:  the call's status.
+        Errors:  the error that ended the call.
         """
         self._acknowledge(self._delivered_bytes)
         self._delivered_bytes = 0
@@ -99,7 +99,7 @@ class Call:
         return messages
 
     async def receive_one(self) -> bytes:
-        """Return the only message of a unary call. Errors: the call's status, InvalidArgument."""
+        """Return the only message of a unary call. Errors: as `receive`; InvalidArgument."""
         messages = await self.receive()
         while len(messages) == 1 and (more := await self.receive()):
             messages += more
@@ -128,12 +128,12 @@ class Call:
         self._changed.notify()
 
     def end_input(self) -> None:
-        """Record that the peer sends no more messages."""
+        """Record that the peer will send no more messages."""
         self.is_input_ended = True
         self._changed.notify()
 
     def end(self, error: SkepError | None) -> None:
-        """Record the call's status; only the first status counts."""
+        """End the call with `error`, or None for success. Later calls do nothing."""
         if not self.is_ended:
             self.is_ended = True
             self._error = error
