@@ -1,8 +1,8 @@
 """Rotate log files on disk: rename `X` to `X.1`, `X.1` to `X.2` and so on, then prune and compress.
 
 To reopen its log, the container's monitor (conmon) opens or creates `X.tmp` and renames it to `X`.
-The rotator creates `X.tmp` before it renames `X`, for two reasons: a full disk then cannot kill the
-monitor, and a leftover `X.tmp` identifies an interrupted rotation.
+The rotator creates `X.tmp` before it renames `X`, for two reasons: the monitor then cannot crash on
+a full disk, and a leftover `X.tmp` identifies an interrupted rotation.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class DiskLogRotator:
         return await _run_in_executor(self._fast_executor, lambda: _get_size(path))
 
     async def rotate(self, path: Path) -> None:
-        """Shift the numbers of the rotated files, and rename `X` to `X.1`. Errors: Internal."""
+        """Renumber the rotated files, and rename `X` to `X.1`. Errors: Internal."""
         await _run_in_executor(self._fast_executor, lambda: self._rotate(path))
 
     async def is_reopen_pending(self, path: Path) -> bool:
@@ -84,8 +84,8 @@ class DiskLogRotator:
 
     def _finish(self, path: Path, max_files: int) -> None:
         with self._rename_lock:
-            # Rename as the monitor would. Skip this if `max_files` is 1: the empty file would be
-            # kept, and the real log deleted.
+            # Rename `X.tmp` to `X` in the monitor's place. Skip this if `max_files` is 1, since
+            # the empty file would then be kept and the real log deleted.
             if max_files > 1 and _is_reopen_pending(path):
                 _temporary_path(path).rename(path)
         for temporary in path.parent.glob(f"{path.name}*.tmp"):

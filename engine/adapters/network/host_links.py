@@ -43,7 +43,7 @@ def link_exists(name: str) -> bool:
 
 
 def list_attached_links(connection: NetlinkSocket) -> dict[str, str]:
-    """Return each port's bridge by port name, omitting down ports. Errors: NetworkFailed."""
+    """Map the name of each bridge port that is up to its bridge's name. Errors: NetworkFailed."""
     with translate_errors("read the host's interfaces"):
         links = netlink.list_links(connection)
     names = {link.index: link.name for link in links}
@@ -63,7 +63,7 @@ def is_attached(connection: NetlinkSocket, name: str, bridge: str) -> bool:
 
 
 def set_up(connection: NetlinkSocket, name: str) -> bool:
-    """Set an interface up; return False if it was already up. Errors: NetworkFailed."""
+    """Bring an interface up; return False if it was already up. Errors: NetworkFailed."""
     with translate_errors(f"set the interface {name} up"):
         link = netlink.parse_link(connection.get_link(name))
         if not link.is_up:
@@ -89,7 +89,7 @@ def delete_link(connection: NetlinkSocket, name: str) -> None:
 
 @contextmanager
 def require_link_kind(kind: str) -> Iterator[None]:
-    """Translate the error for an unknown kind of interface. Errors: LinkKindUnsupported."""
+    """Raise LinkKindUnsupported if the block fails because the kernel lacks this link type."""
     try:
         yield
     except NetlinkError as error:
