@@ -52,7 +52,7 @@ _DATABASE_HINT = "change it in the database too, as with PostgreSQL's ALTER ROLE
 
 
 def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) -> SecretSpec:
-    """Return a stack file's secret, keeping the current value if the file's value is stale.
+    """Return the secret spec to deploy, keeping the current value if the stack file's is stale.
 
     Errors:  Conflict if an edited env file still contains a value that has been rotated.
     """
@@ -83,7 +83,7 @@ def keep_rotated_value(changeset: Changeset, current: Secret, spec: SecretSpec) 
         "put the present value into the file, or declare the secret `external`. To return to the "
         "outdated value, add --restore-secrets",
     )
-    if current.spec.Driver is not None:  # its labels configure the driver, so keep them
+    if current.spec.Driver is not None:  # keep the current labels, which configure the driver
         return current.spec
     labels = inherit_labels(spec.Labels, current.spec.Labels)
     return replace(current.spec, Labels=labels)
@@ -112,7 +112,7 @@ def keep_deployed_secrets(tx: Transaction, stack: str) -> None:
 
 
 def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevision:
-    """Return the revision, updated so that a rollback keeps the secrets it has already changed."""
+    """Return the revision, updated so that a rollback keeps the secret values deployed so far."""
     current_by_old_id: dict[str, Secret] = {}
     for saved in revision.baseline.contents:
         version = tx.secrets.get(saved.id)
@@ -142,7 +142,7 @@ def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevi
 
 
 def find_rotations(tx: Transaction, baseline: StackSnapshot, since_ns: int) -> dict[str, str]:
-    """Map a baseline's secret and config ids to the versions that later rotations created."""
+    """Map a baseline's secret and config ids to the versions made current after `since_ns`."""
     replaced_ns = {  # used to ignore the writes of the deploy's own later steps
         get_original_name(version): saved.replaced_ns
         for saved in baseline.contents
@@ -317,7 +317,7 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
     """Return whether the last rotation failed: all services kept or reverted to `data`."""
     tx = changeset.tx
 
-    def has_data(service: Service) -> bool:
+    def uses_old_value(service: Service) -> bool:
         status = service.update_status
         is_paused = status is not None and status.State == UpdateState.PAUSED
         specs = [service.spec, service.previous_spec] if is_paused else [service.spec]
@@ -328,7 +328,11 @@ def _has_rotation_failed(changeset: Changeset, current: Secret, data: bytes) -> 
         )
 
     consumers = [service for service in _list_consumers(tx, current) if service.job is None]
-    return changeset.restores_secrets is None and bool(consumers) and all(map(has_data, consumers))
+    return (
+        changeset.restores_secrets is None
+        and bool(consumers)
+        and all(map(uses_old_value, consumers))
+    )
 
 
 def _list_consumers(tx: Transaction, current: Secret) -> list[Service]:

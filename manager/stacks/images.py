@@ -77,8 +77,8 @@ async def check_snapshot_images(env: TrustEnv, snapshot: StackSnapshot) -> Stack
 
 def _to_change(env: TrustEnv, saved: SavedService) -> ImageChange:
     service = env.store.view().services.find(name=saved.spec.Name)
-    # Check permissions before using the stored service. An invalid spec never reaches the usual
-    # admission check, but its image is still verified.
+    # Check permissions here before using the stored service, because the image of an invalid spec
+    # is verified even though that spec never reaches the usual admission check.
     if service is None or (
         env.rights is not UNRESTRICTED
         and not env.rights.allows("update", "service", get_owner(service))
