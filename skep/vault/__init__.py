@@ -5,8 +5,8 @@
     core/        pure code: responses and settings
 
 Invariants:
-- No message or `repr` contains a token, a request body or the data of a response.
-- Redirects are not followed, so a token reaches no other host.
+- No message or `repr` contains a token, a request body or response data.
+- Redirects are not followed, so a token is never sent to another host.
 
-Source:  OpenBao's API documentation, and its concepts "lease" and "seal".
+Source:  OpenBao's API documentation, and its "Lease" and "Seal" concept pages.
 """
