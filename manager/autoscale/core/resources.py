@@ -27,7 +27,7 @@ SATURATION_FACTOR: Final = 3
 
 
 class TaskTarget(Struct, frozen=True):
-    """A task's CPU or memory target; `value` is 0 if it is relative and nothing is reserved."""
+    """A task's CPU or memory target; `value` is 0 for a percentage of an unset reservation."""
 
     metric: Metric
     value: float
@@ -88,7 +88,7 @@ def _list_serving_tasks(view: View, service: Service) -> list[list[Task]]:
 def build_resource_reading(usage: ServiceUsage, target: TaskTarget, replicas: int) -> Reading:
     """Return the reading for CPU or memory.
 
-    A task without a usable sample counts as idle for scaling up, and as at the target for scaling
+    A task without a usable sample counts as 0% of the target for scaling up, and 100% for scaling
     down. Tasks that are not running are ignored, so crashes cannot drive a service to its maximum.
     """
     metric = target.metric
@@ -117,7 +117,7 @@ def build_resource_reading(usage: ServiceUsage, target: TaskTarget, replicas: in
     high = low + target.value * (usage.warming_up + usage.unreported)
     notes = ["the tasks are at their CPU limit" if low > total else "", _describe_unmeasured(usage)]
     if max(means) <= target.value:
-        # No task is overloaded, so do not scale up for the idle usage of an update's extra tasks.
+        # No task is overloaded, so surge tasks of a rolling update must not cause a scale-up.
         low = min(low, target.value * replicas)
     note = "; ".join(filter(None, notes))
     return Reading(metric=metric, target=target.value, total=total, low=low, high=high, note=note)

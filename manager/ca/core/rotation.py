@@ -104,7 +104,7 @@ def _check_can_sign(
 def start_rotation(
     root: RootCA, certificate: str, key: str, cross_signed: str, force_rotate: int
 ) -> RootCA:
-    """Return the CA with a rotation started. Join tokens stay valid until it finishes."""
+    """Start a rotation, and return the updated CA. Join tokens stay valid until it finishes."""
     rotation = RootRotation(certificate=certificate, key=key, cross_signed=cross_signed)
     return replace(root, rotation=rotation, last_forced=force_rotate)
 
@@ -149,9 +149,9 @@ def compute_progress(
 ) -> RotationProgress:
     """Return the progress of a rotation to the root whose public key (DER) is `issuer_key`.
 
-    is_issued: returns whether that root signed the node's latest certificate. A node may have
-    failed to store that certificate, so this alone marks a node as done only if the node does not
-    report its issuer.
+    A node is done once it reports that root as its issuer. `is_issued` returns whether that root
+    signed the node's latest certificate. Since the node may have failed to store the certificate,
+    `is_issued` is sufficient only for nodes that report no issuer.
     """
     ids_to_renew, pending_ids = [], []
     for node in nodes:
