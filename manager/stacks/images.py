@@ -54,7 +54,7 @@ class StackImages(Struct, frozen=True):
 
 
 async def check_request_images(env: TrustEnv, request: StackDeployRequest) -> StackImages:
-    """Check the images that a deploy would change. A pinned tag keeps its digest."""
+    """Check the images that a deploy would change. An already pinned tag keeps its digest."""
     changes = [
         _to_change(env, SavedService(spec, request.RegistryAuth.get(spec.Name, "")))
         for spec in request.Spec.Services

@@ -43,7 +43,7 @@ from skep.api.types.tasks import Placement
 def put_service(changeset: Changeset, saved: SavedService) -> None:
     """Create or update a service; leave it alone if nothing changes.
 
-    Errors:  those of `create_service` and `update_service`.
+    Errors:  any error of `create_service` or `update_service`.
     """
     tx = changeset.tx
     service = _find_service(changeset, saved.spec.Name)
@@ -86,7 +86,7 @@ def put_service(changeset: Changeset, saved: SavedService) -> None:
     changeset.hazards += check_write_hazards(tx, service, updated)
     rollout = active_rollout(tx, service.id)
     has_no_replicas = spec.Mode.Replicated is not None and not spec.Mode.Replicated.Replicas
-    # Complete a rollout without replicas at once, unless the autoscaler will add its first task.
+    # With zero replicas, complete the rollout now, unless the autoscaler will add the first task.
     if rollout is not None and has_no_replicas and not is_scaled_automatically(spec):
         store_rollout(tx, replace(rollout, state=RolloutState.COMPLETED, reason="no replicas"))
         rollout, warnings = None, []  # the rollout's warnings no longer apply
@@ -100,7 +100,7 @@ def restore_service(changeset: Changeset, saved: SavedService) -> None:
     """Restore a service's saved spec, following its rollback config, without a canary.
 
     A job's spec is restored, but the job is not run: an old migration could destroy newer data.
-    Errors:  those of `roll_back_service`.
+    Errors:  any error of `roll_back_service`.
     """
     tx = changeset.tx
     service = _find_service(changeset, saved.spec.Name)
@@ -191,7 +191,7 @@ def _watch_if_updating(changeset: Changeset, service: Service) -> None:
 
 
 def inherit_stored_fields(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
-    """Copy the fields that a stack file cannot set from `old`: ForceUpdate and a pinned digest."""
+    """Copy ForceUpdate and a pinned digest from `old`, since a stack file cannot set them."""
     template = replace(new.TaskTemplate, ForceUpdate=old.TaskTemplate.ForceUpdate)
     before, after = old.TaskTemplate.ContainerSpec, template.ContainerSpec
     tag, is_pinned, _ = ("" if before is None else before.Image).partition("@")

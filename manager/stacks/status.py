@@ -31,7 +31,7 @@ from skep.process.times import to_api_time
 
 
 def compare_stack_revisions(env: ClusterEnv, stack: str, old: int, new: int) -> RevisionDiff:
-    """Compare two revisions of a stack. A failed deploy keeps no specs. Errors: NotFound."""
+    """Compare two stack revisions. Failed deploys have no specs to compare. Errors: NotFound."""
     revisions = {
         revision.number: {name: saved.spec for name, saved in revision.snapshot.services.items()}
         for revision in require_revisions(env.store.view(), stack)
@@ -45,7 +45,7 @@ _TaskCounts = Mapping[str, tuple[int, int]]
 
 
 def list_stacks(env: ClusterEnv) -> list[StackStatus]:
-    """Return the stacks that have services, whichever command deployed them."""
+    """Return the stacks that have services, regardless of which command deployed them."""
     view = env.store.view()
     now_ns = env.store.now_ns()
     services = view.services.by(label=NAMESPACE_LABEL)
@@ -56,7 +56,7 @@ def list_stacks(env: ClusterEnv) -> list[StackStatus]:
 
 
 def inspect_stack(env: ClusterEnv, stack: str, number: int = 0) -> StackStatus:
-    """Return a stack's services, and its revision `number` or else its newest. Errors: NotFound."""
+    """Return a stack's services and its revision `number` (0 for the newest). Errors: NotFound."""
     return _inspect(env.store.view(), env.store.now_ns(), stack, number, {})
 
 

@@ -1,6 +1,6 @@
 """Background tasks of a standalone manager, which an agent would otherwise perform.
 
-A manager that loses its state rejoins as a new node, and one task removes its old, *stale* node.
+A manager that loses its state rejoins as a new node, and then removes its old (*stale*) node.
 That node is recognized by this manager's address. After `--force-new-cluster` it is no longer a
 Raft member, and is recognized by its host name and its lack of an engine.
 
@@ -69,7 +69,7 @@ async def run_standalone_tasks(
 
 
 async def schedule_rejoin(options: ManagerOptions, state: StateDirectory) -> bool:
-    """Make the next start clear the state; return False if there is no join token.
+    """Mark the state to be cleared on the next start; return False if there is no join token.
 
     The cluster never accepts the old state of a removed manager, so it joins as a new node.
     """
@@ -81,7 +81,7 @@ async def schedule_rejoin(options: ManagerOptions, state: StateDirectory) -> boo
 
 
 class NodeListFailed(SkepError):
-    """The nodes cannot be listed now."""
+    """The request to list the nodes failed, and may be retried."""
 
 
 class StaleNodeRemover:
@@ -112,7 +112,7 @@ class StaleNodeRemover:
             await self._clock.sleep(_RETRY_INTERVAL_S)
 
     async def step(self) -> bool:
-        """Take the next removal step for each stale node; return whether there was any."""
+        """Take the next removal step for each stale node; return whether any were found."""
         listing = await self._call_api(ApiRequest("GET", "/nodes", b"", (), b""))
         if listing.status != HTTPStatus.OK:
             raise NodeListFailed(listing.body.decode(errors="replace"))
