@@ -47,7 +47,7 @@ class RootRotationLoop:
         self._pending_nodes: set[str] = set()
 
     async def run(self) -> None:
-        """Complete rotations until cancelled."""
+        """Watch for root rotations and drive them to completion, until cancelled."""
         while True:
             with (
                 suppress(LaggedBehind),
@@ -130,11 +130,11 @@ class RootRotationLoop:
 
 
 def _is_relevant(event: StoreEvent) -> bool:
-    """Return whether a change may affect a rotation: roots, certificates, or a node's trust."""
+    """Return whether an event changes the root CA, or a node's certificate or reported issuer."""
     old, new = event.old, event.object
     if isinstance(new, Cluster):
         return old is None or old.root != new.root
-    # A new node is checked when it registers. It then reports its issuer, saving a signature check.
+    # Ignore a new node until it registers and reports its issuer, which avoids a signature check.
     return event.action is Action.REMOVE or (
         old is not None
         and (old.certificate != new.certificate or old.description != new.description)

@@ -1,8 +1,8 @@
-"""The dispatcher: holds the agents' sessions, and sends them tasks and overlay networks.
+"""The dispatcher: manages agent sessions, and sends the agents their tasks and overlay networks.
 
-rpc.py  agent_sessions.py    sessions and heartbeats; core/sessions.py has their time-outs
-loop.py                      paces assignments (core/assign.py), and stores status reports
+rpc.py  agent_sessions.py    sessions and heartbeats; core/sessions.py tracks session timeouts
+loop.py                      sends rate-limited assignments (core/assign.py), stores task statuses
 failure_detector.py          marks nodes down after session loss; absent_nodes.py probes them
-overlay_rpc.py  overlays.py  send members, VIPs, canary weights and keys
+overlay_rpc.py  overlays.py  send overlay network state: members, VIPs, canary weights and keys
 attachments.py               attaches standalone containers to swarm networks
 """

@@ -1,4 +1,4 @@
-"""Probe absent nodes, and stop routing traffic to the tasks of those that are unreachable.
+"""Probe absent nodes, and stop routing traffic to a node's tasks if it is unreachable.
 
 A node is *absent* if it has no dispatcher session. Its host and its tasks may still be running.
 """
@@ -21,7 +21,7 @@ from manager.state.replicated_store import ReplicatedStore
 
 _PROBE_INTERVAL_S: Final = 1.0
 _MAX_CONCURRENT_PROBES: Final = 100
-_VERSION_CHECK_INTERVAL_S: Final = 5.0  # the check for nodes too old to probe scans all nodes
+_VERSION_CHECK_INTERVAL_S: Final = 5.0  # rate-limits the scan for nodes too old to send probes
 
 
 class AbsentNodes:

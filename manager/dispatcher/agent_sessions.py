@@ -56,7 +56,7 @@ log = structlog.get_logger(__name__)
 
 # The time that a node is given to register again after a refused or slow registration.
 _REREGISTER_TIMEOUT_S = MAX_RETRY_AFTER_S + 5.0
-# After a registration this slow, an agent of release 0.2 may time out before the response.
+# If registration takes this long, an agent of release 0.2 may time out before it gets the response.
 _SLOW_REGISTRATION_S = 2.0
 # Maximum queue time for agents of 0.3.0 or later, whose own timeout is a minute. Queueing costs
 # nothing, whereas refusing them may leave the leader idle while they back off.
@@ -206,7 +206,7 @@ class AgentSessions:
         return self._table.period_s
 
     def record_link_mtu(self, node_id: str, link_mtu: int) -> None:
-        """Record a node's smallest link MTU (0 for none), and broadcast the cluster minimum."""
+        """Record a node's smallest link MTU (0 if unset), and broadcast the cluster minimum."""
         if self._link_mtus.put(node_id, link_mtu):
             for feed in self._feeds.values():
                 feed.wake()
@@ -225,11 +225,11 @@ class AgentSessions:
         return {peer.id: peer.display_name for peer in peers if peer is not None}
 
     def mark_disconnected(self, node_id: str, session_id: str) -> None:
-        """Record that a session's connection broke; the agent has a grace period to return."""
+        """Record that a session's connection broke; the agent has a grace period to reconnect."""
         self._detector.mark_disconnected(node_id, session_id)
 
     async def pause(self, node_id: str, session_id: str) -> None:
-        """Record that an agent is restarting. This is stored, so that a new leader knows it too.
+        """Pause the session of a restarting agent. The pause is stored, to survive a leader change.
 
         Errors:  NoSession; NotDone or OutcomeUnknown if the pause was recorded only in memory.
         """
