@@ -65,7 +65,7 @@ async def bootstrap(
     issuer: Issuer,
     clock: Clock,
 ) -> BootstrapResult:
-    """Create or open the state that the options select.
+    """Create or open the manager's state, depending on the start mode in `options`.
 
     Errors:  InvalidArgument for a bad init config, which leaves nothing on disk; SwarmLocked
              while the keys are locked; LogDamaged; Conflict if the directory has other content.
@@ -108,7 +108,7 @@ async def _init_cluster(
 
     def create_initial_objects(tx: Transaction) -> None:
         if snapshot is None:
-            # Start at the newest schema, or the cluster would look like an older release's.
+            # Start at the newest schema, or the cluster would seem to be from an older release.
             tx.raise_schema(SCHEMA)
             tx.clusters.create(replace(cluster, compatibility_level=NEWEST_LEVEL))
             tx.nodes.create(_set_first_node_address(node, init_config, options.advertise))
@@ -151,7 +151,7 @@ def _restore_labels(node: Node, old_managers: Sequence[Node], address: str) -> N
 
 
 def _read_backup(init_config: InitConfig) -> tuple[Cluster, StoreSnapshot, Sequence[Node]]:
-    """Return a backup's cluster, its whole state, and the nodes of its managers.
+    """Read a backup; return its cluster object, its store snapshot and its manager nodes.
 
     Errors:  BadBackup, BadBackupKey.
     """
@@ -171,7 +171,7 @@ async def issue_first_credentials(
 ) -> Credentials:
     """Return the first manager's credentials, signed locally or by an external CA.
 
-    If the external CAs fail and the cluster has its root's key, that key signs, as in Docker.
+    If the external CAs fail, fall back to the root CA key if the cluster has it, as Docker does.
     Errors:  ExternalIssuerFailed.
     """
     key = new_key()

@@ -72,7 +72,7 @@ class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse_options(arguments: Sequence[str]) -> ManagerOptions:
-    """Return the options of a command line. Exits the process if it is invalid."""
+    """Parse the command-line arguments. Exit the process if they are invalid."""
     parser = argparse.ArgumentParser(
         prog="skep manager",
         description="Run a swarm manager: the replicated cluster state, its API and gRPC.",
@@ -154,7 +154,7 @@ def _add_start_flags(parser: argparse.ArgumentParser) -> None:
         "order on each. A manager restarts from its state, or else joins with the token; without a "
         "token, the first one creates the cluster",
     )
-    # For the daemon, which starts the process before it knows that it needs a manager.
+    # Lets the daemon start this process ahead of time, before it knows that a manager is needed.
     parser.add_argument("--wait-for-stdin", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument(
         "--auto-unlock",

@@ -27,7 +27,7 @@ from manager.state.objects.meta import StoredObject
 
 
 class Action(IntEnum):
-    """The effect on an object. COPY occurs only in commands: its event is a CREATE."""
+    """The type of a change. COPY occurs only in commands; watchers see it as a CREATE event."""
 
     CREATE = 1
     UPDATE = 2
@@ -36,7 +36,7 @@ class Action(IntEnum):
 
 
 class ObjectChange(Struct, frozen=True, array_like=True, gc=False):
-    """The change of one object.
+    """An encoded change to one object.
 
     own:               field values that are encoded inline, as msgpack.
     shared_positions:  fields whose values are deduplicated, as indexes into `Command.shared`.
@@ -74,7 +74,7 @@ class Command(Struct, frozen=True):
 
 
 class Envelope(Struct, frozen=True, array_like=True):
-    """Encoded content with its schema."""
+    """An encoded payload, tagged with the schema version in which it was written."""
 
     schema: int
     body: Raw

@@ -1,4 +1,4 @@
-"""Errors of the store: refused changes and unreadable content."""
+"""Store errors: rejected changes, and commands or snapshots that cannot be read."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class ChangeTooLarge(InvalidArgument):
 
 
 class NeedsNewerManagers(Conflict):
-    """An older manager in the cluster could not read the change."""
+    """An older manager in the cluster would be unable to read the change."""
 
     def __init__(self, kind: str) -> None:
         super().__init__(
@@ -53,7 +53,7 @@ class UnreadableState(Internal):
 
 
 class NewerSchema(UnreadableState):
-    """A newer manager wrote the content."""
+    """The command or snapshot was written by a newer manager."""
 
     def __init__(self, schema: int, newest_schema: int) -> None:
         super().__init__(

@@ -1,4 +1,4 @@
-"""Memoize values computed from a group of objects, such as a service's tasks, until it changes."""
+"""Cache values derived from a group of objects, like a service's tasks, until the group changes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _MAX_GROUPS: Final = 50_000  # includes removed groups; beyond this, the cache i
 
 
 class GroupMemos:
-    """The caches (memos) of one table's groups. The table's versions are numbered in order."""
+    """Holds one cache (memo) per group of a table. Table versions increase monotonically."""
 
     __slots__ = ("_changed_versions", "_is_in_use", "_memos", "_start_version")
 
