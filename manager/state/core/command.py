@@ -160,7 +160,7 @@ class CommandWriter:
         return change
 
     def encode(self, schema: int) -> bytes:
-        """Encode the command. A `schema` newer than the state's upgrades the state when applied."""
+        """Encode the command. If `schema` is newer, applying the command upgrades the state."""
         body = _Body(self._sequence, self._time_ns, self._writer.shared, self._changes)
         return _ENCODER.encode(Envelope(schema, Raw(_ENCODER.encode(body))))
 
