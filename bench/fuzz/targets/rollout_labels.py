@@ -9,11 +9,11 @@ from manager.rollouts.core.policy import (
     MAX_CHECKS,
     MAX_CHECKS_LENGTH,
     MAX_LABEL_LENGTH,
-    PREFIX,
     parse_rollout_policy,
     validate_labels,
 )
 from manager.state.core.storable import SPEC_LIMIT_BYTES
+from skep.api.labels.table.rollouts import ROLLOUTS
 from skep.api.types.services import ServiceSpec
 
 _CHECK_SHAPES = (
@@ -46,7 +46,8 @@ _STEP_SHAPES = (
 
 def _read(labels: Mapping[str, str]) -> None:
     options = {"strategy": "canary", "prometheus": "http://metrics", **labels}
-    spec = ServiceSpec(Name="a", Labels={PREFIX + key: text for key, text in options.items()})
+    prefixed = {ROLLOUTS.prefix + key: text for key, text in options.items()}
+    spec = ServiceSpec(Name="a", Labels=prefixed)
     validate_labels(spec.Labels, {})
     parse_rollout_policy(spec)
 

@@ -43,7 +43,7 @@ async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeSt
         for node in nodes:
             if name_filters.matches(node.id, node.description.Hostname, node.spec.Labels):
                 yield render_node(
-                    view, node, await count_tasks_without_surplus(view, time_slice, node=node.id)
+                    view, node, await _sum_running_tasks(view, time_slice, node=node.id)
                 )
 
 
@@ -58,7 +58,7 @@ async def scan_services(view: StatsView, query: StatsQuery) -> AsyncIterator[Ser
         for service in services:
             if name_filters.matches(service.id, service.spec.Name, service.spec.Labels):
                 yield render_service(
-                    service, await count_tasks_without_surplus(view, time_slice, service=service.id)
+                    service, await _sum_running_tasks(view, time_slice, service=service.id)
                 )
 
 
@@ -97,9 +97,7 @@ async def build_page(
     return StatsPage(Items=page, Total=len(keyed), CollectedSince=collected_since)
 
 
-async def count_tasks_without_surplus(
-    view: StatsView, time_slice: TimeSlice, **keys: str
-) -> TaskSum:
+async def _sum_running_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> TaskSum:
     """Sum the usage and resources of the running tasks selected by `keys` (see `Rows.by`)."""
     rows, total = view.cluster.tasks, TaskSum()
     tasks = map(rows.require, rows.list_ids(**keys))
