@@ -29,7 +29,7 @@ def launcher(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SubprocessLaunc
 
 async def test_launch_takes_over_the_early_manager(launcher: SubprocessLauncher) -> None:
     async with launcher.prestart_manager(ARGUMENTS):
-        early = launcher._early[ARGUMENTS]
+        early = launcher._prestarted[ARGUMENTS]
         manager = await launcher.launch(ARGUMENTS)
     os.kill(int((await manager.wait_ready()).node_id), signal.SIGKILL)
 
@@ -39,6 +39,6 @@ async def test_launch_takes_over_the_early_manager(launcher: SubprocessLauncher)
 
 async def test_unclaimed_manager_is_stopped(launcher: SubprocessLauncher) -> None:
     async with launcher.prestart_manager(ARGUMENTS):
-        early = launcher._early[ARGUMENTS]
+        early = launcher._prestarted[ARGUMENTS]
 
     assert (await early.wait_exit()).code == -signal.SIGTERM

@@ -38,7 +38,7 @@ REVISION = {"Number": 1, "CreatedAt": "2026-01-01T00:00:00Z", "IsCurrent": True,
 def test_rollout_status_prints_one_line_for_each_state(
     responses, flags, exit_code, states, capsys, monkeypatch
 ) -> None:
-    monkeypatch.setattr(rollout_watch, "_LINE_POLL_S", 0)
+    monkeypatch.setattr(rollout_watch, "_LEGACY_POLL_INTERVAL_S", 0)
 
     assert run_scripted(responses, "rollout", "status", *flags, "web", level=OLD) == exit_code
     assert capsys.readouterr().out == "".join(f"{s}; running: 1 old, 1 new\n" for s in states)

@@ -51,7 +51,7 @@ def test_manager_without_a_leader_adds_its_broken_paths(capsys):
 
 def test_manager_that_hangs_is_named(scripted_daemon: ScriptedDaemon, monkeypatch, capsys):
     monkeypatch.setattr(status, "_SLOW_RESPONSE_S", 0)
-    monkeypatch.setattr(status, "_HANGING_MANAGER_S", 0)
+    monkeypatch.setattr(status, "_MANAGER_GRACE_PERIOD_S", 0)
     released = threading.Event()
     scripted_daemon.responses = {
         "/cluster/overview": lambda _: released.wait(),
