@@ -27,7 +27,11 @@ def test_task_names_the_registry_and_is_retried_where_the_image_is(swarm: Cluste
         create_service(manager, "new", *options)
 
         notice = f"the registry {registry} does not answer"
-        wait_until(lambda: notice in tasks(manager, "new")[0]["Status"].get("Err", ""), notice, 30)
+        wait_until(
+            lambda: any(notice in task["Status"].get("Err", "") for task in tasks(manager, "new")),
+            notice,
+            30,
+        )
         wait_until(lambda: "new tasks wait" in manager.skep("status", check=False), "the cause", 10)
         wait_for_tasks(manager, "old", 1)
 
