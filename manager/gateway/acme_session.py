@@ -80,7 +80,8 @@ async def _run_in_thread(function: Callable[[], T]) -> T:
 
     Thread(target=run, name="acme", daemon=True).start()
     try:
-        return await asyncio.wait_for(asyncio.wrap_future(future), _CALL_TIMEOUT_S)
+        async with asyncio.timeout(_CALL_TIMEOUT_S):  # `wait_for` can swallow a cancellation
+            return await asyncio.wrap_future(future)
     except TimeoutError:
         raise AcmeError(f"the CA did not respond within {_CALL_TIMEOUT_S:.0f} s") from None
 

@@ -61,17 +61,23 @@ async def run_leader_loops(
 
 
 async def _run_term(term: TermLoops, deposed: Awaitable[None], clock: Clock) -> None:
+    ended = asyncio.Event()
     async with asyncio.TaskGroup() as group:
         tasks = [
-            group.create_task(_supervise(name, loop, clock, position))
+            group.create_task(_supervise(name, loop, clock, position, ended))
             for position, (name, loop) in enumerate(term.loops.items())
         ]
-        await deposed
+        try:
+            await deposed
+        finally:
+            ended.set()
         for task in tasks:
             task.cancel()
 
 
-async def _supervise(name: str, loop: Loop, clock: Clock, position: int) -> None:
+async def _supervise(
+    name: str, loop: Loop, clock: Clock, position: int, term_ended: asyncio.Event
+) -> None:
     for _ in range(position):  # stagger the starts: many loops begin by reading all nodes
         await asyncio.sleep(0)
     failures = 0
@@ -83,5 +89,9 @@ async def _supervise(name: str, loop: Loop, clock: Clock, position: int) -> None
             log.info("loop.interrupted", loop=name, reason=error.message)
         except Exception:
             log.exception("loop.failed", loop=name)
+        # Stepping down fails pending writes, and a loop's `TaskGroup` then raises their error
+        # instead of the cancellation. Restarting that loop would block the next term.
+        if term_ended.is_set():
+            return
         failures = 1 if clock.now_s() - started_s > _STABLE_AFTER_S else failures + 1
         await clock.sleep(_BACKOFF.delay_s(failures))

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager, suppress
 
 from manager.leader.run_loops import TermLoops, run_leader_loops
 from manager.raft.proposals import NotDone
+from skep.process.tasks import cancel
 from tests.fakes.clock import FakeClock
 from tests.support.waiting import until
 
@@ -117,3 +118,33 @@ async def test_term_is_closed_when_the_process_exits() -> None:
         await until(lambda: harness.calls == ["start"])
 
     assert harness.calls == ["start", "stop", "close"]
+
+
+async def test_next_term_starts_although_a_write_failed_as_the_leader_stepped_down() -> None:
+    """A task group that is cancelled while a task fails raises the error, not the cancellation."""
+    terms, calls = FakeTerms(), []
+
+    async def write() -> None:
+        await terms.wait_deposed(terms.term)
+        raise NotDone("the leader has stepped down")
+
+    async def loop() -> None:
+        calls.append("start")
+        async with asyncio.TaskGroup() as group:
+            group.create_task(write())
+
+    def start_term() -> TermLoops:
+        return TermLoops({"loop": loop}, lambda: calls.append("close"))
+
+    running = asyncio.create_task(run_leader_loops(terms, start_term, FakeClock()))
+    try:
+        terms.set_term(1, is_leader=True)
+        await until(lambda: calls == ["start"])
+        terms.set_term(2, is_leader=False)
+        await until(lambda: calls == ["start", "close"])
+        terms.set_term(3, is_leader=True)
+        await until(lambda: len(calls) == 3)
+    finally:
+        await cancel(running)
+
+    assert calls == ["start", "close", "start", "close"]
