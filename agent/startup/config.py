@@ -158,7 +158,7 @@ def build_config(
     """Build the configuration from the values of daemon.json, treating empty values as unset.
 
     A value that an earlier release accepted causes at most a warning, never an error.
-    `get_origin` returns the legacy defaults that apply to a data root; see `agent.startup.origin`.
+    `get_origin` returns a data root's `Origin`: its legacy defaults (see `agent.startup.origin`).
     Errors:  InvalidConfiguration.
     """
     options, ignored_key_warnings = _convert_options(values, file)
@@ -178,7 +178,7 @@ def build_config(
                 tls=tls,
                 allow_plain_tcp=or_default(options.allow_plain_tcp, default=False),
             ),
-            # Turn legacy anonymous TLS off for good once the daemon has started without it, so
+            # Permanently disable legacy anonymous TLS once the daemon has started without it, so
             # that a CA file that goes missing later does not open the port to anonymous clients.
             origin=msgspec.structs.replace(origin, allows_anonymous_tls=allows_anonymous_tls),
             has_dashboard=_check_dashboard(options, has_tls_port=has_tcp and tls is not None),

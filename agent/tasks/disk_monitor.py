@@ -47,7 +47,7 @@ class DiskFailureMonitor:
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
     async def pause_until_recovered(self, dispatcher: DispatcherClient, session_id: str) -> None:
-        """Wait for a disk failure, and then ask the managers to pause this node.
+        """Wait for a disk failure, ask the managers to pause this node, and wait for recovery.
 
         A paused node keeps its tasks, but is assigned no new ones. This call returns when the disk
         has recovered, which restarts the session and makes the node ready again.

@@ -55,7 +55,7 @@ async def remove(env: NetworksEnv, ref: str) -> None:
             await env.store.drop(record)
         finally:
             await driver.remove(record)
-    if record.is_instance:  # the swarm's network still exists
+    if record.is_instance:  # only this node's instance of a swarm network was removed
         return
     attributes = {"name": record.name, "type": record.driver}
     env.events.publish("network", "destroy", record.id, attributes, owner=record.stack)

@@ -18,7 +18,7 @@ from engine.core.logs.log_source import LogSource
 class FilePosition(Struct, frozen=True, array_like=True):
     """A position in a log that stays valid across rotation: a file's inode, and an offset.
 
-    start:  the file's first bytes, if known. They detect inode reuse after the file has been
+    start:  the file's first bytes, if known; used to detect inode reuse after the file has been
             compressed or deleted.
     """
 
@@ -43,7 +43,7 @@ class LogCursor(Protocol):
     async def read(self, render: Callable[[bytes], bytes], block_bytes: int = 0) -> bytes | None:
         """Read the next block and return `render(block)`; None if there is no new data yet.
 
-        `block_bytes` is the maximum size of the block; 0 selects the default, which is large.
+        `block_bytes` is the maximum size of the block; if it is 0, a large default is used.
         `render` is called outside the event loop, never concurrently; its result may be b"".
         """
 
@@ -76,7 +76,7 @@ class LogRotator(Protocol):
     """
 
     def watch_next_write(self, path: Path) -> asyncio.Future[None]:
-        """Return a cancellable future that completes when the log grows, or spuriously."""
+        """Return a cancellable future that completes when the log grows; it may complete early."""
 
     async def size(self, path: Path) -> int:
         """Return the size of the current log file in bytes, 0 if it does not exist."""
@@ -115,13 +115,13 @@ class LogDestination(Protocol):
         """Return the function that converts a line to messages."""
 
     def acquire(self) -> None:
-        """Mark the destination as in use until `release` is called."""
+        """Acquire the destination, which remains in use until `release` is called."""
 
     async def connect(self) -> LogConnection:
         """Open a new connection. Errors: Unavailable."""
 
     async def release(self) -> None:
-        """Report the end of the log, and undo `acquire`. Failures are logged."""
+        """Notify the destination that the log has ended, and release it. Failures are logged."""
 
 
 class LogDelivery(Protocol):

@@ -58,7 +58,7 @@ async def create(
         _validate(name, options or {})
     elif env.plugins is not None:
         with suppress(NotFound):  # a missing plugin is reported below, by the volume driver
-            driver = (await env.plugins.get(driver, PLUGIN_CAPABILITY)).name  # resolve a plugin id
+            driver = (await env.plugins.get(driver, PLUGIN_CAPABILITY)).name  # resolve id to name
     requested = VolumeRecord(
         name=name,
         created=format_created(env.clock.now_ns()),

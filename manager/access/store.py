@@ -1,4 +1,4 @@
-"""Per-request store wrappers, which audit changes and enforce the caller's rights."""
+"""Per-request store wrappers, which audit changes and enforce the caller's permissions."""
 
 from __future__ import annotations
 
@@ -179,7 +179,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, access: AccessRequ
     if (
         access.rights is not UNRESTRICTED
         or enforcer.is_exempt(principal)
-        or principal.role  # a limited socket gets its role from the service's label
+        or principal.role  # a per-task API socket gets its role from the service's label
         or Arguments(parse_pairs(access.query)).strict_boolean("force")
     ):
         return env
@@ -193,7 +193,7 @@ def _guard_against_lockout(env: ClusterEnv, request: Request, access: AccessRequ
 
 
 def restrict(env: E, request: Request) -> E:
-    """Apply `restrict_env` if the request's user is restricted; otherwise return `env` as is."""
+    """Return `env` limited to the caller's permissions, or unchanged if they are unrestricted."""
     if (rights := get_rights(request.scope)) is UNRESTRICTED:
         return env
     return restrict_env(env, rights, get_operation(request.scope))

@@ -10,7 +10,7 @@ from skep.api.access.principal import SYSTEM, Principal
 
 @dataclass(frozen=True, slots=True)
 class ApiRequest:
-    """A client's HTTP request: headers by lower-case name, query without the `?`."""
+    """A client's HTTP request. Header names are lowercase, and `query` omits the leading `?`."""
 
     method: str
     path: str

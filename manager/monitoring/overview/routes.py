@@ -1,4 +1,4 @@
-"""The route behind `skep status`."""
+"""The cluster overview endpoint, which `skep status` calls."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ router = APIRouter()
 async def get_overview(
     request: Request, env: Env, manager: Manager, indexes: Indexes
 ) -> JsonResponse:
-    """List what is wrong in the cluster, and what is changing. Works without a leader."""
+    """List the cluster's problems and the changes in progress. Works without a leader."""
     is_stale = request.scope["state"].get(IS_STALE_KEY, False)
     recorder: AuditRecorder | None = getattr(request.app.state, "audit", None)
     problems = [] if recorder is None else recorder.list_problems()

@@ -22,15 +22,15 @@ class ServiceView(Struct, frozen=True, kw_only=True):
     """A service, its tasks and all nodes, as stored.
 
     log_driver:          the cluster's default log driver.
-    history_limit:       ended tasks kept per slot; a negative number keeps all.
+    history_limit:       the number of terminated tasks to keep per slot; negative keeps all.
     should_rebalance:    running tasks may be moved to balance the load.
     unmet_dependencies:  describes the dependencies that block the current spec's tasks; "" if none.
-    waits_for_down_node: the unmet dependency is a node whose daemon is down (anchors.py).
-    held_versions:       the earlier spec versions whose tasks wait for dependencies too.
+    waits_for_down_node: the tasks are waiting for a node whose daemon is down (anchors.py).
+    held_versions:       earlier spec versions whose tasks are also blocked by dependencies.
     started_release:     the digest of the current task template, if a task has run with it and it
                          has not been added to the service's `started_releases` yet.
     rollout, stable:     during a rollout, its state and the service with its stable spec.
-    aborted_ns:          when a global service's rollout was aborted, if that was its last update.
+    aborted_ns:          when a global service's rollout was aborted, unless it was updated since.
     blocked_update:      why a start-first update cannot proceed; "" if it can.
     may_store_reloads:   a task's `reload` field may be written, since all managers support it.
     may_store_crashes:   a task's `crashes` field may be written, since all managers support it.

@@ -150,7 +150,7 @@ def choose_confinement(review: Review, stack: str) -> Confinement:
 def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
     """Authorize a one-off task's creation, start or removal. Errors: PermissionDenied.
 
-    It gives the same access as an `exec` in the service's containers, so it needs the same right.
+    Such a task gives the same access as `exec` in the service, so it requires that permission.
     """
     service = review.tx.services.get(task.service_id)
     stack = get_owner(service)
@@ -171,7 +171,7 @@ def admit_one_off(review: Review, task: Task, *, is_new: bool) -> None:
 
 
 def _store_confinement(review: Review, stack: str, service: Service) -> Service:
-    """Store the confinement of a service outside all scopes. A later write never loosens it."""
+    """Store an unscoped service's confinement level, which later updates can only tighten."""
     confinement = choose_confinement(review, stack)
     if confinement is not Confinement.STACK:
         confinement = service.confinement or confinement
@@ -229,7 +229,7 @@ def _check_registry_auth(old: Service, new: Service) -> None:
 
 
 def _has_credentials(header: str) -> bool:
-    """Return whether a registry auth header has credentials; Docker sends one without a login."""
+    """Return whether an auth header has credentials; Docker sends it even when logged out."""
     try:
         auth = auth_from_header(header)
     except MalformedAuth:
