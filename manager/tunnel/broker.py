@@ -1,4 +1,4 @@
-"""The node broker: delivers the leader's commands ("orders") to nodes, which have no open port."""
+"""The node broker: delivers the leader's commands (`Order`) to nodes, which have no open port."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _MAX_QUEUED_ORDERS = 10_000
 class SubscriptionMessage:
     """A message that tells a node to start, extend, resume or close a log subscription.
 
-    positions: the log position from which to resume, by task id.
+    `reading_id` identifies the subscription. `positions` maps task ids to their resume positions.
     """
 
     reading_id: str
@@ -56,19 +56,19 @@ class NodeCannotDial(Conflict):
 
 
 class NodeObserver(Protocol):
-    """A component that needs to know which nodes receive orders."""
+    """A component that tracks which nodes are listening for commands."""
 
     def on_node_connected(self, node_id: str) -> None:
         """Handle a node that has begun to listen."""
         ...
 
     def on_node_lost(self, node_id: str) -> None:
-        """Handle a node that has stopped listening, and may have missed orders."""
+        """Handle a node that has stopped listening, and may have missed commands."""
         ...
 
 
 class NodeBroker:
-    """Tracks the nodes that listen for orders during one leadership term."""
+    """Tracks the nodes that listen for commands during one leadership term."""
 
     def __init__(self, sessions: AgentSessions) -> None:
         self._sessions = sessions
@@ -80,10 +80,10 @@ class NodeBroker:
         self._observers.append(observer)
 
     def listen(self, node_id: str, session_id: str, *, can_dial: bool = False) -> Feed[Order]:
-        """Return a feed of the orders for a node, which lasts as long as its session.
+        """Return a feed of the commands for a node, which stays open until its session ends.
 
         Errors:  NoSession when the session ends; NotLeader when leadership is lost; Unavailable if
-                 too many orders are unread.
+                 too many commands are unread.
         """
         listener = _Listener(node_id, session_id, self._on_released, can_dial=can_dial)
         self._sessions.attach(node_id, session_id, listener.close)
@@ -95,7 +95,7 @@ class NodeBroker:
         return listener
 
     def is_listening(self, node_id: str) -> bool:
-        """Return whether a node receives orders."""
+        """Return whether a node is listening for commands."""
         return node_id in self._listeners
 
     def is_old_release(self, node_id: str) -> bool:
@@ -103,17 +103,17 @@ class NodeBroker:
         return not self._listeners[node_id].can_dial
 
     def is_current_session(self, node_id: str, session_id: str) -> bool:
-        """Return whether a node receives its orders in this session."""
+        """Return whether a node receives its commands in this session."""
         listener = self._listeners.get(node_id)
         return listener is not None and listener.session_id == session_id
 
     def send(self, node_id: str, order: Order) -> None:
-        """Send an order; do nothing if the node is not listening."""
+        """Send a command; do nothing if the node is not listening."""
         if (listener := self._listeners.get(node_id)) is not None:
             listener.send(order)
 
     def order_dial(self, node_id: str, order: DialMessage) -> None:
-        """Order a node to open a tunnel. Errors: NodeNotListening, NodeCannotDial."""
+        """Tell a node to open a tunnel. Errors: NodeNotListening, NodeCannotDial."""
         listener = self._listeners.get(node_id)
         if listener is None:
             raise NodeNotListening
@@ -132,7 +132,7 @@ class NodeBroker:
 
 
 class _Listener(Feed[Order]):
-    """The queue of orders for one node's session."""
+    """The queue of commands for one node's session."""
 
     __slots__ = ("_on_released", "_orders", "can_dial", "node_id", "session_id")
 

@@ -40,7 +40,7 @@ _METRICS_POLL_S: Final = 0.1
 
 
 class NotificationLoop:
-    """Starts a sender for each queue of notifications."""
+    """Runs one sender per service with queued notifications; `_sending_ids` tracks the services."""
 
     def __init__(
         self, store: ReplicatedStore, clock: Clock, webhook_client: MetricsProvider
@@ -123,7 +123,7 @@ class NotificationSender:
         return [] if rollout is None else rollout.notifications
 
     def _find_result(self, notification: Notification) -> RolloutResult | None:
-        """Return the rollout's result for a final notification, once its metrics are stored."""
+        """Return the canary revision's result for a final notification, once it has metrics."""
         rollout = self._store.view().rollouts.get(self._service_id)
         results = rollout.history if rollout is not None and notification.state.is_final else []
         return next(

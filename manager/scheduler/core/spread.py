@@ -23,7 +23,7 @@ from manager.scheduler.core.pipeline import FilterPipeline
 from manager.scheduler.core.requirements import Requirements
 
 _Candidates = Sequence[tuple[NodeInfo, LabelPath]]
-"""Preferred nodes with free capacity, best first, each with its remaining label path."""
+"""The preferred nodes that have free capacity, best first, with their remaining label paths."""
 
 
 class ServiceLoad(Struct, frozen=True):
@@ -168,7 +168,7 @@ class _Leaf:
             info: count for info, count in load.being_replaced.items() if info in load.tasks
         }
         self._popped: set[NodeInfo] = set()
-        # If the service is on at most half of the nodes, use the shared pool and skip those nodes.
+        # If at most half of the nodes run the service, use the shared pool and skip those nodes.
         # Otherwise it is cheaper to build a private pool of the remaining nodes.
         uses_shared_pool = 2 * len(counts) <= self._size
         self._pool = pool if uses_shared_pool else NodePool(pool.loads.keys() - counts.keys())

@@ -29,7 +29,7 @@ from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskState
 
 LabelUses: TypeAlias = Mapping[str, Sequence[tuple[str, str]]]
-"""Maps a version id to its (referrer name, kind of use) pairs."""
+"""Maps a version id to (consumer name, usage) pairs; a usage is, for example, `certificate`."""
 
 
 def is_active(task: Task) -> bool:
@@ -95,7 +95,7 @@ def list_uses(view: View, versions: Sequence[T], label_uses: LabelUses) -> list[
 
 
 def list_consumers(view: View, version_id: str, label_uses: LabelUses) -> set[str]:
-    """Return the names of a version's referrers, as `list_uses` does, but without a task scan."""
+    """Return the names of a version's consumers, as `list_uses` does, but without a task scan."""
     names = {referrer for referrer, _ in label_uses.get(version_id, ())}
     task_ids = set(view.tasks.list_ids(content=version_id))
     for service in list_services_using(view, [version_id]):

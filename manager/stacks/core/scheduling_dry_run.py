@@ -73,7 +73,7 @@ def forecast_tasks(
 
 
 def list_likely_nodes(tx: Transaction, service: Service) -> tuple[tuple[str, ...], bool]:
-    """Return the candidate nodes for a service's new tasks, and whether each is sure to be used.
+    """Return the candidate nodes for a service's new tasks, and whether the placement is fixed.
 
     The scheduler decides later, so in a small cluster all suitable nodes are listed. In a large
     cluster, the service's current nodes come first, followed by the nodes with the fewest tasks.

@@ -1,9 +1,9 @@
 """Encode and decode snapshots of the store as a stream of small frames.
 
-Layout: each frame is a 4-byte length (big-endian) and an envelope as in commands. The first frame
-is the header; the last is the trailer with the number of objects; the frames between are chunks
-with rows of one kind each. The order of rows depends only on the objects, so equal states have
-equal snapshots. Readers accept any order.
+Each frame is a 4-byte big-endian length followed by the same [schema, body] envelope that commands
+use. The first frame is the header, and the last is the trailer, which holds the object count. Each
+frame in between is a chunk of rows of one kind. The order of rows depends only on the objects, so
+equal states have equal snapshots. Readers accept any order.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _Groups: TypeAlias = dict[tuple[str, str], list[StoredObject]]
 
 
 class Row(Struct, frozen=True, array_like=True, gc=False):
-    """One object: its metadata, its inline fields, and indexes into `RowChunk.shared`."""
+    """One object: its metadata, its inline fields (`own`), and indexes into `RowChunk.shared`."""
 
     id: str
     version_index: int
@@ -58,7 +58,7 @@ class SnapshotHeader(Struct, frozen=True, tag="head", kw_only=True):
 class RowChunk(Struct, frozen=True, tag="rows", kw_only=True, omit_defaults=True):
     """A batch of objects of one kind.
 
-    With `has_copies`, each row after the first stores only its differences from the previous row.
+    If `has_copies` is set, each row after the first is delta-encoded against the previous row.
     """
 
     kind: str

@@ -15,7 +15,7 @@ from skep.api.types.tasks import TaskSpec
 
 _PROBE_SLOTS: Final = (1, 2)
 _PROBE_VALUES: Final = ("a", "b")
-"""Two dummy values for unknown placeholders; if the expansions differ, the source uses one."""
+"""Dummy values for unknown placeholders. A source that uses any expands differently with each."""
 
 
 class SourceExpander(Struct, frozen=True):

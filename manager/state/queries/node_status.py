@@ -59,7 +59,7 @@ class Registration(Struct, frozen=True, kw_only=True):
 
 
 def mark_ready(node: Node, registration: Registration) -> Node:
-    """Return the node as READY with the agent's description; the same object if unchanged.
+    """Mark a node READY and set its description; return the same object if nothing changes.
 
     A node without an engine is drained, since it cannot run tasks.
     """
@@ -77,7 +77,7 @@ def mark_ready(node: Node, registration: Registration) -> Node:
 
 
 def mark_disconnected(node: Node) -> Node:
-    """Return the node as DISCONNECTED after a lost session, unless another cause is recorded."""
+    """Mark a node DISCONNECTED after it loses its session, unless another cause is recorded."""
     if node.status.State != NodeState.READY and node.status.Message != LEADER_CHANGED_MESSAGE:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=DISCONNECTED_MESSAGE)
@@ -85,7 +85,7 @@ def mark_disconnected(node: Node) -> Node:
 
 
 def mark_unreachable(node: Node) -> Node:
-    """Return the node marked as unreachable, so that its tasks receive no traffic."""
+    """Mark a node unreachable, so that its tasks receive no traffic."""
     if not is_live(node):
         return _replace_if_changed(node, is_serving=False)
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=UNREACHABLE_MESSAGE)
@@ -103,7 +103,7 @@ def is_disconnected(node: Node) -> bool:
 
 
 def mark_down(node: Node, *, is_serving: bool = False) -> Node:
-    """Return the node as DOWN because of a heartbeat timeout.
+    """Mark a node DOWN after a heartbeat timeout.
 
     is_serving:  other nodes still reach its containers.
     """
@@ -119,13 +119,13 @@ def mark_down(node: Node, *, is_serving: bool = False) -> Node:
 
 
 def mark_left(node: Node) -> Node:
-    """Return the node as DOWN because it has left the swarm."""
+    """Mark a node DOWN because it has left the swarm."""
     status = replace(node.status, State=NodeState.DOWN, Message="node left")
     return replace(node, status=status, is_serving=False)
 
 
 def mark_lost(node: Node) -> Node:
-    """Return the node as UNKNOWN when many nodes time out at once, so that it keeps its tasks."""
+    """Mark a node UNKNOWN when many nodes time out at once, so that it keeps its tasks."""
     if not is_live(node):
         return node
     message = LOST_AND_UNREACHABLE_MESSAGE if is_unreachable(node) else LOST_MESSAGE
@@ -164,7 +164,7 @@ def _set_ready_message(node: Node, mesh_message: str, *, is_overloaded: bool) ->
 
 
 def mark_paused(node: Node) -> Node:
-    """Return a ready node as DISCONNECTED ("paused"): its agent has announced a restart."""
+    """Mark a ready node DISCONNECTED ("paused") because its agent has announced a restart."""
     if node.status.State != NodeState.READY:
         return node
     status = replace(node.status, State=NodeState.DISCONNECTED, Message=PAUSED_MESSAGE)
@@ -182,7 +182,7 @@ def is_live(node: Node) -> bool:
 
 
 def mark_unknown(node: Node) -> Node:
-    """Return a ready node as UNKNOWN after a leader change, until it registers again.
+    """Mark a ready node UNKNOWN after a leader change, until it registers again.
 
     A paused node stays paused: a change of leader does not undo its agent's announcement.
     """
@@ -217,12 +217,12 @@ def is_down_but_serving(node: Node | None) -> bool:
 
 
 def may_get_traffic(node: Node | None) -> bool:
-    """Return whether other nodes send connections to a node's tasks."""
+    """Return whether other nodes may route traffic to a node's tasks."""
     return node is not None and (not is_unreachable(node) if is_up(node) else node.is_serving)
 
 
 def is_temporarily_down(node: Node | None) -> bool:
-    """Return whether a node is down but not drained, so it may return with its tasks."""
+    """Return whether a node is down but not drained, so it may reconnect with its tasks intact."""
     return node is not None and not is_up(node) and node.spec.Availability != NodeAvailability.DRAIN
 
 
@@ -239,7 +239,7 @@ def is_schedulable(node: Node) -> bool:
 
 
 def is_outdated(node: Node | None) -> bool:
-    """Return whether a node may still receive traffic, but has no session to receive updates."""
+    """Return whether a node may still receive traffic, but misses updates as it has no session."""
     return (
         node is not None
         and node.status.State != NodeState.READY

@@ -39,7 +39,7 @@ class RoleAuthorizer:
         return self._index
 
     def authorize(self, request: AccessRequest, now_s: float) -> None:
-        """Authorize a request, and record its user, rights and target object on it.
+        """Authorize a request, and record its user, permissions (`Rights`) and target object.
 
         Errors:  Unauthenticated, Forbidden.
         """

@@ -22,12 +22,12 @@ def check_pattern(pattern: str) -> None:
 
 
 def lists_repository(scope: AccessScope, reference: Reference) -> bool:
-    """Return whether a scope's `Images` include a reference's repository."""
+    """Return whether a scope's `Images` allow-list permits a reference's repository."""
     return any(_matches(pattern, reference.name) for pattern in scope.Images)
 
 
 def lists_registry(scope: AccessScope, domain: str) -> bool:
-    """Return whether a scope's `Images` include any repository of a registry."""
+    """Return whether a scope's `Images` allow-list permits any repository in a registry."""
     return any(_parse_sample_reference(pattern).domain == domain for pattern in scope.Images)
 
 
