@@ -1,4 +1,4 @@
-"""Read a request's principal and rights from its scope, and pass the principal to the next hop.
+"""Read a request's principal and permissions from its ASGI scope, and forward the principal.
 
 Client headers are never trusted. Only the manager's socket reads the principal from headers, and
 only if its peer is root or the manager's user. The daemon inserts its headers first, so they take
@@ -69,7 +69,7 @@ def get_access_request(scope: Scope) -> AccessRequest | None:
 
 
 def get_rights(scope: Scope) -> Rights | Unrestricted:
-    """Return the caller's rights. Errors: NotChecked if the access check has not run yet."""
+    """Return the caller's permissions. Errors: NotChecked if authorization has not run yet."""
     if ACCESS_KEY not in scope["state"]:
         raise NotChecked
     request = get_access_request(scope)

@@ -21,7 +21,7 @@ def map_volume_labels(spec: ServiceSpec) -> dict[str, str]:
 
 
 def get_volume_use(mount: Mount) -> VolumeUse | None:
-    """Return a mount's `VolumeUse`; None without the label, or with an invalid value."""
+    """Return the usage mode in a mount's `skep.volume` label; None if it is missing or invalid."""
     return VOLUME_USE.find(_get_labels(mount))
 
 
@@ -36,7 +36,7 @@ def check_volume_labels(spec: ServiceSpec) -> None:
 
 
 def list_volume_label_warnings(spec: ServiceSpec) -> list[str]:
-    """Return warnings for mount labels without effect. All releases accept such labels."""
+    """Return warnings for mount labels that have no effect. All releases accept such labels."""
     labels = {key: text for mount in _list_mounts(spec) for key, text in _get_labels(mount).items()}
     return [f"volume {text}" for text in check_names(labels, LabelScope.VOLUME, [labels])]
 

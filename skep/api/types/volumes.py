@@ -17,7 +17,7 @@ class VolumeUsage(Struct, frozen=True):
 
 
 class Volume(Struct, frozen=True, kw_only=True):
-    """A volume as list and inspect show it; `CreatedAt` is RFC 3339."""
+    """A volume in a list or inspect response. `CreatedAt` is an RFC 3339 timestamp."""
 
     CreatedAt: str | UnsetType = UNSET
     Driver: str = "local"
@@ -42,7 +42,7 @@ class VolumeCreateRequest(Struct, frozen=True, kw_only=True):
 
 
 class VolumeListResponse(Struct, frozen=True):
-    """GET /volumes."""
+    """The response to GET /volumes."""
 
     Volumes: list[Volume] = field(default_factory=list)
     Warnings: list[str] | None = None

@@ -64,7 +64,7 @@ _COMMAND_LINE: Final = Location("")
 
 @dataclass(frozen=True, slots=True)
 class LoadedStack:
-    """A stack's spec, with warnings about its files in the form `FILE:LINE: KEY: text`.
+    """A stack's spec, with its deploy risks (`hazards`) and warnings (`FILE:LINE: KEY: text`).
 
     project: the project settings to store with the stack; None if it uses the defaults of 0.3.0.
     commands: the command that supplies each secret. A secret is empty until its command has run.

@@ -1,1 +1,1 @@
-"""Pure code for Vault: responses and settings."""
+"""Vault response parsing and settings. This package performs no I/O."""

@@ -1,4 +1,4 @@
-"""The labels of a service's life cycle: schedules, dependencies, maintenance and data."""
+"""Service labels for schedules, dependencies, task shutdown, drains, rebalancing and volumes."""
 
 from __future__ import annotations
 

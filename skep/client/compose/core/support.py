@@ -29,7 +29,7 @@ def compose_only(read: Reader) -> Reader:
 
 
 def forces_compose(read: Reader) -> Reader:
-    """Mark a key that forces Compose's dialect for all files, even if the stack uses Docker's."""
+    """Mark a key that forces the Compose dialect for all files, overriding the stack's dialect."""
 
     def read_in_compose_dialect(value: Value) -> Any:
         value.report.require_compose()
@@ -39,7 +39,7 @@ def forces_compose(read: Reader) -> Reader:
 
 
 def by_stack_defaults(old: Reader, new: Reader) -> Reader:
-    """Return a reader that uses `new` for stacks with 0.4.0 defaults, and `old` otherwise."""
+    """Return a reader that calls `new` if the stack uses the defaults of Skep 0.4.0, else `old`."""
     return lambda value: (new if value.report.has_new_defaults else old)(value)
 
 
