@@ -1,4 +1,4 @@
-"""Authorize a request, based on its entry in the operation table and its principal's rights."""
+"""Authorize a request, based on its operation table entry and its principal's permissions."""
 
 from __future__ import annotations
 
