@@ -26,7 +26,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import (
-    SavedSecretOrConfig,
+    SavedContent,
     SavedService,
     StackRevision,
     StackSnapshot,
@@ -129,9 +129,7 @@ def with_deployed_secrets(tx: Transaction, revision: StackRevision) -> StackRevi
         revision.baseline,
         services={name: keep(saved) for name, saved in revision.baseline.services.items()},
         contents=[
-            SavedSecretOrConfig(
-                current_by_old_id[saved.id].id, current_by_old_id[saved.id].spec.Labels
-            )
+            SavedContent(current_by_old_id[saved.id].id, current_by_old_id[saved.id].spec.Labels)
             if saved.id in current_by_old_id
             else saved
             for saved in revision.baseline.contents
@@ -270,7 +268,7 @@ def _should_keep_secrets(changeset: Changeset) -> bool:
     return not changeset.restores_secrets
 
 
-def _keep_secret(changeset: Changeset, saved: SavedSecretOrConfig) -> SavedSecretOrConfig:
+def _keep_secret(changeset: Changeset, saved: SavedContent) -> SavedContent:
     tx = changeset.tx
     version = tx.secrets.get(saved.id)
     if version is None:
@@ -280,7 +278,7 @@ def _keep_secret(changeset: Changeset, saved: SavedSecretOrConfig) -> SavedSecre
     if current is None:  # it was pruned, so restore its last value
         versions = list_older_versions(tx.secrets, name)
         last = max(versions, key=lambda other: get_number(tx.secrets, other))
-        return SavedSecretOrConfig(last.id, saved.labels) if last.spec.Driver is None else saved
+        return SavedContent(last.id, saved.labels) if last.spec.Driver is None else saved
     # For a secret in an external store, the path is configuration and is therefore rolled back.
     # The value then comes from the restored path.
     source = find_source(version.spec)
@@ -302,7 +300,7 @@ def _keep_secret(changeset: Changeset, saved: SavedSecretOrConfig) -> SavedSecre
             "none if the earlier code works with the present value. To return to the revision's "
             "value, add --restore-secrets",
         )
-    return SavedSecretOrConfig(current.id, current.spec.Labels)
+    return SavedContent(current.id, current.spec.Labels)
 
 
 def _keep_registry_auth(changeset: Changeset, saved: SavedService) -> SavedService:

@@ -18,7 +18,7 @@ from manager.stacks.changeset import Changeset
 from manager.stacks.credentials import add_secret_hazard, add_variable_hazards, keep_rotated_value
 from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
-from manager.state.objects.stack import SavedSecretOrConfig
+from manager.state.objects.stack import SavedContent
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_versions import (
     find_newest_versions,
@@ -76,9 +76,7 @@ def put_secret_or_config(changeset: Changeset, kind: SecretOrConfigKind[Any], sp
     _set_current_version(changeset, version, spec.Labels, Cause.STACK_DEPLOY)
 
 
-def restore_secret_or_config(
-    changeset: Changeset, saved: SavedSecretOrConfig, since_ns: int
-) -> None:
+def restore_secret_or_config(changeset: Changeset, saved: SavedContent, since_ns: int) -> None:
     """Make a saved version current again, unless a rotation after `since_ns` has replaced it."""
     tx = changeset.tx
     version = tx.secrets.get(saved.id) or tx.configs.require(saved.id)

@@ -20,7 +20,7 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.objects.stack import (
-    SavedSecretOrConfig,
+    SavedContent,
     StackRevision,
     StackSnapshot,
     WatchedService,
@@ -104,7 +104,7 @@ def with_rotated_baseline(tx: Transaction, revision: StackRevision) -> StackRevi
         current = _find_current(tx, saved.id)
         if current is not None and _is_rotated(revision, saved, current):
             rotated_ids[saved.id] = current.id
-            contents.append(SavedSecretOrConfig(current.id, current.spec.Labels))
+            contents.append(SavedContent(current.id, current.spec.Labels))
         else:
             contents.append(saved)
     own_ids = {current.id for saved in contents if (current := _find_current(tx, saved.id))}
@@ -134,7 +134,7 @@ def is_replaced_by_active_deploy(tx: Transaction, stack: str, current: Secret, d
 
 
 def list_related_version_ids(
-    tx: Transaction, versions: Collection[SavedSecretOrConfig], ids: Collection[str]
+    tx: Transaction, versions: Collection[SavedContent], ids: Collection[str]
 ) -> set[str]:
     """Return the ids in `versions` that belong to the same secrets or configs as `ids`."""
     current_ids = {current.id for id_ in ids if (current := _find_current(tx, id_))}
@@ -150,9 +150,7 @@ def list_written_services(revision: StackRevision) -> list[str]:
     return sorted({*revision.inherited_names, *(watched.name for watched in revision.watched)})
 
 
-def _is_rotated(
-    revision: StackRevision, saved: SavedSecretOrConfig, current: Secret | Config
-) -> bool:
+def _is_rotated(revision: StackRevision, saved: SavedContent, current: Secret | Config) -> bool:
     return get_current_since_ns(current) > max(revision.meta.created_ns, saved.replaced_ns)
 
 

@@ -12,7 +12,7 @@ from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
-from manager.state.objects.stack import SavedSecretOrConfig, SavedService, StackSnapshot
+from manager.state.objects.stack import SavedContent, SavedService, StackSnapshot
 from manager.state.queries.rollouts import active_rollout, stable_service
 from manager.state.queries.secret_versions import is_older_version
 from manager.state.queries.stacks import list_services
@@ -59,7 +59,7 @@ def take_snapshot(
         services=services,
         networks=[net.spec for net in list_networks(view, stack) if net.id not in without_ids],
         contents=[
-            SavedSecretOrConfig(version.id, version.spec.Labels)
+            SavedContent(version.id, version.spec.Labels)
             for version in list_secrets_and_configs(view, stack)
             if version.id not in without_ids and not is_older_version(version)
         ],

@@ -20,7 +20,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.rollout import Analysis, Rollout
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import JobRun, Service
-from manager.state.objects.stack import SavedSecretOrConfig, StackRevision
+from manager.state.objects.stack import SavedContent, StackRevision
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
 from skep.api.types.tasks import TaskStatus
@@ -51,7 +51,7 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
     Config: {"records": 3, "last_removed_number": 3, "owner": 3},
     Network: {"owner": 3},
     Node: {"gateway_networks": 3, "drain": 3, "host_networks": 4, "is_serving": 4},
-    SavedSecretOrConfig: {"replaced_ns": 4},
+    SavedContent: {"replaced_ns": 4},
     StackRevision: {
         "step": 4,
         "next_steps": 4,

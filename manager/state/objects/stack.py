@@ -31,7 +31,7 @@ class SavedService(Struct, frozen=True, gc=False):
     registry_auth: str = ""
 
 
-class SavedSecretOrConfig(Struct, frozen=True, gc=False):
+class SavedContent(Struct, frozen=True, gc=False):
     """The id and labels of a secret or config version. Its data is not copied.
 
     replaced_ns: when a later step of the deploy replaced this version; set only in a baseline.
@@ -47,7 +47,7 @@ class StackSnapshot(Struct, frozen=True, kw_only=True, gc=False):
 
     services: dict[str, SavedService] = field(default_factory=dict)
     networks: list[NetworkSpec] = field(default_factory=list)
-    contents: list[SavedSecretOrConfig] = field(default_factory=list)
+    contents: list[SavedContent] = field(default_factory=list)
 
 
 class WatchedService(Struct, frozen=True, gc=False):
