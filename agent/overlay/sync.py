@@ -19,9 +19,10 @@ import structlog
 from msgspec.structs import replace
 
 from agent.core.overlay_state import add_certificates
-from agent.core.overlay_updates import UpdateFailures, merge_updates
+from agent.core.overlay_updates import UpdateFailures
 from agent.overlay.connections import ConnectionCounter
 from agent.overlay.gateway import GatewayMonitor, UpdateAcknowledger
+from agent.overlay.inbox import UpdateInbox
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
 from agent.ports.overlay import OverlayDataPlane, SavedOverlays
 from skep.api.errors import SkepError, Unavailable, Unsupported
@@ -483,34 +484,3 @@ class OverlaySync:
                     self._pending_removal.discard(network_id)
             except SkepError as error:
                 log.warning("overlay.not_dropped", network=network_id, error=error.message)
-
-
-class UpdateInbox:
-    """Buffers updates, coalescing all that arrive while an earlier update is being applied."""
-
-    def __init__(self) -> None:
-        self._pending: OverlayUpdate | None = None
-        self._is_closed = False
-        self._changed = Notifier()
-
-    async def receive(self, updates: AsyncIterator[OverlayUpdate]) -> None:
-        """Receive updates until the stream ends; its errors propagate."""
-        try:
-            async for update in updates:
-                pending = self._pending
-                self._pending = update if pending is None else merge_updates(pending, update)
-                self._changed.notify()
-        finally:
-            self.close()
-
-    def close(self) -> None:
-        """Stop waiting for updates."""
-        self._is_closed = True
-        self._changed.notify()
-
-    async def next(self) -> OverlayUpdate | None:
-        """Wait for the next update; return None once the inbox is closed and empty."""
-        while self._pending is None and not self._is_closed:
-            await self._changed.wait()
-        update, self._pending = self._pending, None
-        return update
