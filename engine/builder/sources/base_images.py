@@ -22,7 +22,7 @@ from engine.images.release import release
 from engine.images.select_platform import choose_image
 from skep.api.errors import NoSuchImage, NotFound, SkepError
 from skep.api.references import parse_normalized
-from skep.process.tasks import unwrap_group
+from skep.process.tasks import run_concurrently
 
 _INPUT_PREFIX = "input:"
 _FINAL_STATUSES = {"Pull complete", "Already exists"}
@@ -46,15 +46,8 @@ class BaseImages:
 
     async def resolve(self, requests: Sequence[ImageRequest]) -> None:
         """Resolve images concurrently. Errors: DockerfileError with the source lines."""
-        try:
-            async with asyncio.TaskGroup() as group:
-                tasks = {
-                    request: group.create_task(self._resolve_with_location(request))
-                    for request in requests
-                }
-        except BaseExceptionGroup as failures:
-            raise unwrap_group(failures) from failures
-        self.resolved.update({request: task.result() for request, task in tasks.items()})
+        images = await run_concurrently(*map(self._resolve_with_location, requests))
+        self.resolved.update(zip(requests, images, strict=True))
 
     def release(self) -> None:
         """Release the images, so that they can be removed."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 
 from engine.builder.cache.record import StepRecord
@@ -16,7 +15,7 @@ from engine.core.images.pull_plan import LayerPlan, check_image, plan_layers
 from engine.images.progress import ProgressOutput
 from engine.images.release import release
 from skep.api.errors import InvalidArgument
-from skep.process.tasks import unwrap_group
+from skep.process.tasks import run_concurrently
 
 OCI_LAYOUT_SCHEME = "oci-layout://"
 
@@ -63,17 +62,11 @@ async def _fetch_missing_layers(
     chain_ids = [plan.chain_id for plan in plans]
     missing = [plan for plan in plans if not _is_cached(env, plan.chain_id)]
     with images.store.holding([plan.blob.digest for plan in missing]):
-        try:
-            async with asyncio.TaskGroup() as group:
-                tasks = [
-                    group.create_task(blob_store.fetch_layer(plan, progress)) for plan in missing
-                ]
-        except BaseExceptionGroup as failures:
-            raise unwrap_group(failures) from failures
+        layers = await run_concurrently(*(blob_store.fetch_layer(p, progress) for p in missing))
         now_ns = images.clock.now_ns()
-        for plan, task in zip(missing, tasks, strict=True):
+        for plan, layer in zip(missing, layers, strict=True):
             record = StepRecord(
-                id=plan.chain_id, name=f"pulled from {name}", size=task.result().size,
+                id=plan.chain_id, name=f"pulled from {name}", size=layer.size,
                 parents=chain_ids[: chain_ids.index(plan.chain_id)],
                 created_ns=now_ns, used_ns=now_ns, diff_id=plan.diff_id, chain_id=plan.chain_id,
                 blob=plan.blob.digest,
