@@ -1,0 +1,133 @@
+"""The messages by which nodes share images. Not in Docker's API.
+
+A *local image* is in no registry: it was built, loaded, imported or committed on a node. Services
+pin it by its image ID, or by the digest of its index if it has several platforms.
+"""
+
+from __future__ import annotations
+
+import hmac
+from typing import Final
+
+from msgspec import Struct, field, msgpack
+
+from skep.api.types.assignments import Confinement
+
+MAX_REPORTED_IMAGES: Final = 2000
+"""The maximum number of image names that a node reports."""
+
+_RETENTION_TAG_PREFIX: Final = "skep-"
+_RETENTION_TAG_DIGITS: Final = 12
+
+
+class ReportedImage(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One name of an image on a node: a tag of a local image, or a digest from a registry.
+
+    Repository:  normalized, such as `docker.io/library/web`.
+    Tag:         "" for a digest from a registry.
+    Digest:      the digest by which a service pins this name.
+    Alias:       the digest of a local image's manifest or index, if that differs from `Digest`.
+    Namespace:   the access scope's namespace that contains the name; "" for the shared one.
+    IsPrivate:   scopes other than the image's owners cannot use it.
+    Platforms:   the stored platforms, such as `linux/arm/v7`.
+    TaggedNs:    when a local image was last tagged, by the node's clock.
+    """
+
+    Repository: str
+    Tag: str = ""
+    Digest: str
+    Alias: str = ""
+    Namespace: str = ""
+    IsPrivate: bool = False
+    Platforms: tuple[str, ...] = ()
+    TaggedNs: int = 0
+
+    @property
+    def is_local(self) -> bool:
+        """Whether the image is in no registry, as far as the node knows."""
+        return bool(self.Tag)
+
+
+class ImageReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A change of a node's images. A session's first report is complete, and replaces all others.
+
+    Port:       the TCP port on which the node serves its peers; 0 if it does not.
+    TicketKey:  the key with which the leader signs tickets for this node.
+    """
+
+    SessionID: str
+    IsComplete: bool = False
+    Added: list[ReportedImage] = field(default_factory=list)
+    Removed: list[ReportedImage] = field(default_factory=list)
+    Port: int = 0
+    TicketKey: bytes = b""
+
+
+class ImageQuery(Struct, frozen=True, kw_only=True):
+    """A request for the local image that a tag or digest names.
+
+    Namespaces:  the user's own namespaces; None for an administrator.
+    """
+
+    Reference: str
+    Namespaces: list[str] | None
+
+
+class ImageGrant(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """An image that a node may fetch, with the access rights of the service that needs it."""
+
+    Repository: str
+    Digest: str
+    Owner: str = ""
+    Confinement: Confinement = Confinement.NONE
+
+
+class SourceQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A request for a peer from which to fetch one part of an image.
+
+    Blob:     a layer's digest; "" for the manifests and the configuration.
+    Skipped:  the ids of the nodes that have failed to deliver this part.
+    """
+
+    Grant: ImageGrant
+    Platform: str
+    Blob: str = ""
+    Skipped: list[str] = field(default_factory=list)
+
+
+class ImagePeer(Struct, frozen=True, kw_only=True):
+    """A node that serves an image, and the ticket that it demands."""
+
+    NodeID: str
+    Name: str
+    Host: str
+    Port: int
+    Ticket: bytes
+
+
+class SourceReply(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The peer to ask; None if there is none left, so that only the registry remains.
+
+    Problem:  for a local image without a peer, why its nodes cannot serve it.
+    """
+
+    Peer: ImagePeer | None = None
+    IsLocal: bool = False
+    Problem: str = ""
+
+
+def sign_ticket(key: bytes, node_id: str, grant: ImageGrant) -> bytes:
+    """Return the ticket that lets a node fetch an image from the peer that owns `key`."""
+    fields = [node_id, grant.Repository, grant.Digest, grant.Owner, grant.Confinement]
+    return hmac.digest(key, msgpack.encode(fields), "sha256")
+
+
+def get_retention_tag(digest: str) -> str:
+    """Return the tag that keeps a pinned local image on a node after its own tag has moved."""
+    return _RETENTION_TAG_PREFIX + digest.partition(":")[2][:_RETENTION_TAG_DIGITS]
+
+
+def is_retention_tag(tag: str) -> bool:
+    """Return whether a tag has the form of a retention tag."""
+    digits = tag.removeprefix(_RETENTION_TAG_PREFIX)
+    return digits != tag and len(digits) == _RETENTION_TAG_DIGITS and not digits.strip("0123456789abcdef")
