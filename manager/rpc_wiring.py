@@ -13,6 +13,7 @@ from manager.ca.rpc import CAService
 from manager.dispatcher.overlay_rpc import OverlayRpcService
 from manager.dispatcher.rpc import DispatcherService
 from manager.identity.rpc import IdentityService
+from manager.images.rpc import ImagesService
 from manager.leader.services import CurrentLeaderServices
 from manager.logs.rpc import LogsService
 from manager.raft.node import RaftNode
@@ -73,6 +74,7 @@ def create_grpc_services(
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
         "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
         "skep.v1.Volumes": VolumesService(store),
+        "skep.v1.Images": ImagesService(leader.create_getter(lambda term: term.images)),
         "skep.v1.Logs": LogsService(
             leader.create_getter(lambda term: term.log_broker),
             leader.create_getter(lambda term: term.node_broker),

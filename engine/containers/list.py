@@ -24,7 +24,7 @@ from engine.core.containers.container_filters import (
 )
 from engine.core.containers.container_state import Status, status_text
 from engine.core.containers.links import parse_links
-from engine.core.images.image_names import split_namespace
+from skep.api.access.image_namespaces import split_namespace
 from skep.api.errors import SkepError
 from skep.api.references import parse_normalized
 from skep.api.types.containers import (

@@ -19,12 +19,12 @@ from typing import Any
 
 import msgspec
 
-from engine.core.images.image_names import split_namespace
 from engine.images.catalog import ImageCatalog, IndexTable, decode_index_record, encode_index_record
 from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
 from engine.ports.records import RecordChange, Records
+from skep.api.access.image_namespaces import split_namespace
 
 
 class ImageStore:

@@ -22,6 +22,7 @@ from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.identity.loop import SigningKeyLoop
 from manager.identity.vault import check_key
+from manager.images.tracker import ImageTracker
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.logs.broker import LogBroker
@@ -93,6 +94,7 @@ class LeaderServices:
     collector: RolloutCollector
     autoscaling: AutoscaleLoop
     one_offs: OneOffLoop
+    images: ImageTracker
     secret_clients: Mapping[str, SourceClient]
     loops: Mapping[str, Loop]
 
@@ -140,6 +142,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     )
     secret_clients = create_source_clients(store, clock)
     one_offs = OneOffLoop(store, clock)
+    images = ImageTracker(store, clock, sessions)
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
@@ -151,6 +154,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         collector=collector,
         autoscaling=autoscaling,
         one_offs=one_offs,
+        images=images,
         secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,

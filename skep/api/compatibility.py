@@ -146,6 +146,12 @@ JOINS_BEHIND_NAT: Final = BehaviorChange(
     "is refused",
     level=CompatibilityLevel.V0_4,
 )
+PINNED_LOCAL_IMAGES: Final = BehaviorChange(
+    "a service that `docker` creates or updates with an image that only nodes have",
+    "gets a warning, and each node runs its own image of that name",
+    "is pinned to the newest image of that name, which all nodes run",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

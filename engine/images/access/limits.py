@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 
-from engine.core.images.image_names import get_namespace, is_single_scope
+from skep.api.access.image_namespaces import get_namespace, is_single_scope
 from skep.api.access.repositories import lists_repository
 from skep.api.access.rights import MissingEntitlement, Rights
 from skep.api.access.scopes import ScopeIndex

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from engine.core.images.image_names import add_namespace, split_namespace
 from engine.images.access.limits import ImageAccess
 from engine.images.catalog import ImageCatalog
 from engine.images.record import ImageRecord, IndexRecord, LayerRecord
 from engine.images.store import ImageStore
+from skep.api.access.image_namespaces import add_namespace, split_namespace
 from skep.api.references import parse_normalized
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from engine.core.images.image_names import CLUSTER_NAMESPACE, get_namespace
 from engine.images.access.limits import ImageAccess
 from engine.images.access.store import ScopedImageStore
 from engine.images.env import ContainerImageRef, ImagesEnv
+from skep.api.access.image_namespaces import CLUSTER_NAMESPACE, get_namespace
 from skep.api.access.operation import Action, Resource
 from skep.api.access.rights import Rights
 from skep.api.access.scopes import ScopeIndex

@@ -270,6 +270,14 @@ def _build_prepull_service(task: Task, view: View) -> Service:
     return Service(id="", confinement=Confinement.STACK)  # the task is about to be deleted
 
 
+def get_task_access(task: Task, view: View) -> tuple[str, Confinement]:
+    """Return the owner and the confinement that a task's assignment carries."""
+    service = (
+        _build_prepull_service(task, view) if task.pull_for else view.services.get(task.service_id)
+    )
+    return get_owner(service), Confinement.NONE if service is None else service.confinement
+
+
 def _to_assigned_task(task: Task, service: Service | None, view: View) -> AssignedTask:
     if task.pull_for:
         service = _build_prepull_service(task, view)

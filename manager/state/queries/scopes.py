@@ -14,8 +14,10 @@ from manager.state.objects.network import Network
 from manager.state.objects.owners import get_owner
 from manager.state.objects.service import Service
 from skep.api.access.fields.references import may_reference
-from skep.api.access.scopes import ScopeIndex
+from skep.api.access.image_namespaces import CLUSTER_NAMESPACE, get_namespace
+from skep.api.access.scopes import ScopeIndex, build_implied_scope
 from skep.api.types.access import AccessPolicy, AccessScope
+from skep.api.types.assignments import Confinement
 
 
 def get_access_policy(state: View | Transaction) -> AccessPolicy | None:
@@ -34,6 +36,17 @@ def find_scope(state: View | Transaction, item: object) -> AccessScope | None:
     """Return the scope of an object's owner; None if it has none, or access control is off."""
     scopes = _find_scopes(state)
     return None if scopes is None or item is None else scopes.by_stack.get(get_owner(item))
+
+
+def get_image_namespace(state: View | Transaction, stack: str, confinement: Confinement) -> str:
+    """Return the namespace of the images that a stack's tasks pull; "" if they are unrestricted."""
+    scopes = _find_scopes(state)
+    scope = None if scopes is None else scopes.by_stack.get(stack)
+    if scope is None and confinement is Confinement.STACK:
+        scope = build_implied_scope(stack)
+    if scope is None:
+        return CLUSTER_NAMESPACE if confinement else ""
+    return get_namespace([scope.Name])
 
 
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:

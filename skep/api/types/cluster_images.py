@@ -7,17 +7,21 @@ pin it by its image ID, or by the digest of its index if it has several platform
 from __future__ import annotations
 
 import hmac
-from typing import Final
+from typing import Annotated, Final
 
-from msgspec import Struct, field, msgpack
+from msgspec import Meta, Struct, field, msgpack
 
 from skep.api.types.assignments import Confinement
 
 MAX_REPORTED_IMAGES: Final = 2000
 """The maximum number of image names that a node reports."""
 
+MAX_PLATFORMS: Final = 32
+
 _RETENTION_TAG_PREFIX: Final = "skep-"
 _RETENTION_TAG_DIGITS: Final = 12
+
+_Text = Annotated[str, Meta(max_length=255)]
 
 
 class ReportedImage(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -33,13 +37,13 @@ class ReportedImage(Struct, frozen=True, kw_only=True, omit_defaults=True):
     TaggedNs:    when a local image was last tagged, by the node's clock.
     """
 
-    Repository: str
-    Tag: str = ""
-    Digest: str
-    Alias: str = ""
-    Namespace: str = ""
+    Repository: Annotated[str, Meta(max_length=1024)]
+    Tag: _Text = ""
+    Digest: _Text
+    Alias: _Text = ""
+    Namespace: _Text = ""
     IsPrivate: bool = False
-    Platforms: tuple[str, ...] = ()
+    Platforms: Annotated[tuple[_Text, ...], Meta(max_length=MAX_PLATFORMS)] = ()
     TaggedNs: int = 0
 
     @property
@@ -48,19 +52,29 @@ class ReportedImage(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return bool(self.Tag)
 
 
+class PeerEndpoint(Struct, frozen=True, kw_only=True):
+    """A node's server for its peers.
+
+    Fingerprint:  the SHA-256 hash of the server's certificate.
+    TicketKey:    the key with which the leader signs tickets for this server.
+    """
+
+    Port: Annotated[int, Meta(ge=1, le=65535)]
+    Fingerprint: Annotated[bytes, Meta(max_length=32)]
+    TicketKey: Annotated[bytes, Meta(max_length=32)]
+
+
 class ImageReport(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A change of a node's images. A session's first report is complete, and replaces all others.
 
-    Port:       the TCP port on which the node serves its peers; 0 if it does not.
-    TicketKey:  the key with which the leader signs tickets for this node.
+    Endpoint:  None if the node does not serve its peers.
     """
 
     SessionID: str
     IsComplete: bool = False
     Added: list[ReportedImage] = field(default_factory=list)
     Removed: list[ReportedImage] = field(default_factory=list)
-    Port: int = 0
-    TicketKey: bytes = b""
+    Endpoint: PeerEndpoint | None = None
 
 
 class ImageQuery(Struct, frozen=True, kw_only=True):
@@ -90,8 +104,8 @@ class SourceQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
 
     Grant: ImageGrant
-    Platform: str
-    Blob: str = ""
+    Platform: _Text
+    Blob: _Text = ""
     Skipped: list[str] = field(default_factory=list)
 
 
@@ -102,6 +116,7 @@ class ImagePeer(Struct, frozen=True, kw_only=True):
     Name: str
     Host: str
     Port: int
+    Fingerprint: bytes
     Ticket: bytes
 
 
@@ -130,4 +145,8 @@ def get_retention_tag(digest: str) -> str:
 def is_retention_tag(tag: str) -> bool:
     """Return whether a tag has the form of a retention tag."""
     digits = tag.removeprefix(_RETENTION_TAG_PREFIX)
-    return digits != tag and len(digits) == _RETENTION_TAG_DIGITS and not digits.strip("0123456789abcdef")
+    return (
+        digits != tag
+        and len(digits) == _RETENTION_TAG_DIGITS
+        and not digits.strip("0123456789abcdef")
+    )

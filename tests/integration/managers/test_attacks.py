@@ -25,6 +25,7 @@ from protos.skep.v1 import (
     control_pb2,
     dispatcher_pb2,
     identity_pb2,
+    images_pb2,
     logs_pb2,
     membership_pb2,
     overlay_pb2,
@@ -51,7 +52,7 @@ def all_rpc_methods() -> Iterator[str]:
     modules = (
         access_pb2,
         ca_pb2, control_pb2, dispatcher_pb2, identity_pb2, logs_pb2, membership_pb2, overlay_pb2,
-        raft_pb2, relay_pb2, tunnel_pb2,
+        images_pb2, raft_pb2, relay_pb2, tunnel_pb2,
     )  # fmt: skip
     for module in modules:
         for service in module.DESCRIPTOR.services_by_name.values():

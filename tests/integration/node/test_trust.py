@@ -9,7 +9,6 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from engine.core.images.image_names import add_namespace
 from engine.images.access.views import restrict_to_task
 from engine.images.inspect import inspect
 from engine.images.pull import pull
@@ -17,6 +16,7 @@ from engine.images.push import push
 from engine.images.remove import remove
 from engine.images.store import ImageStore
 from engine.trust.enforcer import TrustEnforcer
+from skep.api.access.image_namespaces import add_namespace
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import Internal
 from skep.api.types.access import AccessScope

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.core.images.image_names import (
+from skep.api.access.image_namespaces import (
     CLUSTER_NAMESPACE,
     add_namespace,
     get_namespace,

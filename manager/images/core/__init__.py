@@ -1,0 +1,1 @@
+"""Decisions about the images of the cluster."""

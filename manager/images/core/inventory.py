@@ -1,0 +1,104 @@
+"""The images that the nodes have reported, indexed by digest and by tag."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_images import (
+    MAX_REPORTED_IMAGES,
+    ImageReport,
+    PeerEndpoint,
+    ReportedImage,
+)
+
+
+class NodeImage(NamedTuple):
+    """An image's name on one node."""
+
+    node_id: str
+    image: ReportedImage
+
+
+class ImageInventory:
+    """The latest report of each node. A report outlives its session, so down nodes are included.
+
+    `namespaces` arguments limit a lookup to what these scopes may use; None means no limit.
+    """
+
+    def __init__(self) -> None:
+        self.endpoints: dict[str, PeerEndpoint] = {}
+        self._by_node: dict[str, set[ReportedImage]] = {}
+        # Keyed by (repository, tag or digest). The values are ordered sets, oldest report first.
+        self._by_name: dict[tuple[str, str], dict[NodeImage, None]] = {}
+
+    @property
+    def node_ids(self) -> Collection[str]:
+        """The nodes that have reported."""
+        return self._by_node.keys()
+
+    def apply(self, node_id: str, report: ImageReport) -> None:
+        """Apply a node's report. Errors: InvalidArgument if the node has too many images."""
+        old = self._by_node.get(node_id, set())
+        kept = set() if report.IsComplete else old.difference(report.Removed)
+        new = kept.union(report.Added)
+        if len(new) > MAX_REPORTED_IMAGES:
+            raise InvalidArgument(f"a node may report at most {MAX_REPORTED_IMAGES} images")
+        self._remove(node_id, old - new)
+        for image in new - old:
+            for key in _list_keys(image):
+                self._by_name.setdefault(key, {})[NodeImage(node_id, image)] = None
+        self._by_node[node_id] = new
+        if report.Endpoint is not None:
+            self.endpoints[node_id] = report.Endpoint
+        elif report.IsComplete:
+            self.endpoints.pop(node_id, None)
+
+    def forget(self, node_id: str) -> None:
+        """Drop the report of a node that has been removed."""
+        self._remove(node_id, self._by_node.pop(node_id, ()))
+        self.endpoints.pop(node_id, None)
+
+    def find(
+        self, repository: str, tag_or_digest: str, namespaces: Collection[str] | None
+    ) -> Iterator[NodeImage]:
+        """Yield the images with this name, most recently reported first."""
+        for held in reversed(self._by_name.get((repository, tag_or_digest), {})):
+            if _is_visible(held.image, namespaces):
+                yield held
+
+    def resolve(
+        self, repository: str, tag_or_digest: str, namespaces: Collection[str] | None
+    ) -> NodeImage | None:
+        """Return the newest local image with this name. A scope's own name hides a shared one."""
+        return max(
+            (
+                held
+                for held in self.find(repository, tag_or_digest, namespaces)
+                if held.image.is_local
+            ),
+            key=lambda held: (
+                bool(held.image.Namespace),
+                len(held.image.Platforms) if ":" in tag_or_digest else 0,  # the fullest copy
+                held.image.TaggedNs,
+            ),
+            default=None,
+        )
+
+    def _remove(self, node_id: str, images: Iterable[ReportedImage]) -> None:
+        for image in images:
+            for key in _list_keys(image):
+                del self._by_name[key][NodeImage(node_id, image)]
+                if not self._by_name[key]:
+                    del self._by_name[key]
+
+
+def _list_keys(image: ReportedImage) -> set[tuple[str, str]]:
+    return {(image.Repository, name) for name in (image.Tag, image.Digest, image.Alias) if name}
+
+
+def _is_visible(image: ReportedImage, namespaces: Collection[str] | None) -> bool:
+    if image.Namespace:
+        return namespaces is not None and image.Namespace in namespaces
+    return namespaces is None or not image.IsPrivate

@@ -1,0 +1,61 @@
+"""The Images gRPC service: nodes report their images, and ask where to fetch others."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+import msgspec
+
+from manager.caller import caller
+from manager.images.tracker import ImageTracker
+from manager.raft.proposals import NotLeader
+from protos.skep.v1.dispatcher_pb2 import ApiValue
+from protos.skep.v1.images_pb2 import ImagesResponse
+from skep.api.errors import InvalidArgument
+from skep.api.types.cluster_images import ImageGrant, ImageQuery, ImageReport, SourceQuery
+from skep.transport.server import ServerCall
+
+T = TypeVar("T")
+
+
+class ImagesService:
+    """The Images service. Only the leader serves it; `get_tracker` returns None on a follower."""
+
+    def __init__(self, get_tracker: Callable[[], ImageTracker | None]) -> None:
+        self._get_tracker = get_tracker
+
+    async def Report(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
+        """Apply the caller's report. Errors: NoSession, NotLeader, InvalidArgument."""
+        self._require_tracker().report(caller().node_id, _decode(request, ImageReport))
+        return ImagesResponse()
+
+    async def Resolve(self, request: ApiValue, context: ServerCall) -> ApiValue:
+        """Return the local image with a name. Errors: NotLeader, InvalidArgument."""
+        return _encode(await self._require_tracker().resolve(_decode(request, ImageQuery)))
+
+    async def Locate(self, request: ApiValue, context: ServerCall) -> ApiValue:
+        """Return the caller's source for a blob. Errors: Forbidden, NotLeader, InvalidArgument."""
+        query = _decode(request, SourceQuery)
+        return _encode(await self._require_tracker().locate(caller().node_id, query))
+
+    async def EndPull(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
+        """Record the end of the caller's pull. Errors: NotLeader, InvalidArgument."""
+        self._require_tracker().end_pull(caller().node_id, _decode(request, ImageGrant))
+        return ImagesResponse()
+
+    def _require_tracker(self) -> ImageTracker:
+        if (tracker := self._get_tracker()) is None:
+            raise NotLeader
+        return tracker
+
+
+def _decode(value: ApiValue, message_type: type[T]) -> T:
+    try:
+        return msgspec.msgpack.decode(value.msgpack, type=message_type)
+    except msgspec.MsgspecError as error:
+        raise InvalidArgument(f"invalid {message_type.__name__}: {error}") from error
+
+
+def _encode(message: object) -> ApiValue:
+    return ApiValue(version=1, msgpack=msgspec.msgpack.encode(message))

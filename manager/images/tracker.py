@@ -1,0 +1,170 @@
+"""The leader's tracker: collects the nodes' image reports, and tells a node which peer to ask."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from manager.dispatcher.agent_sessions import AgentSessions
+from manager.images.core.grants import is_needed_by_task
+from manager.images.core.inventory import ImageInventory, NodeImage
+from manager.images.core.sources import REGISTRY, DownloadGraph, PullKey
+from manager.reporting.finding import join_names
+from manager.state.core.query import View
+from manager.state.objects.node import Node
+from manager.state.queries.node_status import get_node_name, is_live, is_unreachable
+from manager.state.queries.scopes import get_image_namespace
+from manager.state.replicated_store import ReplicatedStore
+from skep.api.errors import Forbidden
+from skep.api.references import parse_normalized
+from skep.api.types.cluster_images import (
+    ImageGrant,
+    ImagePeer,
+    ImageQuery,
+    ImageReport,
+    ReportedImage,
+    SourceQuery,
+    SourceReply,
+    sign_ticket,
+)
+from skep.api.types.nodes import has_engine
+from skep.api.wire_version import supported_version
+from skep.process.clock import Clock
+from skep.process.notifier import Notifier
+
+# How long after an election a lookup waits for the reports of nodes that are still reconnecting.
+_FIRST_REPORTS_TIMEOUT_S: Final = 5.0
+_SHARING_SINCE_VERSION: Final = 3
+
+
+def shares_images(node: Node) -> bool:
+    """Return whether a node runs a release that exchanges images with its peers."""
+    description = node.description
+    return has_engine(description) and supported_version(description) >= _SHARING_SINCE_VERSION
+
+
+class ImageTracker:
+    """Tracks the nodes' images and downloads during one leadership term.
+
+    `changed` is notified after each report.
+    """
+
+    def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
+        self.inventory = ImageInventory()
+        self.changed = Notifier()
+        self._store = store
+        self._clock = clock
+        self._sessions = sessions
+        self._downloads = DownloadGraph()
+        self._reports_due_s = clock.now_s() + _FIRST_REPORTS_TIMEOUT_S
+        self._awaited_ids = {
+            node.id for node in store.view().nodes.scan() if is_live(node) and shares_images(node)
+        }
+
+    def report(self, node_id: str, report: ImageReport) -> None:
+        """Apply a node's report. Errors: NoSession, InvalidArgument."""
+
+        def on_session_end(_reason: Exception) -> None:
+            self._downloads.end(node_id)
+
+        self._sessions.attach(
+            node_id, report.SessionID, on_session_end if report.IsComplete else None
+        )
+        self.inventory.apply(node_id, report)
+        self._awaited_ids.discard(node_id)
+        self.changed.notify()
+
+    async def wait_for_reports(self) -> None:
+        """Wait briefly, after an election, until all nodes have reported to this leader."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._reports_due_s - self._clock.now_s()):
+                await self.changed.wait_for(lambda: not self._awaited_ids)
+
+    async def resolve(self, query: ImageQuery) -> ReportedImage | None:
+        """Return the local image that a tag or digest names. Errors: InvalidReference."""
+        await self.wait_for_reports()
+        reference = parse_normalized(query.Reference).with_default_tag()
+        name = reference.digest or reference.tag
+        while held := self.inventory.resolve(reference.name, name, query.Namespaces):
+            if held.node_id in self._store.view().nodes:
+                return held.image
+            self.inventory.forget(held.node_id)
+        return None
+
+    async def locate(self, node_id: str, query: SourceQuery) -> SourceReply:
+        """Choose the source of one part of an image for a node. Errors: Forbidden."""
+        grant = query.Grant
+        if not is_needed_by_task(self._store.view(), node_id, grant):
+            raise Forbidden(
+                f"this node has no task with the image {grant.Repository}@{grant.Digest}"
+            )
+        pull = _get_pull_key(self._store.view(), grant)
+        if not any(self._find_holders(pull)):
+            await self.wait_for_reports()
+        view = self._store.view()
+        source = self._downloads.assign(
+            node_id,
+            pull,
+            query.Blob or query.Platform,
+            holders=(
+                h.node_id for h in self._find_holders(pull) if _has_platform(h, query.Platform)
+            ),
+            skipped=set(query.Skipped),
+            can_serve=lambda other: not self._describe_problem(view, other),
+        )
+        is_local = any(self._find_holders(pull)) and all(
+            held.image.is_local for held in self._find_holders(pull)
+        )
+        if source != REGISTRY:
+            return SourceReply(
+                Peer=self._build_peer(view, source, node_id, grant), IsLocal=is_local
+            )
+        problems = {
+            self._describe_problem(view, held.node_id)
+            if _has_platform(held, query.Platform)
+            else f"{get_node_name(view, held.node_id)} does not have it for {query.Platform}"
+            for held in (self._find_holders(pull) if is_local else ())
+        }
+        return SourceReply(IsLocal=is_local, Problem=join_names([*problems - {""}]))
+
+    def end_pull(self, node_id: str, grant: ImageGrant) -> None:
+        """Stop sending other nodes to a node's unfinished downloads of an image."""
+        self._downloads.end(node_id, _get_pull_key(self._store.view(), grant))
+
+    def _find_holders(self, pull: PullKey) -> Iterator[NodeImage]:
+        nodes, namespaces = self._store.view().nodes, [pull.namespace] if pull.namespace else None
+        holders = self.inventory.find(pull.repository, pull.digest, namespaces)
+        return (held for held in holders if held.node_id in nodes)
+
+    def _describe_problem(self, view: View, node_id: str) -> str:
+        """Return why a node cannot serve its peers; "" if it can."""
+        node = view.nodes.get(node_id)
+        if node is None or not is_live(node) or is_unreachable(node):
+            return f"{get_node_name(view, node_id)} is down"
+        if node_id not in self.inventory.endpoints:
+            return f"{node.display_name} has its image-peer-port turned off"
+        return ""
+
+    def _build_peer(self, view: View, source: str, node_id: str, grant: ImageGrant) -> ImagePeer:
+        node, endpoint = view.nodes.require(source), self.inventory.endpoints[source]
+        return ImagePeer(
+            NodeID=source,
+            Name=node.display_name,
+            Host=node.status.Addr,
+            Port=endpoint.Port,
+            Fingerprint=endpoint.Fingerprint,
+            Ticket=sign_ticket(endpoint.TicketKey, node_id, grant),
+        )
+
+
+def _get_pull_key(view: View, grant: ImageGrant) -> PullKey:
+    namespace = get_image_namespace(view, grant.Owner, grant.Confinement)
+    return PullKey(grant.Repository, grant.Digest, namespace)
+
+
+def _has_platform(held: NodeImage, platform: str) -> bool:
+    """Return whether a node has an image for a platform's architecture."""
+    architecture = platform.split("/")[:2]
+    return any(stored.split("/")[:2] == architecture for stored in held.image.Platforms)
