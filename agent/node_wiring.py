@@ -27,11 +27,14 @@ from agent.adapters.overlay_journal import OverlayJournal
 from agent.adapters.relay_client import GrpcRelays
 from agent.adapters.task_database import TaskDatabase
 from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
+from agent.core.addresses import split_host_port
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
 from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
+from agent.images.sharing import ImageSharing
+from agent.images.tracker_client import TrackerClient
 from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.gateway import check_gateway
 from agent.overlay.mtu import MtuTracker
@@ -85,6 +88,7 @@ def new_node(
     engine: Engine,
     app: ASGIApp,
     access: AccessReplica,
+    tracker: TrackerClient,
 ) -> SwarmNode:
     """Create a node without starting it. `app` serves the API over tunnels and task sockets."""
     random = SystemRandom().random
@@ -117,7 +121,11 @@ def new_node(
     engine.overlay.state.attachments = ManagerAttachments(overlays)
     settings = engine.containers.settings
     volumes = create_volumes(engine, clock)
-    executor = EngineExecutor(engine.containers, engine.overlay.state)
+    images = ImageSharing(
+        engine.containers, tracker, certificates, split_host_port(state.listen, 0)[0], clock
+    )
+    health.add_problem_source("the port for images", images.server.list_problems)
+    executor = EngineExecutor(engine.containers, engine.overlay.state, images.puller)
     health.add_problem_source("the networks' start", overlays.list_startup_problems)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
     disks = DiskSpaceMonitor(
@@ -165,6 +173,8 @@ def new_node(
             watch_disks=disks.run,
             access=AccessSync(access),
             report_volumes=reporter.run,
+            serve_images=images.run,
+            report_images=images.run_session,
             set_trust_policy=engine.containers.trust.set_swarm_policy,
             set_compatibility_level=partial(follow_cluster_level, settings),
         ),

@@ -27,6 +27,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
+from agent.images.tracker_client import TrackerClient
 from agent.routes import cluster_volumes
 from agent.routes import networks as network_routes
 from agent.routes import node as node_routes
@@ -52,6 +53,7 @@ from skep.api.http import auth_routes
 from skep.api.http.app import Api
 from skep.api.http.listeners import Listener, ListenerAccess, listen
 from skep.api.http.server import ApiServer
+from skep.api.types.cluster_images import ImageQuery, ReportedImage
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.nodes import NodeDescription
 from skep.process.clock import Clock, SystemClock
@@ -74,6 +76,7 @@ class SwarmWiring(Struct, frozen=True):
     socket: Path
     manager: ManagerHttp
     access: AccessReplica
+    tracker: TrackerClient
 
     @property
     def view(self) -> SwarmView:
@@ -99,7 +102,9 @@ class SwarmWiring(Struct, frozen=True):
 def prepare(config: DaemonConfig) -> SwarmWiring:
     """Create the swarm's components for a daemon that is not in a swarm yet."""
     socket = config.settings.exec_root / "manager.sock"
-    return SwarmWiring(config, SwarmMembership(), socket, ManagerHttp(socket), AccessReplica())
+    return SwarmWiring(
+        config, SwarmMembership(), socket, ManagerHttp(socket), AccessReplica(), TrackerClient()
+    )
 
 
 def install_networks(swarm: SwarmWiring, app: Api, engine: Engine) -> None:
@@ -149,6 +154,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
             engine=engine,
             app=app,
             access=swarm.access,
+            tracker=swarm.tracker,
             host_networks=host_networks,
         )
         swarm.membership.address_problems = ()
@@ -183,12 +189,18 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
 
 
 def _install_routes(swarm: SwarmWiring, app: Api, engine: Engine, clock: Clock) -> None:
+    async def find_local_image(query: ImageQuery) -> ReportedImage | None:
+        await swarm.membership.wait_for_status()
+        is_manager = is_control_available(swarm.membership.status)
+        return await swarm.tracker.resolve(query) if is_manager else None
+
     async def find_digest(image: str, auth: str) -> str:
-        inspection = await distribution.inspect_distribution(
-            engine.containers.images, image, parse_credentials(auth)
+        inspection = await distribution.inspect_for_service(
+            engine.containers.images, image, parse_credentials(auth), find_local_image
         )
         return inspection.descriptor.digest
 
+    app.state.find_local_image = find_local_image
     app.state.find_cluster_volumes = swarm.find_volumes
     proxy_env = ManagerProxyEnv(
         lambda: swarm.membership.status,

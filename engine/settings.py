@@ -149,6 +149,7 @@ class Settings:
     max_concurrent_downloads: int = 3
     max_concurrent_uploads: int = 5
     max_download_attempts: int = 5
+    image_peer_port: int = 2378
     trust_policy: TrustPolicy | None = None
 
     @property

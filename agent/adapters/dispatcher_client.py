@@ -41,6 +41,7 @@ from protos.log_options import from_wire, positions_from_wire, positions_to_wire
 from protos.overlay import attachment_from_wire, report_to_wire
 from protos.overlay import from_wire as update_from_wire
 from protos.skep.v1 import dispatcher_pb2 as wire
+from protos.skep.v1 import images_pb2
 from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
@@ -49,6 +50,14 @@ from protos.usage import to_wire as usage_to_wire
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
 from skep.api.swarm_errors import NoLeader
+from skep.api.types.cluster_images import (
+    ImageGrant,
+    ImageQuery,
+    ImageReport,
+    ReportedImage,
+    SourceQuery,
+    SourceReply,
+)
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
@@ -133,6 +142,9 @@ class _GrpcDispatcher:
         self._stub = AnyStub(self._channel, "skep.v1.Dispatcher")
         self._overlay = AnyStub(self._channel, "skep.v1.Overlay")
         self._access = AnyStub(self._channel, "skep.v1.Access")
+        self._images = AnyStub(
+            self._channel, images_pb2.DESCRIPTOR.services_by_name["Images"].full_name
+        )
 
     async def session(
         self, registration: SessionRequest
@@ -351,6 +363,31 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             reply = await stub.ReportInventory(to_wire(report), timeout=_SESSION_CALL_TIMEOUT_S)
         return msgspec.msgpack.decode(reply.msgpack, type=InventoryReply)
+
+    async def report_images(self, report: ImageReport) -> None:
+        """Report this node's images."""
+        with _translate_unary_errors():
+            await self._images.Report(to_wire(report), timeout=_SESSION_CALL_TIMEOUT_S)
+
+    async def resolve_image(self, query: ImageQuery) -> ReportedImage | None:
+        """Return the cluster's local image with a name."""
+        with _translate_unary_errors():
+            reply = await self._images.Resolve(to_wire(query), timeout=_UPDATE_TIMEOUT_S)
+        image: ReportedImage | None = msgspec.msgpack.decode(
+            reply.msgpack, type=ReportedImage | None
+        )
+        return image
+
+    async def locate_image(self, query: SourceQuery) -> SourceReply:
+        """Ask from which peer to fetch one part of an image."""
+        with _translate_unary_errors():
+            reply = await self._images.Locate(to_wire(query), timeout=_UPDATE_TIMEOUT_S)
+        return msgspec.msgpack.decode(reply.msgpack, type=SourceReply)
+
+    async def end_pull(self, grant: ImageGrant) -> None:
+        """Announce that this node no longer downloads an image."""
+        with _translate_unary_errors():
+            await self._images.EndPull(to_wire(grant), timeout=_UPDATE_TIMEOUT_S)
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Request a JWT for a task."""

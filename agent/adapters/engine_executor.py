@@ -18,10 +18,11 @@ from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.health.tasks import PullMonitor
+from agent.images.pull import PeerPuller
 from agent.ports.executor import ExitStatus, RunningContainer
-from engine.access.tasks import create_admission
+from engine.access.tasks import create_admission, select_task_images
 from engine.containers.api_socket import remount_limited_socket
-from engine.containers.create import Admission, create
+from engine.containers.create import create
 from engine.containers.env import ContainersEnv
 from engine.containers.record import ContainerRecord
 from engine.containers.remove import remove
@@ -30,7 +31,6 @@ from engine.containers.stop import send_signal, stop
 from engine.containers.wait import wait
 from engine.core.containers.health import HealthStatus, build_probe
 from engine.core.runtime.mount_points import HiddenFile
-from engine.images.env import ImagesEnv
 from engine.images.pull import pull
 from engine.images.refresh import refresh_tag
 from engine.overlay.state import OverlayState
@@ -38,11 +38,12 @@ from engine.rootless import host_ports
 from engine.volumes.create import add_labels
 from engine.volumes.inspect import has_volume
 from engine.volumes.mount import has_plugin_mounts
-from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.errors import Internal, NoSuchContainer, NotFound, NotModified, SkepError
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import NoSuchContainer, NotFound, NotModified, SkepError
 from skep.api.references import parse_normalized
 from skep.api.signals import parse_signal
 from skep.api.types.assignments import Confinement
+from skep.api.types.cluster_images import ImageGrant
 from skep.api.types.cluster_networks import PortConfig, PublishMode
 from skep.api.types.containers import ContainerCreateRequest, HostConfig
 from skep.process.clock import SystemClock
@@ -62,10 +63,13 @@ _CHECK_POLL_S = 0.25
 
 
 class EngineExecutor:
-    """Implements `Executor`."""
+    """Implements `Executor`. With `peers`, pinned images may come from other nodes."""
 
-    def __init__(self, env: ContainersEnv, overlay: OverlayState) -> None:
+    def __init__(
+        self, env: ContainersEnv, overlay: OverlayState, peers: PeerPuller | None = None
+    ) -> None:
         self._env = env
+        self._peers = peers
         self._overlay = overlay
         self._pulls: dict[str, tuple[asyncio.Task[None], RegistryActivity]] = {}
         self.pull_monitor = PullMonitor(SystemClock())
@@ -84,13 +88,14 @@ class EngineExecutor:
         Concurrent tasks share one pull. If the registry fails, the local image with that name is
         used. The image's signature is verified here, where the credentials are known.
         """
-        images = self._select_images(owner, confinement)
+        images = select_task_images(self._env, owner, confinement)
         scope = "" if images.access is UNRESTRICTED else images.access.default_namespace
         pull_key = f"{reference} {auth} {scope}"
         if pull_key not in self._pulls:
             activity = RegistryActivity()
             pull_task = asyncio.create_task(
-                self._pull_or_refresh(images, reference, auth), context=activity.create_context()
+                self._pull_or_refresh(reference, auth, owner, confinement),
+                context=activity.create_context(),
             )
             self._pulls[pull_key] = pull_task, activity
             pull_task.add_done_callback(lambda _: self._pulls.pop(pull_key, None))
@@ -112,7 +117,7 @@ class EngineExecutor:
 
     def list_image_volumes(self, reference: str, owner: str, confinement: Confinement) -> list[str]:
         """Return the paths of the volumes that an image declares."""
-        images = self._select_images(owner, confinement)
+        images = select_task_images(self._env, owner, confinement)
         return [*(images.store.resolve(reference).config.Volumes or ())]
 
     async def has_path(self, path: str) -> bool:
@@ -160,7 +165,7 @@ class EngineExecutor:
                 secret_env_files=secret_env_files,
                 is_task=True,
                 owner=container.owner,
-                admission=self._get_admission(container.owner, container.confinement),
+                admission=create_admission(self._env, container.owner, container.confinement),
             )
         for warning in response.Warnings:
             log.warning("task.container_warning", container=container.name, warning=warning)
@@ -169,7 +174,7 @@ class EngineExecutor:
     def _may_add_init(self, container: TaskContainer) -> bool:
         """Return whether the node has an init program, and the container runs no other init."""
         env, request = self._env, container.request
-        images = self._select_images(container.owner, container.confinement)
+        images = select_task_images(self._env, container.owner, container.confinement)
         entrypoint = request.Entrypoint or images.store.resolve(request.Image).config.Entrypoint
         if entrypoint and entrypoint[0].endswith(("init", "tini")):  # e.g. s6 must be PID 1
             return False
@@ -299,35 +304,29 @@ class EngineExecutor:
             await remove(self._env, container_id, force=True, volumes=True)
         self._overlay.preallocated_ids.discard(container_id)
 
-    def _get_admission(self, owner: str, confinement: Confinement) -> Admission | Unrestricted:
-        if self._env.scopes.get_policy() is None and not confinement:
-            return UNRESTRICTED
-        return create_admission(self._env, owner, confinement)
-
-    def _select_images(self, owner: str, confinement: Confinement) -> ImagesEnv:
-        admission = self._get_admission(owner, confinement)
-        return self._env.images if admission is UNRESTRICTED else admission.select_images(owner)
-
-    async def _pull_or_refresh(self, images: ImagesEnv, reference: str, auth: str) -> None:
+    async def _pull_or_refresh(
+        self, reference: str, auth: str, owner: str, confinement: Confinement
+    ) -> None:
+        images = select_task_images(self._env, owner, confinement)
         try:
             images.store.resolve(reference)
         except NotFound:
-            await self._pull(images, reference, auth)
+            parsed, credentials = parse_normalized(reference), parse_credentials(auth)
+            if parsed.digest and self._peers is not None:
+                grant = ImageGrant(
+                    Repository=parsed.name,
+                    Digest=parsed.digest,
+                    Owner=owner,
+                    Confinement=confinement,
+                )
+                await self._peers.pull(grant, credentials)
+            else:
+                await pull(images, str(parsed.with_default_tag()), parsed.digest, "", credentials)
             return
         try:
             await refresh_tag(images, reference, parse_credentials(auth))
         except SkepError as error:
             log.warning("task.image_not_refreshed", image=reference, error=error.message)
-
-    async def _pull(self, images: ImagesEnv, reference: str, auth: str) -> None:
-        parsed_reference = parse_normalized(reference)
-        if not parsed_reference.tag and not parsed_reference.digest:
-            parsed_reference = parsed_reference.with_tag("latest")
-        digest = parsed_reference.digest or ""
-        try:
-            await pull(images, str(parsed_reference), digest, "", parse_credentials(auth))
-        except SkepError as error:
-            raise Internal(error.message) from error
 
     async def _wait_until(
         self, container_id: str, condition: Callable[[ContainerRecord], bool]

@@ -12,6 +12,14 @@ from msgspec import Struct
 from agent.core.assignments import AssignmentsMessage
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Unavailable
+from skep.api.types.cluster_images import (
+    ImageGrant,
+    ImageQuery,
+    ImageReport,
+    ReportedImage,
+    SourceQuery,
+    SourceReply,
+)
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
@@ -254,6 +262,22 @@ class DispatcherClient(Protocol):
 
     async def report_inventory(self, report: InventoryReport) -> InventoryReply:
         """Report this node's named volumes. Errors: SkepError from a manager before 0.4.0."""
+        ...
+
+    async def report_images(self, report: ImageReport) -> None:
+        """Report this node's images. Errors: Forbidden from a manager before 0.4.0."""
+        ...
+
+    async def resolve_image(self, query: ImageQuery) -> ReportedImage | None:
+        """Return the cluster's local image with a name. Only managers may ask."""
+        ...
+
+    async def locate_image(self, query: SourceQuery) -> SourceReply:
+        """Ask from which peer to fetch one part of an image."""
+        ...
+
+    async def end_pull(self, grant: ImageGrant) -> None:
+        """Announce that this node no longer downloads an image."""
         ...
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:

@@ -32,6 +32,7 @@ _INTERFACE_NAME = re.compile(r"[A-Za-z0-9_.-]{1,15}")
 _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
+_MAX_PORT = 65535
 _MIN_MTU = 68
 
 
@@ -215,6 +216,8 @@ def _check_numbers(settings: Settings) -> None:
     ):
         if number < minimum:
             raise InvalidConfiguration(f"{key}: {number} is less than {minimum}")
+    if not 0 <= settings.image_peer_port <= _MAX_PORT:
+        raise InvalidConfiguration(f"image-peer-port: {settings.image_peer_port} is not a port")
 
 
 def _check_choices(settings: Settings) -> None:

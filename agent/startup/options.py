@@ -119,6 +119,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     max_concurrent_downloads: int | UnsetType = UNSET
     max_concurrent_uploads: int | UnsetType = UNSET
     max_download_attempts: int | UnsetType = UNSET
+    image_peer_port: int | UnsetType = UNSET
     trust_policy: str | UnsetType = UNSET
     swarm_default_advertise_addr: str | UnsetType = UNSET
     auto_unlock: AutoUnlockSettings | UnsetType = UNSET

@@ -90,6 +90,8 @@ class NodeEnv:
     watch_disks: Callable[[], Coroutine[Any, Any, None]]
     access: AccessSync
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
+    serve_images: Callable[[], Coroutine[Any, Any, None]]
+    report_images: Callable[[DispatcherClient, str], Coroutine[Any, Any, None]]
     set_trust_policy: Callable[[bytes], Awaitable[None]]
     set_compatibility_level: Callable[[str], Awaitable[None]]
 
@@ -301,6 +303,7 @@ class SwarmNode:
                 group.create_task(self._env.overlays.run(), name="swarm.overlays")
                 group.create_task(self._env.health.repeat_checks(), name="swarm.health")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")
+                group.create_task(self._env.serve_images(), name="swarm.images")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(
@@ -409,6 +412,7 @@ class SwarmNode:
             self._env.usage.run(),
             self._env.health.run(dispatcher, session_id),
             self._env.report_volumes(dispatcher),
+            self._env.report_images(dispatcher, session_id),
             self._env.access.run(dispatcher, session_id),
         ]
 

@@ -43,10 +43,18 @@ def create_admission(
     env: ContainersEnv, stack: str, confinement: Confinement
 ) -> TaskAdmission | Unrestricted:
     """Return a task's admission check; UNRESTRICTED if only administrators can edit its spec."""
+    if env.scopes.get_policy() is None and not confinement:
+        return UNRESTRICTED
     scopes = env.scopes.get_index() or ScopeIndex(())
     if stack not in scopes.by_stack and confinement is Confinement.STACK:
         scopes = ScopeIndex([build_implied_scope(stack)])
     return TaskAdmission(env, scopes) if confinement or stack in scopes.by_stack else UNRESTRICTED
+
+
+def select_task_images(env: ContainersEnv, stack: str, confinement: Confinement) -> ImagesEnv:
+    """Return the images that a stack's tasks may use on this node."""
+    admission = create_admission(env, stack, confinement)
+    return env.images if admission is UNRESTRICTED else admission.select_images(stack)
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 
 from msgspec import Struct, field
 
 from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
+from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import check_media_type
 from engine.images.env import ImagesEnv
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.compatibility import PINNED_LOCAL_IMAGES
+from skep.api.errors import SkepError
 from skep.api.references import Reference, parse_normalized
+from skep.api.types.cluster_images import ImageQuery, ReportedImage
 from skep.api.types.registry import AuthConfig, AuthResponse
 from skep.registry.core.auth import expand_auth_field, registry_domain
 from skep.registry.core.errors import RegistryUnreachable
 from skep.registry.core.manifest import (
+    OCI_CONFIG,
+    OCI_INDEX,
     Descriptor,
     ImageIndex,
     OciPlatform,
@@ -34,6 +42,10 @@ TIMEOUT_S = 20.0
 
 Docker allows 15 seconds for the first response.
 """
+_TIMEOUT_WITH_LOCAL_IMAGE_S = 10.0
+
+FindLocalImage = Callable[[ImageQuery], Awaitable[ReportedImage | None]]
+"""Asks the swarm for an image that only its nodes have; returns None outside a swarm."""
 
 
 class DistributionInspect(Struct, frozen=True):
@@ -58,6 +70,36 @@ async def inspect_distribution(
     except TimeoutError as error:
         url = f"https://{reference.domain}/v2/{reference.path}/"
         raise RegistryUnreachable(url, f"no answer within {timeout_s:g} seconds") from error
+
+
+async def inspect_for_service(
+    env: ImagesEnv, name: str, auth: AuthConfig | None, find_local_image: FindLocalImage
+) -> DistributionInspect:
+    """Describe the image that a service with this name would run, so that a client can pin it.
+
+    A tag means the registry's image. If no registry resolves it, it means the newest image of that
+    name that was built or loaded on any node.
+    Errors:  as `inspect_distribution`.
+    """
+    if PINNED_LOCAL_IMAGES.is_disabled_at(env.settings.compatibility_level):
+        return await inspect_distribution(env, name, auth)
+    reference = parse_normalized(name).with_default_tag()
+    namespaces = None
+    if env.access is not UNRESTRICTED and env.namespace:
+        namespaces = sorted(env.access.own_namespaces)
+    query = ImageQuery(Reference=str(reference), Namespaces=namespaces)
+    local = await find_local_image(query)
+    if local is None:
+        return await inspect_distribution(env, name, auth)
+    is_image_id = reference.digest == local.Digest and len(local.Platforms) == 1
+    if not is_image_id:
+        with suppress(SkepError):
+            return await inspect_distribution(env, name, auth, _TIMEOUT_WITH_LOCAL_IMAGE_S)
+    media_type = OCI_INDEX if len(local.Platforms) > 1 else OCI_CONFIG
+    return DistributionInspect(
+        Descriptor(mediaType=media_type, digest=reference.digest or local.Digest, size=0),
+        [parse_platform(platform, env.platform) for platform in local.Platforms],
+    )
 
 
 async def _inspect(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from engine.core.images.pull_plan import LayerPlan
 from engine.images.env import ImagesEnv
@@ -19,12 +20,15 @@ from skep.api.types.registry import AuthConfig
 from skep.process.tasks import finish_in_thread
 from skep.registry.core.manifest import Descriptor
 
+DownloadBlob = Callable[[Descriptor, str, ReportBytes], Awaitable[None]]
+"""Downloads, verifies and stores a blob. The arguments are the last three of `download_blob`."""
+
 
 async def fetch_layer(
     env: ImagesEnv,
     reference: Reference,
     plan: LayerPlan,
-    auth: AuthConfig | None,
+    download: DownloadBlob,
     progress: ProgressOutput,
 ) -> Layer:
     """Download a layer's blob if it is missing, unpack it, and return the layer.
@@ -41,8 +45,7 @@ async def fetch_layer(
         # Otherwise a restricted user could get another repository's content, or an error caused by
         # another user's credentials.
         source = "" if env.access is UNRESTRICTED else f"{env.namespace}/{reference.name}"
-        download = _create_download(env, reference, plan.blob, auth, source)
-        await env.transfers.run_or_join(digest + source, download, bar)
+        await env.transfers.run_or_join(digest + source, partial(download, plan.blob, source), bar)
     progress.report_step("Download complete", layer_id)
 
     def report_extracting(count: int) -> None:
@@ -54,29 +57,30 @@ async def fetch_layer(
     return layer
 
 
-def _create_download(
-    env: ImagesEnv, reference: Reference, blob: Descriptor, auth: AuthConfig | None, source: str
-) -> Callable[[ReportBytes], Awaitable[None]]:
-    """Return a function that downloads and verifies a blob, for `Transfers.run_or_join`.
+async def download_blob(
+    env: ImagesEnv,
+    reference: Reference,
+    auth: AuthConfig | None,
+    blob: Descriptor,
+    source: str,
+    report: ReportBytes,
+) -> None:
+    """Download a blob from the registry, verify it, and store it.
 
     A resumed download with a wrong digest is retried once from the start: the earlier partial
     download may have been corrupt. `source` is the namespace and repository of a restricted user's
     download; if it is set, a failed download is discarded, not resumed.
     """
-
-    async def download(report: ReportBytes) -> None:
-        path, resumed_at = env.blobs.partial(blob.digest, source)
-        try:
-            await env.registry.download(reference, blob, auth, path, report)
-        except BaseException:
-            if source:
-                await finish_in_thread(path.unlink, missing_ok=True)
+    path, resumed_at = env.blobs.partial(blob.digest, source)
+    try:
+        await env.registry.download(reference, blob, auth, path, report)
+    except BaseException:
+        if source:
+            await finish_in_thread(path.unlink, missing_ok=True)
+        raise
+    try:
+        await env.blobs.commit_partial(blob.digest, blob.size, source)
+    except InvalidArgument:
+        if resumed_at == 0:
             raise
-        try:
-            await env.blobs.commit_partial(blob.digest, blob.size, source)
-        except InvalidArgument:
-            if resumed_at == 0:
-                raise
-            await download(report)
-
-    return download
+        await download_blob(env, reference, auth, blob, source, report)

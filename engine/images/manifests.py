@@ -74,12 +74,15 @@ def generate_manifest(
     return create_descriptor(document, OCI_MANIFEST), document
 
 
+def generate_local_manifest(env: ImagesEnv, image: ImageRecord) -> tuple[Descriptor, bytes]:
+    """Generate the manifest that `save` writes, whose digest is a built image's local digest."""
+    return generate_manifest(env, image, _describe_decompressed_layers(env, image))
+
+
 def with_descriptor(env: ImagesEnv, image: ImageRecord) -> ImageRecord:
     """Return the image with its `descriptor` set, or unchanged if a blob is unreadable."""
     try:
-        descriptor, _ = read_stored_manifest(env, image) or generate_manifest(
-            env, image, _describe_decompressed_layers(env, image)
-        )
+        descriptor, _ = read_stored_manifest(env, image) or generate_local_manifest(env, image)
     except (SkepError, OSError):
         return image
     return replace(image, descriptor=descriptor)

@@ -2,32 +2,30 @@
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import ExitStack
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from engine.core.images.image_config import MAX_CONFIG_BYTES, parse_image_config
+from engine.core.images.image_config import parse_image_config
 from engine.core.images.image_names import check_not_ambiguous
-from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import format_platform, matches_platform, parse_platform
 from engine.core.images.pull_plan import (
     LayerPlan,
-    check_image,
-    check_media_type,
-    choose_manifest,
     plan_layers,
 )
 from engine.images import pull_attestations
 from engine.images.add_platform import combine_platforms, merge_index
 from engine.images.create_index import store_document, store_image_entry
 from engine.images.env import ImagesEnv
-from engine.images.fetch import fetch_layer
+from engine.images.fetch import DownloadBlob, download_blob, fetch_layer
+from engine.images.manifests import generate_manifest
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
 from engine.images.register import create_record, put_image, single_chunk
 from engine.images.release import release
+from engine.images.resolve import ResolvedImage, ResolvedIndex, resolve_image
 from engine.images.reuse import may_reuse_blob
 from engine.images.tag import tag_index
 from engine.ports.storage import Layer
@@ -37,14 +35,8 @@ from skep.api.ids import short_id
 from skep.api.references import Reference, is_digest, parse_normalized
 from skep.api.types.registry import AuthConfig
 from skep.process.tasks import run_concurrently
-from skep.registry.core.digest import algorithm_of, digest_of
 from skep.registry.core.manifest import (
-    OCI_INDEX,
-    Descriptor,
-    ImageIndex,
-    Manifest,
     OciPlatform,
-    parse_manifest,
 )
 from skep.registry.credentials import has_credentials
 from skep.registry.port import FetchedManifest
@@ -61,10 +53,13 @@ class PlatformMismatch(NotFound):
         )
 
 
-class _PullRequest(Struct, frozen=True):
+class PullRequest(Struct, frozen=True):
     """The options of a pull; see `pull`.
 
-    `platform` is the string that the client sent, or "" for the host's platform.
+    platform:    the string that the client sent, or "" for the host's platform.
+    download:    replaces the download of layers from the registry.
+    local_name:  the tag for an image that is in no registry, which gets no digest reference.
+    is_private:  hide the image from scopes, even if it is pulled without credentials.
     """
 
     platform: str
@@ -72,25 +67,9 @@ class _PullRequest(Struct, frozen=True):
     auth: AuthConfig | None
     keep_other_platforms: bool = False
     with_attestations: bool = False
-
-
-class _ResolvedIndex(Struct, frozen=True):
-    """An index in the registry, with its entries for the chosen image and for its attestations."""
-
-    descriptor: Descriptor
-    document: bytes
-    entry: Descriptor
-    attestations: list[Descriptor]
-
-
-class _ResolvedImage(Struct, frozen=True):
-    """An image in the registry: the manifest for the platform, its bytes, and its config."""
-
-    manifest: Manifest
-    digest: str
-    document: bytes
-    config: bytes
-    index: _ResolvedIndex | None
+    download: DownloadBlob | None = None
+    local_name: str = ""
+    is_private: bool = False
 
 
 async def pull(
@@ -114,7 +93,7 @@ async def pull(
     """
     base_reference = parse_pull_reference(reference, tag)
     await env.check_registry(base_reference.domain)
-    request = _PullRequest(
+    request = PullRequest(
         platform,
         parse_platform(platform, env.platform),
         auth,
@@ -147,7 +126,7 @@ async def _pull_all(
     env: ImagesEnv,
     references: list[Reference],
     first_manifest: FetchedManifest,
-    request: _PullRequest,
+    request: PullRequest,
     progress: ProgressOutput,
 ) -> list[ImageRecord]:
     records: list[ImageRecord] = []
@@ -156,7 +135,10 @@ async def _pull_all(
     for reference in references:
         progress.report_message(f"Pulling from {reference.path}", reference.digest or reference.tag)
         fetched = fetched or await env.registry.manifest(reference, request.auth)
-        record, has_changed = await _pull_one(env, reference, fetched, request, progress)
+        resolved = await resolve_image(
+            env, env.registry, reference, fetched, request.parsed_platform, request.auth
+        )
+        record, has_changed = await pull_resolved(env, reference, resolved, request, progress)
         records.append(record)
         is_newer |= has_changed
         progress.report_message(f"Digest: {fetched.digest}")
@@ -167,15 +149,14 @@ async def _pull_all(
     return records
 
 
-async def _pull_one(
+async def pull_resolved(
     env: ImagesEnv,
     reference: Reference,
-    fetched: FetchedManifest,
-    request: _PullRequest,
-    progress: ProgressOutput,
+    resolved: ResolvedImage,
+    request: PullRequest,
+    progress: ProgressOutput = NO_PROGRESS,
 ) -> tuple[ImageRecord, bool]:
     """Pull one image; return its record, and whether the reference is new or has changed."""
-    resolved = await _resolve_image(env, reference, fetched, request)
     manifest = resolved.manifest
     config = parse_image_config(resolved.config)
     if request.platform and not matches_platform(config.platform, request.parsed_platform):
@@ -186,7 +167,7 @@ async def _pull_one(
         lambda chain: env.store.layer(chain) is not None and env.snapshotter.has_layer(chain),
         lambda digest: may_reuse_blob(env, reference, digest),
     )
-    names = [str(reference.bare().with_digest(fetched.digest))]
+    names = [request.local_name or str(reference.bare().with_digest(resolved.root_digest))]
     if reference.tag and not reference.digest:
         names.append(str(reference))
     previous = env.store.indexes.get(names[-1])
@@ -211,10 +192,10 @@ async def _pull_one(
 async def _fetch_image(
     env: ImagesEnv,
     reference: Reference,
-    resolved: _ResolvedImage,
+    resolved: ResolvedImage,
     plans: list[LayerPlan],
     names: list[str],
-    request: _PullRequest,
+    request: PullRequest,
     progress: ProgressOutput,
 ) -> ImageRecord:
     """Fetch the missing blobs, and register the image.
@@ -234,7 +215,9 @@ async def _fetch_image(
             )
             matches_manifest = layer_digests == [plan.blob.digest for plan in plans]
             manifest_digest = resolved.digest if matches_manifest else ""
-            if matches_manifest:
+            if request.local_name and not resolved.index and matches_manifest:
+                manifest_digest = _omit_generated(env, resolved)
+            if manifest_digest:
                 await env.blobs.ingest(
                     single_chunk(resolved.document), resolved.digest, len(resolved.document)
                 )
@@ -261,9 +244,20 @@ async def _fetch_image(
         raise
 
 
+def _omit_generated(env: ImagesEnv, resolved: ResolvedImage) -> str:
+    """Return the digest of a local image's manifest; "" if its node has only generated it.
+
+    A built image has no stored manifest. Storing one here would change the image's local digest.
+    """
+    manifest = resolved.manifest
+    layer_digests = [layer.digest for layer in manifest.layers]
+    image = ImageRecord(id=manifest.config.digest, layer_digests=layer_digests)
+    return "" if generate_manifest(env, image, {})[1] == resolved.document else resolved.digest
+
+
 async def _store_entry(
     env: ImagesEnv,
-    index: _ResolvedIndex,
+    index: ResolvedIndex,
     image: ImageRecord,
     manifest_digest: str,
     holds: ExitStack,
@@ -286,7 +280,7 @@ async def _register_image(
     layers: list[Layer],
     index: IndexRecord | None,
     names: list[str],
-    request: _PullRequest,
+    request: PullRequest,
     holds: ExitStack,
 ) -> ImageRecord:
     """Register a pulled image, and point its digest reference and tag at it or at its index."""
@@ -296,7 +290,7 @@ async def _register_image(
     if tags and request.keep_other_platforms and env.access is UNRESTRICTED:
         combined = await combine_platforms(env, tags[0], image, index, holds)
     names = [digest_name] if combined else names
-    is_private = has_credentials(request.auth) and env.store.has_policy()
+    is_private = (request.is_private or has_credentials(request.auth)) and env.store.has_policy()
     if index is None or index.image == image.id:
         image = await put_image(env, image, layers, names, index, is_private=is_private)
     else:
@@ -305,50 +299,6 @@ async def _register_image(
     if combined:
         await tag_index(env, combined, tags)
     return image
-
-
-async def _resolve_image(
-    env: ImagesEnv, reference: Reference, fetched: FetchedManifest, request: _PullRequest
-) -> _ResolvedImage:
-    """Resolve a name to the manifest and the configuration for a platform."""
-    manifest = parse_manifest(fetched.document)
-    check_media_type(reference.familiar, fetched.media_type, manifest)
-    digest, document, index = fetched.digest, fetched.document, None
-    if isinstance(manifest, ImageIndex):
-        entry = choose_manifest(manifest, request.parsed_platform)
-        index = _ResolvedIndex(
-            Descriptor(
-                mediaType=manifest.mediaType or OCI_INDEX, digest=digest, size=len(document)
-            ),
-            document,
-            entry,
-            [other for other in manifest.manifests if attested_digest(other) == entry.digest],
-        )
-        platform_manifest = await env.registry.manifest(
-            reference.bare().with_digest(entry.digest), request.auth
-        )
-        manifest = parse_manifest(platform_manifest.document)
-        check_media_type(reference.familiar, platform_manifest.media_type, manifest)
-        if isinstance(manifest, ImageIndex) or len(platform_manifest.document) != entry.size:
-            raise InvalidArgument(f"{entry.digest} does not match its entry in the manifest list")
-        digest, document = platform_manifest.digest, platform_manifest.document
-    check_image(manifest)
-    config = await _fetch_config(env, reference, manifest.config, request)
-    return _ResolvedImage(manifest, digest, document, config, index)
-
-
-async def _fetch_config(
-    env: ImagesEnv, reference: Reference, blob: Descriptor, request: _PullRequest
-) -> bytes:
-    """Return the configuration, from the store if possible. Errors: InvalidArgument (digest)."""
-    if blob.size > MAX_CONFIG_BYTES:
-        raise InvalidArgument(f"image configuration is larger than {MAX_CONFIG_BYTES} bytes")
-    if env.blobs.has(blob.digest) and (env.access is UNRESTRICTED or env.store.find(blob.digest)):
-        return await asyncio.to_thread(env.blobs.read, blob.digest)
-    document = await env.registry.read_blob(reference, blob, request.auth)
-    if digest_of(document, algorithm_of(blob.digest)) != blob.digest:
-        raise InvalidArgument(f"image config verification failed for digest {blob.digest}")
-    return document
 
 
 def _select_layer_blobs(env: ImagesEnv, reference: Reference, plans: list[LayerPlan]) -> list[str]:
@@ -372,7 +322,7 @@ async def _fetch_layers(
     reference: Reference,
     plans: list[LayerPlan],
     layer_digests: list[str],
-    request: _PullRequest,
+    request: PullRequest,
     progress: ProgressOutput,
 ) -> list[Layer]:
     """Fetch and unpack the missing layers in parallel, and return all of the image's layers."""
@@ -387,8 +337,9 @@ async def _fetch_layers(
         else:
             progress.report_step("Pulling fs layer", short_id(plan.blob.digest))
             missing.append(index)
+    download = request.download or partial(download_blob, env, reference, request.auth)
     fetched = await run_concurrently(
-        *(fetch_layer(env, reference, plans[index], request.auth, progress) for index in missing)
+        *(fetch_layer(env, reference, plans[index], download, progress) for index in missing)
     )
     layers.update(zip(missing, fetched, strict=True))
     return [layers[index] for index in range(len(plans))]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from engine.images.distribution import inspect_distribution
 from engine.images.env import ImagesEnv
 from engine.images.pull import pull
+from engine.images.retention import get_retention_name
 from skep.api.references import DEFAULT_DOMAIN, Reference, parse_normalized
 from skep.api.types.registry import AuthConfig
 
@@ -17,14 +18,18 @@ async def refresh_tag(env: ImagesEnv, name: str, auth: AuthConfig | None) -> Non
 
     Image ids and previously pulled digest references are immutable, so they are not checked. A
     digest reference that matches only a locally computed digest is pulled, because only a pull
-    proves that the image is in that repository.
+    proves that the image is in that repository, unless the cluster keeps it as a local image.
     Errors:  as `inspect_distribution` and `pull`. On error, the local image is left unchanged.
     """
     if name.startswith("sha256:") or name == env.store.resolve_id(name).removeprefix("sha256:"):
         return
     reference = parse_normalized(name).with_default_tag()
     if reference.digest:
-        if any("@" not in stored for stored in env.store.catalog.find_references(reference)):
+        names = env.store.catalog.find_references(reference)
+        if (
+            any("@" not in stored for stored in names)
+            and get_retention_name(reference) not in names
+        ):
             await inspect_distribution(env, name, auth, _TIMEOUT_S)
             await pull(env, name, reference.digest, "", auth)
         return

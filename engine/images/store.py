@@ -23,6 +23,7 @@ from engine.images.catalog import ImageCatalog, IndexTable, decode_index_record,
 from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
+from engine.ports.cluster import ImageObserver
 from engine.ports.records import RecordChange, Records
 from skep.api.access.image_namespaces import split_namespace
 
@@ -53,6 +54,12 @@ class ImageStore:
         self._held: Counter[str] = Counter()
         self._named_locks: dict[str, asyncio.Lock] = {}
         self.view_cache: dict[Hashable, Any] = {}
+        self.observer: ImageObserver | None = None
+
+    def _on_change(self) -> None:
+        self.view_cache.clear()
+        if self.observer is not None:
+            self.observer.on_change()
 
     @property
     def unfiltered(self) -> ImageStore:
@@ -95,7 +102,7 @@ class ImageStore:
         await self._load_indexes()
         await self._load_signatures()
         await self._load_owners()
-        self.view_cache.clear()
+        self._on_change()
 
     async def _load_indexes(self) -> None:
         """Load the indexes; drop any whose reference or images were changed by an older release."""
@@ -132,7 +139,7 @@ class ImageStore:
         await self._records.apply([RecordChange("index", name, None) for name in references])
         for name in references:
             self.indexes.put(name, None)
-        self.view_cache.clear()
+        self._on_change()
 
     async def replace_indexes(self, indexes: Mapping[str, IndexRecord]) -> None:
         """Point references to indexes whose images and blobs are already durable."""
@@ -144,7 +151,7 @@ class ImageStore:
         for name, index in indexes.items():
             self.catalog.set_reference(name, index.image)
             self.indexes.put(name, index)
-        self.view_cache.clear()
+        self._on_change()
 
     async def upgrade_records(self, images: Sequence[ImageRecord]) -> None:
         """Replace image records at startup. The in-memory update is kept if the write fails."""
@@ -305,7 +312,9 @@ class ImageStore:
             self.catalog.set_reference(name, image.id)
         for name in index_names:
             self.indexes.put(name, index)
-        self.view_cache.clear()
+        self._on_change()
+        if references and self.observer is not None:
+            await self.observer.wait_until_reported()
 
     def _plan_owner_changes(
         self, image: ImageRecord, index: IndexRecord | None, owners: Collection[str]
@@ -329,7 +338,7 @@ class ImageStore:
         if changes:
             await self._records.apply(changes)
             self.owners.apply(changes)
-            self.view_cache.clear()
+            self._on_change()
 
     async def tag(
         self, reference: str, image: ImageRecord, index: IndexRecord | None = None
@@ -342,7 +351,7 @@ class ImageStore:
         await self._records.apply([*self._reference_deletions(references)])
         for name in references:
             self.catalog.remove_reference(name)
-        self.view_cache.clear()
+        self._on_change()
 
     async def drop(self, image_id: str, chain_ids: Sequence[str]) -> None:
         """Delete the records of an image, its references and the given layers, if they exist.
@@ -381,7 +390,7 @@ class ImageStore:
         self.owners.apply(owner_changes)
         for chain_id in chain_ids:
             self._layers.pop(chain_id, None)
-        self.view_cache.clear()
+        self._on_change()
 
     @contextmanager
     def holding(self, keys: Iterable[str]) -> Iterator[None]:

@@ -1,4 +1,4 @@
-"""Interfaces to the swarm, which the engine does not manage: status, volumes and attachments."""
+"""Interfaces to the swarm, which the engine does not manage: status, volumes, images, networks."""
 
 from __future__ import annotations
 
@@ -51,6 +51,16 @@ class ClusterVolumes(Protocol):
     async def forward(self, ref: str, body: bytes = b"") -> Response:
         """Forward the request for `/volumes/{ref}` to the managers. Errors: Unavailable."""
         ...
+
+
+class ImageObserver(Protocol):
+    """Reports the node's images to the managers. The agent provides it in a swarm."""
+
+    def on_change(self) -> None:
+        """Note that an image, a name or an owner has changed."""
+
+    async def wait_until_reported(self) -> None:
+        """Wait briefly until the managers know all changes, so that any of them resolves a tag."""
 
 
 class AssignedAddresses(Struct, frozen=True):

@@ -13,7 +13,7 @@ from starlette.responses import Response
 from engine.builder.dockerfile.changes import apply_changes
 from engine.core.images.platform import normalize_platform, parse_platform
 from engine.images import attestations, import_
-from engine.images.distribution import inspect_distribution, login, search
+from engine.images.distribution import inspect_distribution, inspect_for_service, login, search
 from engine.images.env import ImagesEnv
 from engine.images.import_ import ImportSpec, import_image
 from engine.images.inspect import inspect, list_history
@@ -314,6 +314,8 @@ async def post_auth(env: Images, auth: Annotated[AuthConfig, body(AuthConfig)]) 
 
 @router.get("/distribution/{name:path}/json")
 async def get_distribution(request: Request, env: Images, name: str) -> JsonResponse:
-    """Describe an image in its registry: digest, size, platforms."""
+    """Describe an image in its registry, or else on the swarm's nodes: digest, size, platforms."""
     auth = parse_credentials(request.headers.get("x-registry-auth", ""))
+    if find_local_image := getattr(request.app.state, "find_local_image", None):
+        return JsonResponse(await inspect_for_service(env, name, auth, find_local_image))
     return JsonResponse(await inspect_distribution(env, name, auth))

@@ -97,9 +97,7 @@ class ImageTracker:
         """Choose the source of one part of an image for a node. Errors: Forbidden."""
         grant = query.Grant
         if not is_needed_by_task(self._store.view(), node_id, grant):
-            raise Forbidden(
-                f"this node has no task with the image {grant.Repository}@{grant.Digest}"
-            )
+            raise Forbidden(f"this node has no task with the image {grant.reference}")
         pull = _get_pull_key(self._store.view(), grant)
         if not any(self._find_holders(pull)):
             await self.wait_for_reports()

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 
 from engine.builder.client import BuildClient, get_registry_auth
 from engine.core.images.pull_plan import LayerPlan, choose_manifest
 from engine.images.env import ImagesEnv
-from engine.images.fetch import fetch_layer
+from engine.images.fetch import download_blob, fetch_layer
 from engine.images.progress import ProgressOutput
 from engine.ports.storage import Layer
 from skep.api.errors import InvalidArgument
@@ -63,7 +64,8 @@ class RemoteBlobStore:
 
     async def fetch_layer(self, plan: LayerPlan, progress: ProgressOutput) -> Layer:
         """Fetch a layer and unpack it. Errors: see the `fetch_layer` function that it calls."""
-        return await fetch_layer(self.images, self.reference, plan, self.auth, progress)
+        download = partial(download_blob, self.images, self.reference, self.auth)
+        return await fetch_layer(self.images, self.reference, plan, download, progress)
 
 
 async def open_registry_store(

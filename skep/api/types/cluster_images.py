@@ -11,6 +11,7 @@ from typing import Annotated, Final
 
 from msgspec import Meta, Struct, field, msgpack
 
+from skep.api.references import Reference, parse_normalized
 from skep.api.types.assignments import Confinement
 
 MAX_REPORTED_IMAGES: Final = 2000
@@ -94,6 +95,11 @@ class ImageGrant(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Digest: str
     Owner: str = ""
     Confinement: Confinement = Confinement.NONE
+
+    @property
+    def reference(self) -> Reference:
+        """`REPOSITORY@DIGEST`. Errors: InvalidReference."""
+        return parse_normalized(f"{self.Repository}@{self.Digest}")
 
 
 class SourceQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):

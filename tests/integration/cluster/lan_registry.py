@@ -18,6 +18,8 @@ class LanRegistry:
         self.host = f"{address}:5000"
         self.names = {"registry.example.com": self.host}
         """The replacements for the manual's examples."""
+        self.log = local.root / "lan.log"
+        """Has a line for each request."""
         self._config = local.root / "lan.yml"
         config = (local.root / "config.yml").read_text()
         self._config.write_text(config.replace(local.host, self.host))
@@ -25,9 +27,8 @@ class LanRegistry:
 
     def start(self):
         command = [*self._enter, BINARY, "serve", self._config]
-        self._process = subprocess.Popen(
-            command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-        )
+        with self.log.open("ab") as log:
+            self._process = subprocess.Popen(command, stdout=log, stderr=subprocess.DEVNULL)
         probe = [*self._enter, "curl", "-s", "--noproxy", "*", f"http://{self.host}/v2/"]
         wait_until(
             lambda: subprocess.run(probe, capture_output=True, check=False).returncode == 0,

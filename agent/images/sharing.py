@@ -1,0 +1,62 @@
+"""A node's part in sharing images: its server, its reports and its pulls."""
+
+from __future__ import annotations
+
+from agent.images.client import PeerClient
+from agent.images.pull import PeerPuller
+from agent.images.reporter import ImageReporter
+from agent.images.server import PeerServer
+from agent.images.shared_pulls import SharedPulls
+from agent.images.sources import UnreachablePeers
+from agent.images.tracker_client import TrackerClient
+from agent.ports.certificates import Certificates
+from agent.ports.dispatcher import DispatcherClient
+from engine.access.tasks import select_task_images
+from engine.containers.env import ContainersEnv
+from engine.images.env import ImagesEnv
+from skep.api.types.cluster_images import ImageGrant
+from skep.process.clock import Clock
+
+
+class ImageSharing:
+    """Connects the parts. `listen_host` is the address on which the swarm listens."""
+
+    def __init__(
+        self,
+        containers: ContainersEnv,
+        tracker: TrackerClient,
+        certificates: Certificates,
+        listen_host: str,
+        clock: Clock,
+    ) -> None:
+        self._containers = containers
+        self._tracker = tracker
+        self._listen_host = listen_host
+        pulls = SharedPulls()
+        self.server = PeerServer(self._select_images, pulls, certificates)
+        self.puller = PeerPuller(
+            select_images=self._select_images,
+            tracker=tracker,
+            client=PeerClient(lambda: certificates.credentials),
+            pulls=pulls,
+            unreachable=UnreachablePeers(clock),
+        )
+        self._reporter = ImageReporter(containers.images.store, lambda: self.server.endpoint, clock)
+
+    async def run(self) -> None:
+        """Serve the peers until cancelled. Start this before the first session."""
+        if port := self._containers.settings.current.image_peer_port:
+            await self.server.run(self._listen_host, port)
+
+    async def run_session(self, dispatcher: DispatcherClient, session_id: str) -> None:
+        """Report the node's images, and let pulls ask the leader, until the session ends."""
+        store = self._containers.images.store
+        store.observer = self._reporter
+        try:
+            with self._tracker.connect(dispatcher):
+                await self._reporter.run(dispatcher, session_id)
+        finally:
+            store.observer = None
+
+    def _select_images(self, grant: ImageGrant) -> ImagesEnv:
+        return select_task_images(self._containers, grant.Owner, grant.Confinement)

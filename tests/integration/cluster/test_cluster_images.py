@@ -1,0 +1,271 @@
+"""Images that reach the nodes from other nodes, with the unmodified docker command."""
+
+import json
+import random
+import re
+from contextlib import contextmanager
+
+import pytest
+
+from tests.integration.cluster.lan_registry import run_lan_registry
+from tests.integration.cluster.services import (
+    create_service,
+    remove_services,
+    running_tasks,
+    tasks,
+    wait_for_tasks,
+)
+from tests.integration.node.images import (
+    ImageFile,
+    ImageSpec,
+    busybox_layer,
+    docker_archive,
+    make_layer,
+)
+from tests.integration.node.registry import BINARY
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
+NEEDS_NEW_SWARM = True
+SLEEP = ("sleep", "3600")
+
+
+@pytest.fixture(autouse=True)
+def _remove_services(swarm):
+    yield
+    remove_services(swarm)
+
+
+@pytest.fixture(scope="module")
+def registry(swarm):
+    with run_lan_registry(swarm) as server:
+        yield server
+
+
+def list_layers(version, size_bytes=1 << 20):
+    data = random.Random(version).randbytes(size_bytes)
+    files = [ImageFile("version", version.encode()), ImageFile("data", data)]
+    return [busybox_layer(), make_layer(files)]
+
+
+def inspect_image(host, name):
+    return host.get(f"/images/{name}/json")
+
+
+def load(host, name, version, **options):
+    archive = docker_archive([ImageSpec([name], list_layers(version, **options))])
+    host.docker("load", stdin=archive)
+    return inspect_image(host, name)["Id"]
+
+
+def build(host, name, dockerfile):
+    host.docker(
+        "build", "-t", name, "-", stdin=dockerfile.encode(), environment={"DOCKER_BUILDKIT": "0"}
+    )
+    return inspect_image(host, name)["Id"]
+
+
+def get_image(manager, service):
+    return manager.get(f"/services/{service}")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+
+
+def read_versions(swarm, service):
+    manager = swarm[0]
+    containers = [
+        t["Status"]["ContainerStatus"]["ContainerID"] for t in running_tasks(manager, service)
+    ]
+    reads = (manager.docker("exec", id_, "cat", "/version", check=False) for id_ in containers)
+    return [read.stdout.strip() for read in reads]
+
+
+def wait_for_version(swarm, service, version, count=3):
+    wait_until(lambda: read_versions(swarm, service) == [version] * count, f"version {version}", 60)
+
+
+def wait_for_rejection(manager, service):
+    def list_errors():
+        return [
+            t["Status"]["Err"]
+            for t in tasks(manager, service)
+            if t["Status"]["State"] == "rejected"
+        ]
+
+    wait_until(lambda: bool(list_errors()), "a rejected task", 60)
+    return list_errors()[0]
+
+
+def on_node(host):
+    return "--constraint", f"node.hostname=={host.hostname}"
+
+
+def find_blob(host, digest):
+    (path,) = host.root.glob(f"*/images/blobs/sha256/{digest.removeprefix('sha256:')}")
+    return path
+
+
+@contextmanager
+def closed_peer_port(host):
+    rule = "chain input { type filter hook input priority -10; tcp dport 2378 drop; }"
+    host.run("nft", f"table inet closed {{ {rule}; }}")
+    try:
+        yield
+    finally:
+        host.run("nft", "delete table inet closed")
+
+
+def test_image_built_on_a_worker_runs_on_all_nodes_and_follows_a_rebuild(swarm):
+    manager, builder, _ = swarm
+    first_id = build(builder, "app:1", "FROM busybox\nRUN echo one >/version")
+
+    created = manager.docker(
+        "service",
+        "create",
+        "-d",
+        "--name",
+        "app",
+        "--mode",
+        "global",
+        "--stop-grace-period",
+        "0s",
+        "app:1",
+        *SLEEP,
+    )
+
+    assert created.stderr == ""
+    assert get_image(manager, "app") == f"app:1@{first_id}"
+    wait_for_version(swarm, "app", "one")
+
+    second_id = build(builder, "app:1", "FROM busybox\nRUN echo two >/version")
+    updated = manager.docker(
+        "service", "update", "-d", "--update-parallelism", "0", "--image", "app:1", "app"
+    )
+
+    assert updated.stderr == ""
+    assert get_image(manager, "app") == f"app:1@{second_id}"
+    wait_for_version(swarm, "app", "two")
+    assert [inspect_image(host, f"app@{second_id}")["Id"] for host in swarm] == [second_id] * 3
+
+
+def test_stack_runs_a_loaded_image_without_a_warning(swarm, tmp_path):
+    manager = swarm[0]
+    image_id = load(swarm[2], "loaded:1", "loaded")
+    web = {
+        "image": "loaded:1",
+        "command": SLEEP,
+        "stop_grace_period": "0s",
+        "deploy": {"mode": "global"},
+    }
+    (tmp_path / "stack.json").write_text(json.dumps({"version": "3.8", "services": {"web": web}}))
+
+    deployed = manager.docker(
+        "stack", "deploy", "--detach=true", "-c", str(tmp_path / "stack.json"), "s"
+    )
+
+    assert deployed.stderr == ""
+    assert get_image(manager, "s_web") == f"loaded:1@{image_id}"
+    wait_for_version(swarm, "s_web", "loaded")
+
+
+def test_local_digest_of_a_build_on_a_compressed_base_runs_on_all_nodes(swarm, registry):
+    manager = swarm[0]
+    registry.local.push("base", "1", list_layers("base")[::-1])
+    build(manager, "mixed:1", f"FROM {registry.host}/base:1\nRUN echo mixed >/version")
+    (pinned,) = inspect_image(manager, "mixed:1")["RepoDigests"]
+
+    create_service(manager, "mixed", "--mode", "global", pinned, *SLEEP)
+
+    wait_for_version(swarm, "mixed", "mixed")
+
+
+def test_name_that_a_registry_resolves_means_the_image_of_the_registry(swarm, registry):
+    manager, name = swarm[0], f"{registry.host}/both:1"
+    pushed = registry.local.push("both", "1", list_layers("pushed"))
+    load(swarm[1], name, "loaded")
+
+    create_service(manager, "both", "--mode", "global", name, *SLEEP)
+
+    assert get_image(manager, "both") == f"{name}@{pushed.manifest}"
+    wait_for_version(swarm, "both", "pushed")
+
+
+def test_registry_is_asked_once_for_the_manifest_and_each_layer(swarm, registry):
+    manager = swarm[0]
+    layers = [*list_layers("once", 20 << 20), make_layer([ImageFile("more", b"once")])]
+    pushed = registry.local.push("once", "1", layers)
+
+    create_service(manager, "once", "--mode", "global", f"{registry.host}/once:1", *SLEEP)
+
+    wait_for_version(swarm, "once", "once")
+    requested = re.findall(r'"GET /v2/once/\w+/(sha256:\w+)', registry.log.read_text())
+    assert [requested.count(digest) for digest in (pushed.manifest, *pushed.layers[1:])] == [
+        1,
+        1,
+        1,
+    ]
+
+
+def test_task_starts_while_the_registry_is_down(swarm, registry):
+    manager = swarm[0]
+    images = {
+        arch: registry.local.push(
+            "down", arch, list_layers(f"down-{arch}")[::-1], architecture=arch
+        )
+        for arch in ("amd64", "arm64")
+    }
+    digest = registry.local.push_index("down", "1", images)
+    create_service(manager, "down", *on_node(swarm[1]), f"{registry.host}/down:1", *SLEEP)
+    wait_for_tasks(manager, "down", 1)
+    registry.stop()
+    try:
+        create_service(manager, "rest", "--mode", "global", get_image(manager, "down"), *SLEEP)
+
+        wait_for_version(swarm, "rest", "down-amd64")
+    finally:
+        registry.start()
+    name = f"{registry.host}/down@{digest}"
+    assert [inspect_image(host, name)["RepoDigests"] for host in swarm] == [[name]] * 3
+
+
+def test_peer_with_a_damaged_layer_is_skipped(swarm, registry):
+    manager, holder, _ = swarm
+    pushed, name = (
+        registry.local.push("damaged", "1", list_layers("damaged")),
+        f"{registry.host}/damaged:1",
+    )
+    holder.docker("pull", name)
+    blob = find_blob(holder, pushed.layers[1])
+    blob.write_bytes(bytes(blob.stat().st_size))
+
+    create_service(manager, "damaged", *on_node(manager), name, *SLEEP)
+
+    wait_for_version(swarm, "damaged", "damaged", 1)
+    assert len(tasks(manager, "damaged")) == 1
+    assert f"{holder.hostname}: it has sent a layer with a wrong digest" in manager.log.read_text()
+
+
+def test_closed_port_leaves_the_registry_as_the_source(swarm, registry):
+    manager, holder, other = swarm
+    registry.local.push("closed", "1", list_layers("closed"))
+    holder.docker("pull", f"{registry.host}/closed:1")
+
+    with closed_peer_port(holder):
+        create_service(manager, "closed", *on_node(other), f"{registry.host}/closed:1", *SLEEP)
+
+        wait_for_version(swarm, "closed", "closed", 1)
+    assert len(tasks(manager, "closed")) == 1
+
+
+def test_closed_port_is_named_when_only_a_peer_has_the_image(swarm):
+    manager, holder, _ = swarm
+    load(holder, "walled:1", "walled")
+
+    with closed_peer_port(holder):
+        create_service(
+            manager, "walled", *on_node(manager), "--restart-delay", "0s", "walled:1", *SLEEP
+        )
+        error = wait_for_rejection(manager, "walled")
+
+    assert "is in no registry" in error
+    assert f"{holder.hostname}: no answer" in error
+    assert "TCP port 2378" in error
+    wait_for_version(swarm, "walled", "walled", 1)
