@@ -6,11 +6,9 @@ A gated change applies only at or above the level that introduced it. The code,
 """
 
 from __future__ import annotations
-
 from enum import StrEnum
-from typing import Final
-
 from msgspec import Struct
+from typing import Final
 
 
 class CompatibilityLevel(StrEnum):
@@ -150,6 +148,18 @@ PINNED_LOCAL_IMAGES: Final = BehaviorChange(
     "a service that `docker` creates or updates with an image that only nodes have",
     "gets a warning, and each node runs its own image of that name",
     "is pinned to the newest image of that name, which all nodes run",
+    level=CompatibilityLevel.V0_4,
+)
+SUGGESTED_COMMANDS: Final = BehaviorChange(
+    "the commands that `skep status` suggests for nodes, tasks and logs",
+    "are those of `docker`, such as `docker service ps`",
+    "are those of `skep`, such as `skep service ps`",
+    level=CompatibilityLevel.V0_4,
+)
+DEPLOY_LOG: Final = BehaviorChange(
+    "the progress of a stack's deploy or rollback, without a terminal",
+    "has a line for each change of a service's tasks",
+    "has a timed line for each phase, step of a rollout, and result of a service",
     level=CompatibilityLevel.V0_4,
 )
 

@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import argparse
 import re
+import time
+from collections.abc import Sequence
+from functools import partial
 
+from skep.api.compatibility import DEPLOY_LOG
 from skep.api.errors import NotFound
 from skep.api.types.stacks import DeployState, ServiceState, StackServiceStatus, StackStatus
 from skep.client.commands.stack_format import format_result, format_service_state, format_state
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path
+from skep.client.connection.node import fetch_compatibility_level
+from skep.client.core.deploy_progress import DeployTracker
 from skep.client.exit_codes import ExitCode
+from skep.client.output.deploy_table import format_deploy_table
 from skep.client.output.progress import Progress
 from skep.client.output.terminal import print_error, print_lines
 from skep.client.waiting import add_timeout_flag, wait
@@ -67,6 +74,11 @@ class _DeployWatch:
         self._target_state = goal
         self._until_paused = args.until_paused
         self._has_format_flag = bool(args.format)
+        self._is_quiet = args.quiet
+        self._has_timed_log: bool | None = None
+        self._tracker = DeployTracker()
+        self._started_s = time.monotonic()
+        self._hints: Sequence[str] = ()
 
     def poll(self, progress: Progress) -> ExitCode | None:
         try:
@@ -82,7 +94,7 @@ class _DeployWatch:
             raise NotFound(f"stack {self._stack} has no revisions: use `skep stack deploy`")
         self._number = revision.Number
         summary = format_result(self._stack, revision, status.FailedTasks)
-        lines = [_format_progress(service) for service in status.Services if service.State]
+        headlines = []
         hints = [
             f"Run `skep rollout {'promote' if s.State is ServiceState.PAUSED else 'resume'} "
             f"{s.Name}` to continue, or `skep stack rollback {self._stack}`."
@@ -96,13 +108,42 @@ class _DeployWatch:
             self.result = [*summary, *hints, *([_AUTH_HINT] if is_pull_denied else [])]
         elif revision.State is DeployState.ROLLING_BACK:
             self.result = summary  # printed if the wait ends before the rollback finishes
-            lines.insert(0, f"{format_state(self._stack, revision)}.")
-        elif revision.State is DeployState.PAUSED:
-            lines += hints
-        elif revision.Phase:
-            lines.insert(0, f"Phase: {revision.Phase}")
-        progress.report(status, *([revision.State] if self._has_format_flag else []), *lines)
+            headlines = [f"{format_state(self._stack, revision)}."]
+        elif revision.Phase and revision.State is not DeployState.PAUSED:
+            headlines = [f"Phase: {revision.Phase}"]
+        is_paused = exit_code is None and revision.State is DeployState.PAUSED
+        self._show(progress, status, revision.State, headlines, hints if is_paused else [])
         return exit_code
+
+    def _show(
+        self,
+        progress: Progress,
+        status: StackStatus,
+        state: DeployState,
+        headlines: Sequence[str],
+        hints: Sequence[str],
+    ) -> None:
+        """Redraw the table on a terminal; else log the events, or each change as 0.3.0 does."""
+        is_timed = not progress.is_live and self._should_time_log()
+        events = self._tracker.update(status, time.monotonic() - self._started_s)
+        if progress.is_live:
+            rows = [row for _, row in sorted(self._tracker.rows.items())]
+            progress.draw(partial(format_deploy_table, rows, [*headlines, *hints]))
+        elif is_timed:
+            progress.log(*events, *(hint for hint in hints if hint not in self._hints))
+            self._hints = hints
+        else:
+            lines = [_format_progress(service) for service in status.Services if service.State]
+            marks = [state] if self._has_format_flag else []
+            progress.report(status, *marks, *headlines, *lines, *hints)
+
+    def _should_time_log(self) -> bool:
+        if self._has_format_flag or self._is_quiet:
+            return False
+        if self._has_timed_log is None:
+            level = fetch_compatibility_level(self._api)
+            self._has_timed_log = not DEPLOY_LOG.is_disabled_at(level)
+        return self._has_timed_log
 
     def _get_exit_code(self, status: StackStatus, state: DeployState) -> ExitCode | None:
         if state.is_final:

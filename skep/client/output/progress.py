@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from skep.client.output.formats import print_stream_item
 from skep.client.output.terminal import (
@@ -20,6 +20,9 @@ from skep.client.output.terminal import (
 _HEARTBEAT_S = 60.0
 """How often to log "still waiting", since CI systems kill jobs that stay silent for too long."""
 
+Layout = Callable[[int, int | None], Sequence[str]]
+"""Returns the lines for a width and a height. The height is None for the final output."""
+
 
 class Progress:
     """Progress display for a command that waits. Call `finish` when the wait is over."""
@@ -30,10 +33,21 @@ class Progress:
         self._is_formatted = bool(getattr(args, "format", ""))
         self._should_redraw = is_terminal() and not self._is_quiet and not self._is_formatted
         self._state: Sequence[str] = ()
+        self._layout: Layout = self._fit_state
         self._footer: Sequence[str] = ()
-        self._drawn_lines = 0
+        self._drawn: Sequence[str] = ()
         self._last_warning = ""
         self._elapsed_s = self._last_output_s = 0.0
+
+    @property
+    def is_live(self) -> bool:
+        """Whether the progress is redrawn on a terminal."""
+        return self._should_redraw
+
+    def draw(self, layout: Layout) -> None:
+        """Show a state that fits itself to the terminal. Without a terminal, show nothing."""
+        self._layout, self._last_warning = layout, ""
+        self._redraw()
 
     def update(self, *lines: str) -> None:
         """Show the current state. Without a terminal, print only the lines that are new."""
@@ -82,21 +96,33 @@ class Progress:
         if self._should_redraw:
             self._erase()
             self._should_redraw = False
-            print_lines(self._state)
+            print_lines(self._layout(_measure_screen()[0], None))
+
+    def _fit_state(self, _width: int, height: int | None) -> Sequence[str]:
+        if height is None or len(self._state) <= height or height == 1:
+            return self._state[:height]
+        return [*self._state[: height - 1], f"and {len(self._state) - height + 1} more lines"]
 
     def _redraw(self) -> None:
         if not self._should_redraw:
             return
-        self._erase()
-        # The cursor cannot return to lines that have wrapped, or left the screen.
-        size = os.get_terminal_size(sys.stdout.fileno())
-        width, height = size.columns or 80, size.lines or 24
-        lines = [*self._state[: max(height - 2, 1)], *self._footer]
-        print_lines(truncate(escape(line).expandtabs(), width - 1) for line in lines)
-        self._drawn_lines = len(lines)
+        width, height = _measure_screen()
+        lines = [*self._layout(width, max(height - 1, 1)), *self._footer][:height]
+        lines = [truncate(escape(line).expandtabs(), width) for line in lines]
+        if lines != self._drawn:
+            print_lines(lines, prefix=self._get_erase_code())  # one write, which does not flicker
+            self._drawn = lines
 
     def _erase(self) -> None:
-        if self._drawn_lines:
-            sys.stdout.write(f"\x1b[{self._drawn_lines}F\x1b[J")
-            sys.stdout.flush()
-            self._drawn_lines = 0
+        if self._drawn:
+            print_lines((), prefix=self._get_erase_code())
+            self._drawn = ()
+
+    def _get_erase_code(self) -> str:
+        return f"\x1b[{len(self._drawn)}F\x1b[J" if self._drawn else ""
+
+
+def _measure_screen() -> tuple[int, int]:
+    """Return the usable columns and rows: the cursor cannot return to wrapped or scrolled lines."""
+    size = os.get_terminal_size(sys.stdout.fileno())
+    return max((size.columns or 80) - 1, 1), max((size.lines or 24) - 1, 1)

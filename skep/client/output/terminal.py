@@ -59,11 +59,11 @@ def truncate(text: str, width: int) -> str:
     return text
 
 
-def print_lines(lines: Iterable[str], stream: TextIO | None = None) -> None:
-    """Write and flush lines, by default to the standard output."""
+def print_lines(lines: Iterable[str], stream: TextIO | None = None, *, prefix: str = "") -> None:
+    """Write and flush lines, by default to the standard output. `prefix` is not escaped."""
     stream = stream or sys.stdout
     codes = _CODES if _has_colors(stream) else _NO_CODES
-    stream.write("".join(f"{escape(line).translate(codes)}\n" for line in lines))
+    stream.write(prefix + "".join(f"{escape(line).translate(codes)}\n" for line in lines))
     stream.flush()
 
 

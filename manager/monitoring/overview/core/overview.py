@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from manager.access.admission.core import violations
 from manager.access.core.findings import check_access, check_audit_log, check_socket
@@ -32,10 +34,12 @@ from manager.overload.core.lag import check_evictions, check_overload
 from manager.reporting.finding import FindingCheck, FindingSubject
 from manager.state.core.query import View
 from manager.state.objects.service import Service
+from manager.state.queries.compatibility import is_change_disabled
 from manager.state.queries.scopes import get_access_policy
 from manager.state.queries.task_summaries import TaskSummaries
 from manager.tasks.core.index import SlotCounts
 from manager.trust.core.findings import check_trust
+from skep.api.compatibility import SUGGESTED_COMMANDS
 from skep.api.types.autoscale import AutoscalerStatus
 from skep.api.types.gateway import GatewayReport
 from skep.api.types.node_health import HealthReport
@@ -44,6 +48,7 @@ from skep.api.types.overview import FindingLevel as Level
 
 MAX_FINDINGS: Final = 100
 """The maximum length of each list in the overview."""
+_DOCKER_VERBS: Final = re.compile("^skep (?=node ls|service ps|service logs)")
 _LEVELS: Final = tuple(Level)
 _KINDS: Final = ("cluster", "node", "network", "stack", "service", "secret", "config", "gateway")
 _CLUSTER: Final = FindingSubject("cluster")
@@ -83,6 +88,8 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         _iter_findings(view, observed, now_ns),
         key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
     )
+    if is_change_disabled(view, SUGGESTED_COMMANDS):
+        findings = [replace(f, Command=_DOCKER_VERBS.sub("docker ", f.Command)) for f in findings]
     counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
     problem_count = counts[Level.ERROR] + counts[Level.WARNING]
     return Overview(

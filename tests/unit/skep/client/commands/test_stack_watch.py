@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from skep.client import waiting
@@ -121,3 +123,27 @@ def test_wait_that_ends_during_the_rollback_prints_the_reason(
     errors = capsys.readouterr().err
     assert "a task failed: exit (1)" in errors
     assert "you lack the right to read logs" in errors
+
+
+@pytest.mark.parametrize(
+    ("level", "pattern"),
+    [("0.3.0", "web: starting\nweb: ready\n"), ("0.4.0", r"\[0:\d\d\] web: ready\n")],
+)
+def test_log_has_timed_lines_only_from_level_0_4(
+    level: str, pattern: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    responses = [status("deploying", "starting"), status("deploying", "ready"), status("deployed")]
+
+    run_scripted(responses, "stack", "status", "-w", "shop", level=level)
+
+    assert re.fullmatch(
+        f"{pattern}Revision 2 of stack shop is deployed.\n", capsys.readouterr().out
+    )
+
+
+def test_timed_log_has_the_reason_of_a_failure_once(capsys: pytest.CaptureFixture[str]) -> None:
+    responses = [failure("deploying", "failed"), failure("rolling_back"), failure("rolled_back")]
+
+    run_scripted(responses, "stack", "status", "-w", "shop", level="0.4.0")
+
+    assert [text.count("exit (1)") for text in capsys.readouterr()] == [0, 1]

@@ -1,0 +1,53 @@
+"""The lines that a log gets for a deploy."""
+
+from __future__ import annotations
+
+import msgspec
+
+from skep.api.types.stacks import StackStatus
+from skep.client.core.deploy_progress import DeployTracker
+from tests.unit.skep.client.commands.test_stack_watch import status
+
+
+def log(*steps: tuple[float, str, str | None, str]) -> list[str]:
+    tracker, lines = DeployTracker(), []
+    for elapsed_s, state, service_state, message in steps:
+        _, body = status(state, service_state)
+        body["Services"][0]["Message"] = message
+        lines += tracker.update(msgspec.convert(body, StackStatus), elapsed_s)
+    return lines
+
+
+def test_states_of_tasks_get_no_lines() -> None:
+    assert log(
+        (0, "deploying", "starting", "one is assigned"),
+        (1, "deploying", "starting", "one is preparing"),
+        (7, "deployed", None, ""),
+    ) == ["[0:07] web: ready"]
+
+
+def test_slow_service_is_explained_once() -> None:
+    steps = [(elapsed_s, "deploying", "waiting", "waits for db") for elapsed_s in (0, 44, 65, 200)]
+
+    assert log(*steps) == ["[1:05] web: waits for db"]
+
+
+def test_rollout_gets_a_line_for_each_step_and_pause() -> None:
+    assert log(
+        (0, "deploying", "starting", "step 1/2 (25 %), 0 % of traffic: starting"),
+        (1, "deploying", "rolling_out", "step 1/2 (25 %), 25 % of traffic: holding"),
+        (2, "paused", "paused", "step 1/2 (25 %), 25 % of traffic: paused"),
+        (3, "deploying", "rolling_out", "step 2/2 (100 %), 100 % of traffic: holding"),
+    ) == [
+        "[0:00] web: rolling out at step 1/2 (25 %)",
+        "[0:02] web: paused at step 1/2 (25 %)",
+        "[0:03] web: rolling out at step 2/2 (100 %)",
+    ]
+
+
+def test_only_a_rollback_that_succeeds_reports_services_as_rolled_back() -> None:
+    steps = (0, "deploying", "failed", "exit (1)"), (1, "rolling_back", "starting", "")
+    lines = ["[0:00] web: failed", "[0:01] rolling back"]
+
+    assert log(*steps, (2, "rolled_back", None, "")) == [*lines, "[0:02] web: rolled back"]
+    assert log(*steps, (2, "rollback_failed", None, "")) == lines
