@@ -37,14 +37,17 @@ class Entry(Struct, frozen=True):
 # ruff: noqa: E501 - one line for each command
 SECTIONS: Mapping[str, Sequence[Entry]] = {
     "Deploy": (
-        Entry("stack", "", "plan, deploy and roll back whole stacks"),
+        Entry("stack", "", "plan, deploy, inspect, roll back and remove whole stacks"),
         Entry("stack plan", "skep.client.commands.stack_deploy:PLAN", "show what a deploy would change"),
         Entry("stack deploy", "skep.client.commands.stack_deploy:DEPLOY", "deploy a stack, wait for it, and roll it back if it fails"),
         Entry("stack rollback", "skep.client.commands.stack_deploy:ROLLBACK", "return to an earlier revision, or undo the deploy in progress"),
         Entry("stack ls", "skep.client.commands.stack:LS", "list the stacks"),
         Entry("stack status", "skep.client.commands.stack:STATUS", "show the state of a deploy, or wait for its result"),
+        Entry("stack services", "skep.client.commands.listings:STACK_SERVICES", "list a stack's services"),
+        Entry("stack ps", "skep.client.commands.listings:STACK_PS", "list a stack's tasks"),
         Entry("stack logs", "skep.client.commands.stack_logs:LOGS", "show the logs of a stack's services chronologically"),
         Entry("stack history", "skep.client.commands.stack:HISTORY", "show a stack's revisions, and who deployed them"),
+        Entry("stack rm", "skep.client.commands.stack_rm:RM", "remove stacks, and wait until their tasks have stopped"),
         Entry("stack config", "skep.client.commands.stack_files:CONFIG", "check compose files, and print their specs"),
         Entry("stack schema", "skep.client.commands.stack_files:SCHEMA", "print a JSON Schema of Skep's labels, for editors"),
 
@@ -60,7 +63,11 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("rollout abort", "skep.client.commands.rollout:ABORT", "return all traffic to the old tasks, and stop the new ones"),
         Entry("rollout retry", "skep.client.commands.rollout:RETRY", "repeat an aborted rollout from the first step"),
 
-        Entry("service", "", "show a service's history or schedule, and roll back to an earlier revision"),
+        Entry("service", "", "list, scale and roll back services, and show their tasks and logs"),
+        Entry("service ls", "skep.client.commands.listings:SERVICE_LS", "list the services"),
+        Entry("service ps", "skep.client.commands.listings:SERVICE_PS", "list the tasks of services"),
+        Entry("service logs", "skep.client.commands.service_logs:LOGS", "show the logs of a service or a task"),
+        Entry("service scale", "skep.client.commands.service_scale:SCALE", "set the number of tasks, and wait until they run"),
         Entry("service history", "skep.client.commands.service:HISTORY", "show the service's revisions, and who requested them"),
         Entry("service schedules", "skep.client.commands.service:SCHEDULES", "list the scheduled jobs, with their next runs"),
         Entry("service rollback", "skep.client.commands.service:ROLLBACK", "roll back to an earlier revision"),
@@ -69,12 +76,18 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("autoscale ls", "skep.client.commands.autoscale:LS", "list the autoscaled services"),
         Entry("autoscale status", "skep.client.commands.autoscale:STATUS", "show a service's metrics and last decisions"),
 
-        Entry("secret", "", "rotate secrets, and show and roll back their versions"),
+        Entry("secret", "", "create, list, rotate and roll back secrets"),
+        Entry("secret ls", "skep.client.commands.contents:SECRET_LS", "list the secrets"),
+        Entry("secret create", "skep.client.commands.contents:SECRET_CREATE", "create a secret from a file or the standard input"),
+        Entry("secret rm", "skep.client.commands.contents:SECRET_RM", "remove secrets"),
         Entry("secret rotate", "skep.client.commands.rotate:SECRET", "create a new version, and update the services that use it"),
         Entry("secret rollback", "skep.client.commands.rotate:SECRET_ROLLBACK", "return to an earlier version, and update the services"),
         Entry("secret history", "skep.client.commands.versions:SECRET_HISTORY", "show the versions, and who made them"),
         Entry("secret usage", "skep.client.commands.versions:SECRET_USAGE", "show which task runs with which version"),
-        Entry("config", "", "rotate configs, and show and roll back their versions"),
+        Entry("config", "", "create, list, rotate and roll back configs"),
+        Entry("config ls", "skep.client.commands.contents:CONFIG_LS", "list the configs"),
+        Entry("config create", "skep.client.commands.contents:CONFIG_CREATE", "create a config from a file or the standard input"),
+        Entry("config rm", "skep.client.commands.contents:CONFIG_RM", "remove configs"),
         Entry("config rotate", "skep.client.commands.rotate:CONFIG", "create a new version, and update the services that use it"),
         Entry("config rollback", "skep.client.commands.rotate:CONFIG_ROLLBACK", "return to an earlier version, and update the services"),
         Entry("config history", "skep.client.commands.versions:CONFIG_HISTORY", "show the versions, and who made them"),
@@ -90,6 +103,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("gateway", "", "show HTTP routes and their certificates"),
         Entry("gateway status", "skep.client.commands.gateway:STATUS", "show routes, certificates and problems"),
 
+        Entry("exec", "skep.client.commands.exec:EXEC", "run a command in a running task or container on any node"),
         Entry("run", "skep.client.commands.run:RUN", "run a command in a one-off task of a service, or start a job now"),
         Entry("port-forward", "skep.client.commands.port_forward:PORT_FORWARD", "forward local ports to a task on any node"),
 
@@ -129,7 +143,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("grant rm", "skep.client.commands.access:GRANT_RM", "remove a grant"),
     ),
     "Maintain the swarm": (
-        Entry("node", "", "take nodes out of service"),
+        Entry("node", "", "list nodes, and take them out of service"),
+        Entry("node ls", "skep.client.commands.listings:NODE_LS", "list the nodes"),
         Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
         Entry("node activate", "skep.client.commands.node:ACTIVATE", "make nodes schedulable again"),
 
@@ -187,7 +202,8 @@ ENTRIES: Mapping[str, Entry] = {
 }
 # The API commands that existed in 0.2.0, which did not support Docker contexts.
 V0_2_COMMANDS: Set[str] = {
-    *(name for name in ENTRIES if name.startswith(("rollout ", "service "))),
+    *(name for name in ENTRIES if name.startswith("rollout ")),
+    *("service history", "service rollback"),
     *("secret rotate", "config rotate", "doctor", "network doctor", "backup"),
     *("cluster status", "cluster label", "cluster backup", "cluster restore"),
 }

@@ -120,6 +120,9 @@ def _complete_value(action: argparse.Action, words: Sequence[str], current: str)
         from skep.client.label_help import complete_swarm_label  # noqa: PLC0415 - slow to import
 
         return complete_swarm_label(current)
+    if action.metavar == "SERVICE=REPLICAS":
+        names = {} if "=" in current else _list_values("SERVICE", words)
+        return {f"{name}=": "" for name in names or ()}
     if action.choices:
         return dict.fromkeys(map(str, action.choices), "")
     return _list_values(str(action.metavar or action.dest.upper()), words)

@@ -20,21 +20,21 @@ _MAX_WIDTH = 100
 _MAX_TERM_WIDTH = 28
 # Docker's commands, keyed by the `skep` command group in which users might try them.
 _DOCKER_COMMANDS = {
-    "": "attach build builder buildx commit compose container context cp create diff exec export "
+    "": "attach build builder buildx commit compose container context cp create diff export "
     "history image images import info inspect kill load login logout logs pause port ps pull push "
     "rename restart rm rmi run save search start stats stop swarm system tag unpause update volume "
     "wait",
-    "config": "create inspect ls rm",
+    "config": "inspect",
     "network": "connect create disconnect inspect ls prune rm",
-    "node": "demote inspect ls promote ps rm update",
-    "secret": "create inspect ls rm",
-    "service": "create inspect logs ls ps rm scale update",
-    "stack": "ps rm services",
+    "node": "demote inspect promote ps rm update",
+    "secret": "inspect",
+    "service": "create inspect rm update",
 }
+_DOCKER_ALIASES = {"list": "ls", "remove": "rm", "down": "rm"}
 _ROOT_DESCRIPTION = (
-    "Skep is a container engine and swarm orchestrator that speaks the Docker Engine API. Use "
-    "`docker` for containers, images and services; `skep` has the commands that Docker lacks, and "
-    "reaches the same daemon: it follows Docker's contexts and DOCKER_HOST."
+    "Skep is a container engine and swarm orchestrator that speaks the Docker Engine API. `skep` "
+    "deploys and operates stacks and services; use `docker` for single containers. Both reach the "
+    "same daemon: `skep` follows Docker's contexts and DOCKER_HOST."
 )
 
 
@@ -107,9 +107,12 @@ def explain_unknown_word(group: Entry, word: str) -> str:
     if name in ("label", LABELS_TOPIC):
         return f"unknown command `{word}`. Did you mean `skep help labels` or `skep cluster label`?"
     if word in _DOCKER_COMMANDS.get(group.name, "").split():
-        return f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
+        text = f"`{name}` is a command of docker, which works with Skep: run `docker {name}`"
+        if group is ROOT and word in ("ps", "logs"):
+            text += f". For tasks on all nodes, run `skep stack {word}` or `skep service {word}`"
+        return text
     children = list_children(group)
-    nearest = difflib.get_close_matches("ls" if word == "list" else word, children, n=1)
+    nearest = difflib.get_close_matches(_DOCKER_ALIASES.get(word, word), children, n=1)
     names = (
         [other for other in ENTRIES if group is ROOT and other.endswith(f" {word}")]
         or [children[match].name for match in nearest]

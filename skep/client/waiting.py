@@ -29,6 +29,15 @@ def add_timeout_flag(
     parser.add_argument("--timeout", type=parse_seconds, metavar="DURATION", help=help_text)
 
 
+def add_detach_flag(parser: argparse.ArgumentParser, help_text: str) -> None:
+    """Add -d and --detach, also in docker's spellings `--detach=true` and `--detach=false`."""
+    parser.add_argument("-d", "--detach", action="store_true", help=help_text)
+    for flag, action in (("--detach=true", "store_true"), ("--detach=false", "store_false")):
+        parser.add_argument(
+            flag, dest="detach", action=action, default=False, help=argparse.SUPPRESS
+        )
+
+
 def parse_seconds(text: str) -> float:
     """Parse a positive duration; a bare number means seconds. Errors: ArgumentTypeError."""
     duration_ns = parse_duration_ns(f"{text}s" if text.isdecimal() else text)

@@ -99,7 +99,7 @@ def _update_ticks(args: argparse.Namespace) -> None:
     if api.get("/cluster/status", dict[str, Any]).get("Schema", 0) < TIMING_SCHEMA:
         raise Conflict(
             "Raft's ticks need a newer version of Skep on all managers: upgrade the managers that "
-            "run an older version first (docker node ls shows their versions)"
+            "run an older version first (skep node ls shows their versions)"
         )
     query = {"version": swarm["Version"]["Index"]}
     api.call("POST", "/swarm/update", query=query, body={**swarm["Spec"], "Raft": raft})

@@ -5,14 +5,10 @@ from __future__ import annotations
 import argparse
 from contextlib import ExitStack
 from functools import partial
-from http import HTTPStatus
 
-from msgspec import Struct
-
-from skep.api.errors import Conflict, NotFound, SkepError, Unavailable
-from skep.api.types.tasks import Task, TaskState
+from skep.api.errors import SkepError, Unavailable
 from skep.client.command import Command
-from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from skep.client.connection.api_client import api_path, connect
 from skep.client.forwarding.relay import (
     listen,
     parse_port_pair,
@@ -20,28 +16,11 @@ from skep.client.forwarding.relay import (
     serve_in_background,
 )
 from skep.client.output.terminal import print_lines
-
-_SERVICE_PREFIXES = ("service/", "svc/")
-
-
-class _State(Struct):
-    Running: bool
-
-
-class _Container(Struct):
-    """The part of a container's inspect response that the command needs."""
-
-    Id: str
-    Name: str
-    State: _State
+from skep.client.running.targets import TARGET_HELP, find_running_container
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "target",
-        metavar="SERVICE",
-        help="a service, a task (web.2, or its id) or a container; service/NAME names a service",
-    )
+    parser.add_argument("target", metavar="SERVICE", help=TARGET_HELP)
     parser.add_argument(
         "ports",
         metavar="[LOCAL:]REMOTE",
@@ -60,10 +39,8 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _run(args: argparse.Namespace) -> int:
     api = connect(args)
-    container = _find_container(api, args.target)
-    name = container.Name.removeprefix("/")
-    if not container.State.Running:
-        raise Conflict(f"{name} is not running")
+    container = find_running_container(api, args.target)
+    name = container.name
     with ExitStack() as stack:
         lines = []
         for pair in args.ports:
@@ -80,36 +57,6 @@ def _run(args: argparse.Namespace) -> int:
         except Unavailable as error:
             raise Unavailable(f"lost the connection to {name}") from error
     raise SkepError(f"{name} has stopped")
-
-
-def _find_container(api: ApiClient, target: str) -> _Container:
-    """Resolve `target` to a container. A service resolves to one of its running tasks."""
-    if target.startswith(_SERVICE_PREFIXES):
-        return _inspect(api, _choose_task(api, target.partition("/")[2]).ID)
-    try:
-        return _inspect(api, target)
-    except ErrorResponse as error:
-        if error.http_status != HTTPStatus.NOT_FOUND or "." in target:
-            raise
-        try:
-            task = _choose_task(api, target)
-        except ErrorResponse as service_error:
-            raise NotFound(f"{error.message}; {service_error.message}") from service_error
-    return _inspect(api, task.ID)
-
-
-def _choose_task(api: ApiClient, service: str) -> Task:
-    """Return a service's oldest running task, which runs the old version during a rollout."""
-    filters = {"service": [service], "desired-state": ["running"]}
-    tasks = api.get("/tasks", list[Task], query={"filters": filters})
-    running = [task for task in tasks if task.Status.State is TaskState.RUNNING]
-    if not running:
-        raise Conflict(f"service {service} has no running task: see `docker service ps {service}`")
-    return min(running, key=lambda task: task.CreatedAt)
-
-
-def _inspect(api: ApiClient, ref: str) -> _Container:
-    return api.get(api_path("containers", ref, "json"), _Container)
 
 
 PORT_FORWARD = Command(

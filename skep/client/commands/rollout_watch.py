@@ -112,7 +112,7 @@ class _RolloutWatch:
 
 
 def _poll_rollback(api: ApiClient, path: str, progress: Progress) -> ExitCode | None:
-    job_error = SkepError("the rollback of a job cannot be watched: see `docker service ps`")
+    job_error = SkepError("the rollback of a job cannot be watched: see `skep service ps`")
     return _poll_service(api, path, progress, job_error, _ROLLBACK_EXIT_CODES)
 
 

@@ -83,7 +83,7 @@ def _add_rotate_arguments(kind: str, parser: argparse.ArgumentParser) -> None:
 
 def _rotate(kind: str, args: argparse.Namespace) -> int:
     api = connect(args)
-    data = None if args.file is None else _read_data(args.file)
+    data = None if args.file is None else read_content(args.file)
     body = ContentVersion(Data=data, Expires=args.expires)
     if args.dry_run:
         _print_plan(
@@ -163,7 +163,8 @@ def _format_update(update: PlannedUpdate) -> str:
     return f"{update.Service}: {_ACTION_DESCRIPTIONS[update.Action].format(tasks=tasks)}{rollout}"
 
 
-def _read_data(name: str) -> bytes:
+def read_content(name: str) -> bytes:
+    """Read the content of a secret or config from a file, or `-`. Errors: InvalidArgument."""
     try:
         with sys.stdin.buffer if name == "-" else Path(name).open("rb") as file:
             data = file.read(_MAX_DATA_BYTES + 1)

@@ -26,6 +26,17 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs=argparse.REMAINDER,
         help="the command and its arguments; without one, a job starts now",
     ).required = False
+    add_process_flags(parser)
+    parser.add_argument(
+        "--entrypoint", metavar="PROGRAM", help="replace the entrypoint; an empty one removes it"
+    )
+    parser.add_argument("-T", "--no-tty", action="store_true", help="never use a terminal")
+    # Flags of `docker run` whose behaviour is already the default here.
+    parser.add_argument("-i", "-t", "--rm", action="store_true", help=argparse.SUPPRESS)
+
+
+def add_process_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags for a command's environment, user and working directory."""
     parser.add_argument(
         "-e",
         "--env",
@@ -36,12 +47,6 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("-u", "--user", metavar="NAME[:GROUP]", help="run as this user")
     parser.add_argument("-w", "--workdir", metavar="FOLDER", help="the working directory")
-    parser.add_argument(
-        "--entrypoint", metavar="PROGRAM", help="replace the entrypoint; an empty one removes it"
-    )
-    parser.add_argument("-T", "--no-tty", action="store_true", help="never use a terminal")
-    # Flags of `docker run` whose behaviour is already the default here.
-    parser.add_argument("-i", "-t", "--rm", action="store_true", help=argparse.SUPPRESS)
 
 
 def _run(args: argparse.Namespace) -> int:
@@ -58,7 +63,7 @@ def _run(args: argparse.Namespace) -> int:
         Cmd=command,
         Slot=slot,
         Entrypoint=[] if args.entrypoint is None else [args.entrypoint],
-        Env=[*map(_resolve_env_entry, args.env)],
+        Env=[*map(resolve_env_entry, args.env)],
         User=args.user or "",
         WorkingDir=args.workdir or "",
         Tty=has_terminal,
@@ -68,7 +73,8 @@ def _run(args: argparse.Namespace) -> int:
     return run_one_off(connect(args), service, request)
 
 
-def _resolve_env_entry(entry: str) -> str:
+def resolve_env_entry(entry: str) -> str:
+    """Return the value of -e as `NAME=VALUE`. Errors: UsageError."""
     if "=" in entry:
         return entry
     if entry not in os.environ:

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import argparse
 import re
+from collections.abc import Iterator
 
 from skep.api.errors import SkepError, Unavailable
 from skep.api.ids import short_id
 from skep.api.types.logs import StackLogLine
 from skep.client.command import Command
 from skep.client.commands.stack import add_stack_argument
-from skep.client.connection.api_client import api_path, connect
+from skep.client.connection.api_client import ApiClient, api_path, connect
 from skep.client.output.formats import add_format_flags, print_stream_item
 from skep.client.times import parse_since
 
-# Strip ANSI colour codes from log lines: once escaped for output, they would only be noise.
 _COLOR_SEQUENCE = re.compile(r"\x1b\[[0-9;]*m")
 
 
@@ -23,6 +23,11 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "services", nargs="*", metavar="SERVICE", help="only these services, such as web"
     )
+    add_log_flags(parser)
+
+
+def add_log_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that select and format log lines."""
     parser.add_argument("-f", "--follow", action="store_true", help="keep printing new lines")
     parser.add_argument(
         "-n",
@@ -49,19 +54,35 @@ def _parse_tail(text: str) -> str:
     return text
 
 
-def _show_logs(args: argparse.Namespace) -> None:
-    query = {"follow": args.follow, "tail": args.tail, "since": args.since}
-    path = api_path("stacks", args.stack, "logs")
-    width = 0
-    for line in connect(args).stream(path, StackLogLine, query={**query, "service": args.services}):
+def get_log_query(args: argparse.Namespace) -> dict[str, object]:
+    """Return the query parameters for the flags of `add_log_flags`."""
+    return {"follow": args.follow, "tail": args.tail, "since": args.since}
+
+
+def read_lines(
+    api: ApiClient, args: argparse.Namespace, path: str, **query: object
+) -> Iterator[StackLogLine]:
+    """Yield the lines of a merged log. Errors: SkepError if the log is incomplete."""
+    for line in api.stream(path, StackLogLine, query=get_log_query(args) | query):
         if line.Error:
             raise SkepError(line.Error)
-        origin = f"{line.Task}.{short_id(line.TaskID)}@{line.Node}"
-        width = max(width, len(origin))
-        text = f"{origin:{width}} | {_COLOR_SEQUENCE.sub('', line.Text)}"
-        print_stream_item(args, line, f"{line.Time} {text}" if args.timestamps else text)
+        yield line
     if args.follow:
         raise Unavailable("the manager has ended the stream: run the command again with --since")
+
+
+def strip_colors(text: str) -> str:
+    """Remove ANSI colour codes, which would only be noise once they are escaped for output."""
+    return _COLOR_SEQUENCE.sub("", text)
+
+
+def _show_logs(args: argparse.Namespace) -> None:
+    path, width = api_path("stacks", args.stack, "logs"), 0
+    for line in read_lines(connect(args), args, path, service=args.services):
+        origin = f"{line.Task}.{short_id(line.TaskID)}@{line.Node}"
+        width = max(width, len(origin))
+        text = f"{origin:{width}} | {strip_colors(line.Text)}"
+        print_stream_item(args, line, f"{line.Time} {text}" if args.timestamps else text)
 
 
 LOGS = Command(

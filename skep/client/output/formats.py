@@ -6,14 +6,27 @@ import argparse
 import json
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Self, TypeVar
 
 import msgspec
 
 from skep.client.output.terminal import UNSAFE_CHARACTERS, escape, measure_width, print_lines
 
 T = TypeVar("T")
+
+
+class LabeledRow(msgspec.Struct, dict=True):
+    """A row whose templates can read one label, as in docker's `{{.Label "team"}}`."""
+
+    def with_labels(self, labels: Mapping[str, str]) -> Self:
+        """Attach the labels, which are no field of the row's JSON."""
+        vars(self)["labels"] = labels
+        return self
+
+    def get_label(self, key: str) -> str:
+        """Return a label's value; "" if it is not set."""
+        return str(vars(self)["labels"].get(key, ""))
 
 
 def add_format_flags(
@@ -51,12 +64,16 @@ def print_listing(
     format_row: Callable[[T], Sequence[str]],
     *,
     key: Callable[[T], str] | None = None,
+    field_headings: Mapping[str, str] | None = None,
 ) -> None:
-    """Print objects as a table, or in the chosen format. -q prints `key`, or the first column."""
+    """Print objects as a table, or in the chosen format. -q prints `key`, or the first column.
+
+    field_headings: headings for a `table TEMPLATE`, where they differ from the fields' names.
+    """
     if args.quiet:
         print_lines(key(item) if key else format_row(item)[0] for item in items)
     elif args.format:
-        print_lines(format_items(args.format, items))
+        print_lines(format_items(args.format, items, field_headings))
     else:
         print_lines(format_table([headings, *map(format_row, items)]))
 
@@ -71,13 +88,15 @@ def print_stream_item(args: argparse.Namespace, item: object, line: str) -> None
     print_lines(format_items(args.format.removeprefix("table "), [item]) if args.format else [line])
 
 
-def format_items(output_format: str, items: Sequence[object]) -> Iterable[str]:
+def format_items(
+    output_format: str, items: Sequence[object], field_headings: Mapping[str, str] | None = None
+) -> Iterable[str]:
     """Render objects as lines of JSON or with a Go template."""
     if output_format == "json":
         return map(_encode_json, items)
     from skep.client.output.templates import render_items  # noqa: PLC0415 - slow to import
 
-    return render_items(output_format, items)
+    return render_items(output_format, items, field_headings)
 
 
 def _encode_json(item: object) -> str:

@@ -14,8 +14,8 @@ from skep.api.templates.formatting import format_value
 from skep.api.templates.functions import PREDEFINED
 from skep.api.templates.limits import Budget
 from skep.api.templates.log_functions import LOG_FUNCTIONS
-from skep.api.templates.values import Function, Record, Value, from_runes, type_name
-from skep.client.output.formats import format_table
+from skep.api.templates.values import Function, Record, Value, from_runes, to_runes, type_name
+from skep.client.output.formats import LabeledRow, format_table
 
 _NAME = "--format"
 _FIELD = re.compile(r"\.([A-Za-z]\w*)")
@@ -76,7 +76,9 @@ def check_template(text: str) -> None:
         raise argparse.ArgumentTypeError(error.message) from error
 
 
-def render_items(template: str, items: Sequence[object]) -> Iterable[str]:
+def render_items(
+    template: str, items: Sequence[object], field_headings: Mapping[str, str] | None = None
+) -> Iterable[str]:
     """Render a template for each object. If it starts with `table `, tabs separate the columns.
 
     Errors:  TemplateError, for example for an unknown field.
@@ -85,7 +87,7 @@ def render_items(template: str, items: Sequence[object]) -> Iterable[str]:
     outputs = [_render(source, item) for item in items]
     if not template.startswith("table "):
         return [line for output in outputs for line in output.split("\n")]
-    headings = [_derive_heading(column) for column in source.split("\t")]
+    headings = [_derive_heading(column, field_headings or {}) for column in source.split("\t")]
     rows = [output.split("\t", len(headings) - 1) for output in outputs]
     return format_table([headings, *(row + [""] * (len(headings) - len(row)) for row in rows)])
 
@@ -102,10 +104,16 @@ def _render(source: str, item: object) -> str:
     return output.decode(errors="replace")
 
 
-def _derive_heading(column: str) -> str:
+def _derive_heading(column: str, field_headings: Mapping[str, str]) -> str:
     """Name a column after its last field: `NEW TASKS` for `{{.NewTasks}}`."""
     fields = _FIELD.findall(column)
-    return _WORD_BOUNDARY.sub(" ", fields[-1]).upper() if fields else ""
+    if not fields:
+        return ""
+    return field_headings.get(fields[-1]) or _WORD_BOUNDARY.sub(" ", fields[-1]).upper()
+
+
+def _build_label_method(row: LabeledRow) -> Function:
+    return Function(lambda _, key: from_runes(row.get_label(to_runes(key))), (bytes,))
 
 
 def _to_value(item: object) -> Value:
@@ -113,7 +121,8 @@ def _to_value(item: object) -> Value:
     if isinstance(item, msgspec.Struct):
         names = map(str.encode, item.__struct_encode_fields__)
         values = map(_to_value, msgspec.structs.astuple(item))
-        return Record(type(item).__name__, dict(zip(names, values, strict=True)))
+        methods = {b"Label": _build_label_method(item)} if isinstance(item, LabeledRow) else {}
+        return Record(type(item).__name__, dict(zip(names, values, strict=True)), methods)
     if isinstance(item, Mapping):
         return {str(key).encode(): _to_value(value) for key, value in item.items()}
     if isinstance(item, list | tuple):

@@ -1,1 +1,1 @@
-"""The client's side of `skep run`."""
+"""The client's side of `skep run` and `skep exec`."""

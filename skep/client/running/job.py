@@ -22,7 +22,7 @@ def run_job(api: ApiClient, service: str) -> int:
     try:
         return _follow(api, service, iteration)
     except KeyboardInterrupt:
-        print_warning(f"interrupted; the job continues: see `docker service ps {service}`")
+        print_warning(f"interrupted; the job continues: see `skep service ps {service}`")
         raise
 
 
@@ -69,7 +69,7 @@ def _report_result(service: str, run: JobRunStatus) -> int:
         raise Conflict(f"a newer run of {service} has replaced this one")
     if run.State is JobRunState.RETRYING:
         print_warning(
-            f"the job has failed, and is restarted without limit: see `docker service ps {service}`"
+            f"the job has failed, and is restarted without limit: see `skep service ps {service}`"
         )
     failed = [task for task in run.Tasks if task.State > TaskState.COMPLETE]
     return report_exit_code(failed[-1])

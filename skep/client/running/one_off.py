@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import signal
 import threading
 import time
-from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from http import HTTPStatus
 
 import msgspec
@@ -33,16 +31,12 @@ _EXIT_POLL_S = 0.1
 _RETRYABLE_STATUSES = (HTTPStatus.NOT_FOUND, HTTPStatus.SERVICE_UNAVAILABLE)
 # How long to wait for a task's exit status after its output has ended.
 _EXIT_STATUS_TIMEOUT_S = 30.0
-# Use an unlikely key sequence: one-off tasks cannot be detached from, and the default sequence
-# would delay Ctrl-P.
-_DETACH_KEYS = "ctrl-^,ctrl-],ctrl-^,ctrl-],ctrl-@"
 
 
 def run_one_off(api: ApiClient, service: str, request: OneOffRequest) -> int:
     """Run a command in a one-off task, and return its exit code. Errors: SkepError."""
     with ExitStack() as stack:
-        for name in ("SIGTERM", "SIGHUP"):
-            stack.enter_context(_handle_signal(name, _exit_on_signal))
+        stack.enter_context(streams.exit_on_signals())
         task = api.post(api_path("services", service, "one-off"), RunTask, body=request)
         session = _Session(api, task, request)
         stack.callback(session.remove)
@@ -114,18 +108,17 @@ class _Session:
         request = self._request
         query = {"stream": 1, "stdout": 1, "stderr": 1, "stdin": int(request.OpenStdin)}
         with ExitStack() as stack:
-            stream = self._attach(stack, query | {"detachKeys": _DETACH_KEYS})
+            stream = self._attach(stack, query | {"detachKeys": streams.DETACH_KEYS})
             self._watch_exit()
             retry(lambda: self._post_to_task("start"))
             self._stream = stream
-            stack.enter_context(_handle_signal("SIGINT", self._interrupt))
+            stack.enter_context(streams.handle_signal("SIGINT", self._interrupt))
             if request.Tty:
                 stack.enter_context(streams.raw_terminal())
-                stack.enter_context(_handle_signal("SIGWINCH", lambda _: _spawn(self._resize)))
-                if streams.get_terminal_size() != request.ConsoleSize:
-                    _spawn(self._resize)
+                size = request.ConsoleSize or ()
+                stack.enter_context(streams.follow_terminal_size(size, self._resize))
             if request.OpenStdin:
-                _spawn(lambda: streams.copy_input(stream))
+                streams.spawn(lambda: streams.copy_input(stream))
             streams.copy_output(stream.recv, is_raw=request.Tty)
 
     def _attach(self, stack: ExitStack, query: dict[str, int | str]) -> DaemonStream:
@@ -157,7 +150,7 @@ class _Session:
             except (SkepError, msgspec.DecodeError):
                 self._exit.set_exception(self._connection_lost_error())
 
-        _spawn(read)
+        streams.spawn(read)
 
     def _wait_for_exit_code(self) -> int:
         """Return the exit code once the output has ended. Errors: Unavailable if truncated."""
@@ -185,15 +178,10 @@ class _Session:
         if self._is_interrupted:
             raise KeyboardInterrupt
         self._is_interrupted = True
-        _spawn(lambda: self._post_to_container("kill", {"signal": "INT"}))
+        streams.spawn(lambda: self._post_to_container("kill", {"signal": "INT"}))
 
-    def _resize(self) -> None:
-        def get_size() -> dict[str, object]:
-            return dict(zip("hw", streams.get_terminal_size(), strict=True))
-
-        sent = None
-        while (size := get_size()) != sent:  # repeat in case of a concurrent resize
-            self._post_to_container("resize", sent := size)
+    def _resize(self, rows: int, columns: int) -> None:
+        self._post_to_container("resize", {"h": rows, "w": columns})
 
     def _post_to_container(self, verb: str, query: dict[str, object]) -> None:
         """Send a request to the container, retrying while it is still starting."""
@@ -216,25 +204,3 @@ class _Session:
 
 def _has_status(error: SkepError, status: HTTPStatus) -> bool:
     return isinstance(error, ErrorResponse) and error.http_status == status
-
-
-def _spawn(function: Callable[[], None]) -> None:
-    threading.Thread(target=function, daemon=True).start()
-
-
-def _exit_on_signal(number: int) -> None:
-    raise SystemExit(128 + number)
-
-
-@contextmanager
-def _handle_signal(name: str, handle: Callable[[int], None]) -> Iterator[None]:
-    """Handle a signal in a block, unless the system lacks it or the caller ignores it (nohup)."""
-    number = getattr(signal, name, None)
-    if number is None or signal.getsignal(number) == signal.SIG_IGN:
-        yield
-        return
-    previous = signal.signal(number, lambda received, _: handle(received))
-    try:
-        yield
-    finally:
-        signal.signal(number, previous)

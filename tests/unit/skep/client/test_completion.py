@@ -56,6 +56,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("rollout status --un", "--until-paused :4"),
         ("rollout status --timeout 5m ", "db frontend :4"),
         ("rollout status db ", ":4"),
+        ("service scale db=2 f", "frontend= :6"),
+        ("exec -it f", "frontend :4"),
         ("rollout status -H unix:///nonexistent ", ":4"),
         ("rollout ls --tlskey ", ":0"),
         ("completion ", "bash zsh fish :4"),

@@ -31,6 +31,9 @@ def run_scripted(responses: Sequence[ScriptedResponse], *words: str, level: str 
                 self.end_headers()
                 self.wfile.write(json.dumps(answer[1]).encode())
 
+        def do_DELETE(self) -> None:
+            self.do_GET()
+
         def do_POST(self) -> None:
             self.do_GET()
 

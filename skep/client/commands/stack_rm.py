@@ -1,0 +1,166 @@
+"""`skep stack rm`: remove a stack's objects, wait for its tasks, and name the data that stays."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from http import HTTPStatus
+from typing import Any
+
+from skep.api.errors import Conflict, SkepError, strip_rpc_prefix
+from skep.api.types.claims import ClaimStatus
+from skep.api.types.service_volumes import ServiceVolumes
+from skep.api.types.services import Service
+from skep.api.types.stacks import NAMESPACE_LABEL, StackStatus
+from skep.api.types.tasks import Task
+from skep.client.command import Command, UsageError
+from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
+from skep.client.connection.objects import (
+    fetch_if_allowed,
+    find_down_nodes,
+    has_container,
+    list_objects,
+)
+from skep.client.exit_codes import ExitCode
+from skep.client.output.progress import Progress
+from skep.client.output.terminal import print_error, print_lines
+from skep.client.waiting import add_detach_flag, add_timeout_flag, wait
+
+_KINDS = ("service", "secret", "config", "network")
+"""The kinds of a stack's objects, in the order of their removal."""
+
+
+def _add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("stacks", metavar="STACK", nargs="+", help="name of a stack")
+    add_detach_flag(parser, "do not wait for the tasks to stop")
+    add_timeout_flag(parser)
+
+
+def _run(args: argparse.Namespace) -> int:
+    if not all(stack.strip() for stack in args.stacks):
+        raise UsageError("the name of a stack is empty")
+    api, stacks, removed = connect(args), [*dict.fromkeys(args.stacks)], []
+    for stack in stacks:
+        try:
+            _remove_stack(api, stack)
+            removed.append(stack)
+        except SkepError as error:
+            print_error(f"{args.prog}: {strip_rpc_prefix(error.message)}")
+    exit_code = ExitCode.OK
+    if removed and not args.detach:
+        on_timeout = "the tasks go on stopping: run the command again to wait for them"
+        exit_code = wait(args, partial(_poll, api, removed), on_timeout=on_timeout)
+    return exit_code if removed == stacks else ExitCode.FAILED
+
+
+def _remove_stack(api: ApiClient, stack: str) -> None:
+    """Remove a stack's objects. Errors: Conflict if any object stays."""
+    services = list_objects(api, "/services", Service, _get_filters(stack))
+    if not services:
+        _check_not_deploying(api, stack)
+    volumes = _find_volumes(api, services)
+    errors: list[str] = []
+    is_empty = True
+    for kind in _KINDS:
+        # List each kind late: a deploy in progress can add objects until the services are gone.
+        for name, object_id in _list_ids(api, stack, kind):
+            is_empty = False
+            print_lines([f"Removing {kind} {name}"])
+            try:
+                api.call("DELETE", api_path(f"{kind}s", object_id))
+            except ErrorResponse as error:
+                if error.http_status != HTTPStatus.NOT_FOUND:
+                    errors.append(f"{kind} {name}: {strip_rpc_prefix(error.message)}")
+        if errors and kind == "service":
+            break  # a service that stays keeps its secrets and networks
+    if is_empty:
+        print_error(f"Nothing found in stack: {stack}")
+    print_lines(_describe_data(api, services, volumes))
+    if errors:
+        raise Conflict("\n  ".join([f"stack {stack} was not removed completely:", *errors]))
+
+
+def _check_not_deploying(api: ApiClient, stack: str) -> None:
+    """Reject the removal of a stack whose first deploy would create its services afterwards."""
+    status = fetch_if_allowed(api, api_path("stacks", stack), StackStatus)
+    if status is not None and status.Revision is not None and not status.Revision.State.is_final:
+        raise Conflict(
+            f"stack {stack} has no services yet, but its deploy is in progress: "
+            f"end it with `skep stack rollback {stack}`"
+        )
+
+
+def _get_filters(stack: str) -> dict[str, list[str]]:
+    return {"label": [f"{NAMESPACE_LABEL}={stack}"]}
+
+
+def _list_ids(api: ApiClient, stack: str, kind: str) -> list[tuple[str, str]]:
+    """Return the names and ids of a stack's objects of one kind."""
+    objects = list_objects(api, f"/{kind}s", dict[str, Any], _get_filters(stack))
+    return sorted(
+        (item.get("Spec", item)["Name"], item.get("ID") or item["Id"]) for item in objects
+    )
+
+
+def _find_volumes(api: ApiClient, services: Sequence[Service]) -> dict[str, str]:
+    """Return the services' named volumes, each with a phrase that names its nodes, if known."""
+    volumes = {}
+    for service in services:
+        container = service.Spec.TaskTemplate.ContainerSpec
+        mounts = [] if container is None else container.Mounts
+        names = [m.Source for m in mounts if m.Type in ("volume", "cluster") and m.Source]
+        path = api_path("services", service.ID, "volumes")
+        known = fetch_if_allowed(api, path, ServiceVolumes) if names else None
+        for volume in known.Volumes if known else ():
+            more = volume.NodeCount - len(volume.Nodes)
+            nodes = ", ".join(volume.Nodes) + (f" and {more} more" if more else "") or volume.Home
+            volumes[volume.Name] = f" on {nodes}" if nodes else ""
+        for name in names:
+            if known is None or "{{" not in name:  # the managers expand templates
+                volumes.setdefault(name, "")
+    return volumes
+
+
+def _describe_data(
+    api: ApiClient, services: Sequence[Service], volumes: Mapping[str, str]
+) -> Iterator[str]:
+    names = {service.Spec.Name for service in services}
+    all_claims = fetch_if_allowed(api, "/cluster/claims", list[ClaimStatus]) if services else None
+    claims = [c for c in all_claims or () if c.Service in names or c.Name in volumes]
+    yield from (f"Keeping volume {name}{nodes}" for name, nodes in sorted(volumes.items()))
+    yield from (f"Keeping claim {claim.Name} on {claim.Hostname}" for claim in claims)
+    if volumes or claims:
+        commands = [
+            *(["`skep claim release CLAIM`"] if claims else []),
+            *(["`docker volume rm VOLUME` on its node"] if volumes else []),
+        ]
+        yield f"The data stays for a later deploy. To discard it, run {' and '.join(commands)}."
+
+
+def _poll(api: ApiClient, stacks: Sequence[str], progress: Progress) -> ExitCode | None:
+    tasks = [t for stack in stacks for t in list_objects(api, "/tasks", Task, _get_filters(stack))]
+    tasks = [*filter(has_container, tasks)]
+    for stack in stacks:
+        if _list_ids(api, stack, "service"):
+            progress.warn(f"stack {stack} has services again: another command has deployed it")
+            return ExitCode.FAILED
+    down_nodes = find_down_nodes(api, tasks)
+    if any(task.NodeID not in down_nodes for task in tasks):
+        progress.update("Waiting for the tasks to stop")
+        return None
+    progress.update()
+    for name in sorted(down_nodes.values()):
+        progress.warn(f"node {name} is down: its tasks may run until it returns")
+    return ExitCode.OK
+
+
+RM = Command(
+    description="Remove the services, secrets, configs and networks of stacks, with their history, "
+    "and wait until their tasks have stopped. Volumes and claims stay, and are listed.\n\n"
+    "Exit codes: 0: removed, or there was nothing to remove; 1: an object could not be removed; "
+    "4: timed out; 5: no response from the daemon.",
+    examples=("skep stack rm shop", "skep stack rm --timeout 2m shop blog"),
+    add_arguments=_add_arguments,
+    run=_run,
+)
