@@ -51,6 +51,6 @@ def join_names(names: Sequence[str]) -> str:
 
 def suggest_ps_command(spec: ServiceSpec) -> str:
     """Return the command that lists a service's tasks, or that inspects a plugin service."""
-    if spec.TaskTemplate.PluginSpec is not None:  # `docker service ps` omits plugin services
+    if spec.TaskTemplate.PluginSpec is not None:  # `skep service ps` omits plugin services
         return f"docker service inspect {spec.Name}"
-    return f"docker service ps --no-trunc {spec.Name}"
+    return f"skep service ps --no-trunc {spec.Name}"

@@ -56,7 +56,7 @@ class LeaderTooOld(Conflict):
     def __init__(self, operation: Operation) -> None:
         super().__init__(
             f"the leader runs an older version of Skep, which lacks {operation.route}: upgrade the "
-            "managers that run an older version first (docker node ls shows their versions)"
+            "managers that run an older version first (skep node ls shows their versions)"
         )
 
 

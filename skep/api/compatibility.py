@@ -6,9 +6,11 @@ A gated change applies only at or above the level that introduced it. The code,
 """
 
 from __future__ import annotations
+
 from enum import StrEnum
-from msgspec import Struct
 from typing import Final
+
+from msgspec import Struct
 
 
 class CompatibilityLevel(StrEnum):

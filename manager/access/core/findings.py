@@ -28,7 +28,7 @@ def check_access(view: View) -> Iterator[Finding]:
     """Report the nodes that cannot enforce the policy."""
     if get_access_policy(view) is not None and (message := describe_unprotected_nodes(view)):
         subject = FindingSubject("cluster")
-        yield subject.report(FindingLevel.WARNING, "access-not-enforced", message, "docker node ls")
+        yield subject.report(FindingLevel.WARNING, "access-not-enforced", message, "skep node ls")
 
 
 def check_audit_log(problems: Iterable[str]) -> Iterator[Finding]:

@@ -162,7 +162,7 @@ def list_address_warnings(spec: ServiceSpec, nodes: Iterable[Node]) -> list[str]
     warning = (
         f"label {PUBLISH_ADDRESS}: nodes of a release before 0.3.0 do not publish these ports "
         f"at all, and the cluster has {count}: upgrade them "
-        "(docker node ls shows their versions)"
+        "(skep node ls shows their versions)"
     )
     return [warning] if count else []
 

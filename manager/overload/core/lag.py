@@ -94,4 +94,4 @@ def check_evictions(view: View) -> Iterator[Finding]:
             "many nodes were lost at once, so their tasks are replaced gradually; "
             f"still waiting: {join_names(names)}"
         )
-        yield _CLUSTER.report(Level.ERROR, "nodes-lost", message, "docker node ls")
+        yield _CLUSTER.report(Level.ERROR, "nodes-lost", message, "skep node ls")

@@ -148,7 +148,7 @@ def _choose_slot(tx: Transaction, service: Service, text: str, tasks: list[Task]
     if text:
         if int(text[:10]) not in (slots or {1}):
             raise InvalidArgument(
-                f"service {name} has no slot {text[:20]}: see `docker service ps {name}`"
+                f"service {name} has no slot {text[:20]}: see `skep service ps {name}`"
             )
         return int(text[:10])
     expander = SourceExpander(name, service.spec.Labels, service.id)

@@ -40,7 +40,7 @@ def check_stack_spec(spec: StackSpec) -> None:
         )
     if not spec.Services:
         raise InvalidArgument(
-            f"stack {spec.Name} has no services: to remove it, run docker stack rm {spec.Name}"
+            f"stack {spec.Name} has no services: to remove it, run skep stack rm {spec.Name}"
         )
     _check_names("service", [service.Name for service in spec.Services])
     _check_names("network", [network.Name for network in spec.Networks])

@@ -27,7 +27,7 @@ class NeedsNewerManagers(Conflict):
     def __init__(self, kind: str) -> None:
         super().__init__(
             f"this {kind} uses something that not all managers can read yet: upgrade the managers "
-            "that run an older version first (docker node ls shows their versions)"
+            "that run an older version first (skep node ls shows their versions)"
         )
 
 

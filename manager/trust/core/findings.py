@@ -31,7 +31,7 @@ def check_trust(view: View, mirrors: Sequence[str], now_ns: int) -> Iterator[Fin
         return
     if message := describe_outdated_nodes(view):
         subject = FindingSubject("cluster")
-        yield subject.report(Level.WARNING, "trust-not-enforced", message, "docker node ls")
+        yield subject.report(Level.WARNING, "trust-not-enforced", message, "skep node ls")
     for service in view.services.scan():
         rule = None if service.is_removed else find_signing_rule(policy, service.spec, mirrors)
         if rule is not None and (finding := _check_service(service, rule, now_ns)):

@@ -194,7 +194,7 @@ class FeatureUnavailable(Conflict):
         alternative = f"{feature.alternative}, or " if feature.alternative else ""
         super().__init__(
             f"{feature.name}{label} need a newer version of Skep on all managers: {alternative}"
-            "upgrade the managers that run an older version first (docker node ls shows their "
+            "upgrade the managers that run an older version first (skep node ls shows their "
             "versions)"
         )
 

@@ -110,7 +110,7 @@ def check_versions(view: View) -> Iterator[Finding]:
             f"{key} on {join_names(names_by_version[key])}" for key in sorted(names_by_version)
         )
         message = f"nodes run different versions: {groups}"
-        yield _CLUSTER.report(Level.WARNING, "mixed-versions", message, "docker node ls")
+        yield _CLUSTER.report(Level.WARNING, "mixed-versions", message, "skep node ls")
 
 
 def check_root_key(view: View) -> Iterator[Finding]:
@@ -131,7 +131,7 @@ def check_root_rotation(view: View) -> Iterator[Finding]:
         waiting = [n.display_name for n in nodes if n.certificate.state is IssuanceState.RENEW]
         message = "the root CA is being rotated"
         message += f"; waits for {join_names(waiting)}" if waiting else ""
-        command = "docker node ls --format '{{.Hostname}} {{.TLSStatus}}'"
+        command = "skep node ls --format '{{.Hostname}} {{.TLSStatus}}'"
         yield _CLUSTER.report(Level.PROGRESS, "root-rotation", message, command)
 
 

@@ -94,4 +94,4 @@ def _check_old_nodes(view: View, ingress: Network) -> Iterator[Finding]:
             f"subnets: upgrade {join_names(names)}"
         )
         subject = FindingSubject("network", ingress.spec.Name)
-        yield subject.report(Level.WARNING, "node-too-old", message, "docker node ls")
+        yield subject.report(Level.WARNING, "node-too-old", message, "skep node ls")

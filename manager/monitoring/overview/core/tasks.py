@@ -165,7 +165,7 @@ def _is_long_outage(slots: list[list[Task]], now_ns: int) -> bool:
 
 def _suggest_command(service: Service, cause: _UnfilledSlotCause) -> str:
     if cause.log_task_id:
-        return f"docker service logs --tail 20 {cause.log_task_id}"
+        return f"skep service logs --tail 20 {cause.log_task_id}"
     if cause is _DEPENDENCY_EXITED:
         return f"docker service update --force {service.spec.Name}"
     return "skep claim ls" if cause.reason == "volume" else suggest_ps_command(service.spec)
@@ -306,7 +306,7 @@ def check_crash_loop(
     has_recovered = all(has_outlasted(task, crashes, now_ns) for task, crashes in loops)
     name = service.spec.Name
     log_source = last.task_id if last.task_id in view.tasks else name
-    command = f"docker service logs --tail 20 {log_source}"
+    command = f"skep service logs --tail 20 {log_source}"
     level = Level.WARNING if has_recovered else Level.ERROR
     yield FindingSubject("service", name).report(level, "crash-loop", message, command)
 
