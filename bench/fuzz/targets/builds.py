@@ -9,15 +9,15 @@ import hpack
 
 from bench.fuzz.http2_frames import END_HEADERS, PREFACE, FrameType, pack
 from bench.fuzz.target import Shape, Target
-from engine.builder.dockerfile.dockerignore import parse_dockerignore
 from engine.builder.dockerfile.parse import parse_dockerfile
-from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.linter.lint import check_dockerfile, create_linter
 from engine.builder.plan.options import BuildOptions
 from engine.builder.plan.plan import plan_build
 from engine.builder.plan.steps import BaseImage, ImageRequest, MissingImages
 from engine.core.images.image_config import ImageConfigFile
 from skep.api.errors import SkepError
+from skep.api.patterns.dockerignore import parse_dockerignore
+from skep.api.patterns.path_patterns import PathPatterns
 from skep.api.types.containers import ContainerConfig
 from skep.registry.core.manifest import OciPlatform
 from skep.transport.h2.call import Call

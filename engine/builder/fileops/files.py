@@ -20,7 +20,6 @@ from engine.adapters.worker_launcher import (
     run_with_processes,
     worker_command,
 )
-from engine.builder.dockerfile import wildcards
 from engine.builder.fileops import jobs, read_files
 from engine.builder.fileops.content_hash import HashBudgetExceeded
 from engine.builder.fileops.core.chown import LinkRequiresNumericOwner, resolve_owner
@@ -36,6 +35,7 @@ from engine.builder.fileops.select_sources import MissingPath, read_small_file
 from engine.builder.plan import steps
 from engine.core.runtime.id_maps import IdMaps, UnmappedId
 from skep.api.errors import InvalidArgument
+from skep.api.patterns import wildcards
 
 Result = TypeVar("Result")
 

@@ -16,7 +16,7 @@ TYPE_CHECKING = False  # importing typing and re2 would slow down the worker pro
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from engine.builder.dockerfile.path_patterns import PathPatterns
+    from skep.api.patterns.path_patterns import PathPatterns
 
 DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
@@ -93,7 +93,7 @@ def select_sources(
     """
     exclude_patterns = None
     if exclude:
-        from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 lazy
+        from skep.api.patterns.path_patterns import PathPatterns  # noqa: PLC0415 lazy
 
         exclude_patterns = PathPatterns(exclude) or None
     matches: list[SourceMatch] = []
@@ -153,7 +153,7 @@ def _select_with_parents(
     root: int, path: str, exclude: PathPatterns | None
 ) -> Iterator[SourceMatch]:
     """Yield the base directories for `--parents`: the root, or the part before `/./`."""
-    from engine.builder.dockerfile.path_patterns import PathPatterns  # noqa: PLC0415 lazy
+    from skep.api.patterns.path_patterns import PathPatterns  # noqa: PLC0415 lazy
 
     parent, pivot, rest = path.partition(_PIVOT)
     if not pivot:
@@ -174,7 +174,7 @@ def _select_with_parents(
 
 def _glob(root: int, pattern: str) -> list[str]:
     """Return the paths that match a pattern, sorted by name."""
-    from engine.builder.dockerfile.wildcards import Regex, translate_to_regex  # noqa: PLC0415 lazy
+    from skep.api.patterns.wildcards import Regex, translate_to_regex  # noqa: PLC0415 lazy
 
     parts = pattern.strip("/").split("/")
     paths = ["/"]
@@ -207,7 +207,7 @@ def _list_directory(root: int, path: str) -> list[tuple[str, bool]]:
 def _is_pattern(text: str) -> bool:
     if not any(char in text for char in "*?[\\"):
         return False
-    from engine.builder.dockerfile.wildcards import has_wildcards  # noqa: PLC0415 lazy
+    from skep.api.patterns.wildcards import has_wildcards  # noqa: PLC0415 lazy
 
     return has_wildcards(text)
 
@@ -215,6 +215,6 @@ def _is_pattern(text: str) -> bool:
 def _unescape(text: str) -> str:
     if "\\" not in text:
         return text
-    from engine.builder.dockerfile.wildcards import unescape  # noqa: PLC0415 lazy
+    from skep.api.patterns.wildcards import unescape  # noqa: PLC0415 lazy
 
     return unescape(text)

@@ -8,7 +8,6 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.linter.lint import check_dockerfile
 from engine.builder.linter.warnings import Linter, to_vertex_warning
 from engine.builder.plan.options import BuildOptions
@@ -17,6 +16,7 @@ from engine.builder.plan.steps import BaseImage, BuildPlan, ImageRequest, Missin
 from engine.builder.progress.journal import ProgressJournal
 from engine.builder.sources.base_images import BaseImages
 from engine.builder.sources.read_dockerfile import BuildDefinition
+from skep.api.patterns.path_patterns import PathPatterns
 
 T = TypeVar("T")
 

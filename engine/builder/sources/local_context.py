@@ -9,8 +9,6 @@ from dataclasses import replace
 from functools import partial
 
 from engine.builder.client import BuildClient, LocalFilesRequest
-from engine.builder.dockerfile.dockerignore import IGNORE_FILE, parse_dockerignore
-from engine.builder.dockerfile.path_patterns import PathPatterns
 from engine.builder.fileops.file_tree import FileTree
 from engine.builder.plan.options import CONTEXT
 from engine.builder.progress.events import Vertex
@@ -20,6 +18,8 @@ from engine.builder.progress.journal import (
     compute_vertex_id,
     report_step,
 )
+from skep.api.patterns.dockerignore import IGNORE_FILE, parse_dockerignore
+from skep.api.patterns.path_patterns import PathPatterns
 from skep.process.tasks import cancel
 
 

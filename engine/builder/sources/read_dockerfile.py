@@ -8,12 +8,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from engine.builder.client import BuildClient
-from engine.builder.dockerfile.dockerignore import (
-    IGNORE_FILE,
-    list_ignore_file_names,
-    parse_dockerignore,
-    select_ignored_build_files,
-)
 from engine.builder.dockerfile.errors import DockerfileError
 from engine.builder.dockerfile.instructions import Dockerfile
 from engine.builder.dockerfile.parse import parse_dockerfile
@@ -27,6 +21,12 @@ from engine.builder.progress.journal import (
 )
 from engine.builder.requests import BuildRequest
 from skep.api.errors import NotFound
+from skep.api.patterns.dockerignore import (
+    IGNORE_FILE,
+    list_ignore_file_names,
+    parse_dockerignore,
+    select_ignored_build_files,
+)
 
 _DEFAULT_NAME = "Dockerfile"
 

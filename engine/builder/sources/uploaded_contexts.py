@@ -18,12 +18,12 @@ from engine.builder.client import (
     LocalFilesRequest,
     RegistryCredentials,
 )
-from engine.builder.dockerfile import path_patterns
 from engine.builder.fileops.xattrs import remove_xattrs
 from engine.builder.plan.options import CONTEXT
 from engine.ports.archiver import Archiver, ExtractRequest, StoppedRootfs
 from skep.api.errors import InvalidArgument, NotFound, Unsupported
 from skep.api.ids import new_id
+from skep.api.patterns import path_patterns
 from skep.process.tasks import finish_in_thread
 from skep.registry.core.auth import registry_domain
 from skep.registry.port import Registry

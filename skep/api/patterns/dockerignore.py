@@ -8,9 +8,9 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Sequence
 
-from engine.builder.dockerfile.path_patterns import PathPatterns
-from engine.builder.dockerfile.wildcards import escape_wildcards
 from skep.api.errors import InvalidArgument
+from skep.api.patterns.path_patterns import PathPatterns
+from skep.api.patterns.wildcards import escape_wildcards
 
 IGNORE_FILE = ".dockerignore"
 

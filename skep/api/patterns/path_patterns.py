@@ -13,8 +13,8 @@ from itertools import groupby, islice
 
 import re2
 
-from engine.builder.dockerfile.wildcards import Regex, translate_to_regex
 from skep.api.errors import InvalidArgument
+from skep.api.patterns.wildcards import Regex, translate_to_regex
 
 _MAX_PATTERNS = 20_000
 _MAX_EXCEPTIONS = 2_500

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.builder.dockerfile.dockerignore import parse_dockerignore
+from skep.api.patterns.dockerignore import parse_dockerignore
 
 
 def test_lines_are_cleaned_and_comments_dropped() -> None:

@@ -8,15 +8,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.builder.dockerfile.path_patterns import PathPatterns
-from engine.builder.dockerfile.wildcards import (
+from skep.api.errors import InvalidArgument
+from skep.api.patterns.path_patterns import PathPatterns
+from skep.api.patterns.wildcards import (
     BadPattern,
     Regex,
     has_wildcards,
     translate_to_regex,
     unescape,
 )
-from skep.api.errors import InvalidArgument
 
 
 @pytest.mark.parametrize(

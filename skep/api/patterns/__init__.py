@@ -1,0 +1,1 @@
+"""Wildcards and `.dockerignore` patterns, which the builder and the client both apply."""
