@@ -200,6 +200,9 @@ def _install_routes(swarm: SwarmWiring, app: Api, engine: Engine, clock: Clock) 
         )
         return inspection.descriptor.digest
 
+    def get_node_id() -> str:
+        return "" if swarm.membership.node is None else swarm.membership.node.node_id
+
     app.state.find_local_image = find_local_image
     app.state.find_cluster_volumes = swarm.find_volumes
     proxy_env = ManagerProxyEnv(
@@ -213,7 +216,7 @@ def _install_routes(swarm: SwarmWiring, app: Api, engine: Engine, clock: Clock) 
     for router in ROUTERS:
         app.include_router(router)
     app.add_forwarder(lambda inner: ManagerProxy(inner, proxy_env))
-    app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers))
+    app.add_forwarder(lambda inner: TaskProxy(inner, proxy_env, engine.containers, get_node_id))
 
 
 async def _read_host_interfaces(swarm: SwarmWiring, engine: Engine) -> HostInterfaces:

@@ -36,6 +36,7 @@ from manager.server.app import create_app
 from manager.services import routes as services
 from manager.services.revisions import retry_rollout
 from manager.stacks import routes as stacks
+from manager.stacks.builds import BuildPlanEnv
 from manager.swarm import routes as swarm
 from manager.tasks import routes as tasks
 from manager.trust import routes as trust
@@ -80,7 +81,7 @@ ROUTERS = (
 
 
 @dataclass(frozen=True, kw_only=True)
-class AppEnv(CaEnv, LogsEnv, MonitoringEnv, RunsEnv):
+class AppEnv(BuildPlanEnv, CaEnv, LogsEnv, MonitoringEnv, RunsEnv):
     """The combined environment of all features. Each route declares only the part it needs."""
 
 

@@ -331,6 +331,7 @@ def _create_app_env(
         id_tokens=create_verifier(core.clock),
         open_image_verifier=image_verifier.open,
         health=leader.create_getter(lambda term: term.sessions.health),
+        image_tracker=leader.create_getter(lambda term: term.images),
         rollout_collector=leader.create_getter(lambda term: term.collector),
         stats=leader.create_getter(lambda term: term.sessions.stats),
         access_feed=leader.create_getter(lambda term: term.access_feed),

@@ -1,11 +1,12 @@
 """Forward exec, logs and similar requests for other nodes' containers to the local manager.
 
-The manager finds the task, and reaches its node through a tunnel: see `manager.tunnel`.
+A deploy's build for another node takes the same way. The manager finds the node, and reaches it
+through a tunnel: see `manager.tunnel`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 
 from starlette.requests import Request
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -17,14 +18,22 @@ from skep.api.access.operation import Operation, Transfer
 from skep.api.access.table import find_operation
 from skep.api.errors import AmbiguousPrefix, NoSuchContainer
 from skep.api.http.principals import TUNNELLED_KEY
+from skep.api.types.stack_builds import BUILD_PATH
 
-_PREFIXES = ("/containers/", "/exec/")
+_PREFIXES = ("/containers/", "/exec/", BUILD_PATH)
 
 
 class TaskProxy:
     """ASGI middleware for tunnelled operations. Local containers and execs take precedence."""
 
-    def __init__(self, app: ASGIApp, env: ManagerProxyEnv, containers: ContainersEnv) -> None:
+    def __init__(
+        self,
+        app: ASGIApp,
+        env: ManagerProxyEnv,
+        containers: ContainersEnv,
+        get_node_id: Callable[[], str],
+    ) -> None:
+        self._get_node_id = get_node_id
         self._app = app
         self._env = env
         self._containers = containers
@@ -44,7 +53,12 @@ class TaskProxy:
         if not scope["path"].startswith(_PREFIXES) or TUNNELLED_KEY in scope["state"]:
             return None
         match = find_operation(scope["method"], scope["path"])
-        if match is None or not match[0].is_tunnelled or self._is_local(scope["path"], match[1]):
+        if match is None or not match[0].is_tunnelled:
+            return None
+        if scope["path"] == BUILD_PATH:
+            node_id = Request(scope).query_params.get("node", "")
+            return None if node_id in ("", self._get_node_id()) else match[0]
+        if self._is_local(scope["path"], match[1]):
             return None
         return match[0] if is_control_available(self._env.status()) else None
 

@@ -1,6 +1,8 @@
-"""The routes of the classic builder, for clients without BuildKit, and cache pruning."""
+"""The routes of the classic builder, of a deploy's builds, and of cache pruning."""
 
 from __future__ import annotations
+
+from functools import partial
 
 import structlog
 from starlette.requests import Request
@@ -10,6 +12,7 @@ from engine.builder.cache.core.usage import sum_reclaimed_bytes
 from engine.builder.cache.prune import prune
 from engine.builder.classic.build import ClassicBuildSpec, ContextSource, build_classic
 from engine.builder.client import RegistryCredentials
+from engine.builder.deploy.serve import check_repositories, serve_build
 from engine.routes.build_query import (
     parse_build_request,
     parse_context_source,
@@ -19,8 +22,13 @@ from engine.routes.build_query import (
 from engine.routes.envs import BuildKit, Builds, get_user
 from engine.routes.progress import ProgressFeed, stream_progress
 from skep.api.http.bodies import EmptyResponse, JsonResponse, StreamResponse, cancel_on_disconnect
+from skep.api.http.hijack import UpgradeResponse
+from skep.api.http.openapi import describe
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
+from skep.api.http.stream_type import RAW
+from skep.api.references import parse_normalized
+from skep.api.types.stack_builds import BUILD_PATH
 from skep.api.types.system import BuildPruneReport
 from skep.registry.core.auth import MalformedAuth, auths_from_header
 
@@ -28,6 +36,10 @@ log = structlog.get_logger(__name__)
 
 router = Router()
 
+_STACK_BUILD_QUERY = {
+    "t": (str, "A repository in which the image gets its retention tag; may be repeated."),
+    "node": (str, "The id of the node that builds; by default, the node that gets the request."),
+}
 _UPLOAD_PREFIX = f"{ContextSource.UPLOAD_REQUEST.value}:"
 
 
@@ -57,6 +69,17 @@ async def build_image(request: Request, env: Builds, server: BuildKit, query: Qu
         await build_classic(env, server, spec, request.stream(), feed)
 
     return StreamResponse(await cancel_on_disconnect(request, stream_progress(env.clock, run)))
+
+
+@router.post(
+    BUILD_PATH,
+    openapi_extra=describe(bytes, status=101, media_type=RAW, query=_STACK_BUILD_QUERY),
+)
+async def build_for_stack(request: Request, env: Builds, query: Query) -> Response:
+    """Build an image for a stack's deploy, and receive only the files that have changed."""
+    repositories = [parse_normalized(name).bare() for name in query.texts("t")]
+    check_repositories(env, repositories)
+    return UpgradeResponse(partial(serve_build, env, get_user(request), repositories), RAW)
 
 
 @router.post("/build/prune")

@@ -41,6 +41,7 @@ from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.errors import Conflict, InvalidArgument, PermissionDenied, SkepError, Unavailable
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.secrets import SecretSpec
 from skep.api.types.stacks import (
     NAMESPACE_LABEL,
@@ -198,7 +199,7 @@ async def deploy_stack(
             applied_request = apply_spec(changeset, images.pin_request(request))
             images.record(changeset)
             phases = divide_into_steps(changeset, applied_request, baseline)
-        plan_id = _compute_plan_id(changeset)
+        plan_id = _compute_plan_id(changeset, request)
         if request.PlanID not in ("", plan_id):
             raise Conflict(
                 f"stack {stack} or its file has changed since plan {request.PlanID}: plan again"
@@ -231,7 +232,7 @@ def _simulate_deploy(
         images.record(changeset)
         changes = forecast_changes(changeset)
         phases = divide_into_steps(changeset, applied_request, baseline)
-    plan_id = _compute_plan_id(changeset)
+    plan_id = _compute_plan_id(changeset, request)
     # Write the revision and all steps too, so that the size limit and authorization cover them.
     revision = start_revision(changeset, baseline, "", request.Deadline)
     changeset.errors += simulate_steps(tx, revision)
@@ -274,11 +275,13 @@ def check_idle(tx: View | Transaction, stack: str, *, may_replace: bool = False)
         raise JobInProgress(running, jobs)
 
 
-def _compute_plan_id(changeset: Changeset) -> str:
+def _compute_plan_id(changeset: Changeset, request: StackDeployRequest) -> str:
     """Return a digest of the changes, and of the revision that they are based on."""
     tx = changeset.tx
     latest = find_latest(tx, changeset.stack)
     content = msgspec.json.encode([changeset.stack, latest and latest.number, changeset.changes])
+    # The change that creates a service lists no fields, so add the source of each built image.
+    content += "".join(BUILT_FROM.read(spec.Labels) for spec in request.Spec.Services).encode()
     if changeset.defaults is StackDefaults.V0_3:
         return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
     # Use an HMAC: the id appears in logs, and must not help anyone guess redacted variable values.

@@ -8,6 +8,7 @@ from fastapi import APIRouter, Depends, Request
 
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.dependencies import DIFF_QUERY, Query, body, get_cluster_env
+from manager.stacks.builds import BuildPlanEnv, plan_stack_builds
 from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import plan_rollback, roll_back_stack
@@ -19,6 +20,7 @@ from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
 from skep.api.types.revisions import RevisionDiff
+from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
 from skep.api.types.stacks import (
     StackDeployRequest,
     StackDeployResponse,
@@ -31,10 +33,12 @@ from skep.api.types.stacks import (
 )
 
 Env = Annotated[RolloutsEnv, Depends(get_cluster_env)]
+_BuildEnv = Annotated[BuildPlanEnv, Depends(get_cluster_env)]
 
 router = APIRouter()
 
 _DeployBody = Annotated[StackDeployRequest, body(StackDeployRequest)]
+_BuildPlanBody = Annotated[BuildPlanRequest, body(BuildPlanRequest)]
 _RollbackBody = Annotated[StackRollbackRequest, body(StackRollbackRequest, optional=True)]
 _REVISION_QUERY = {"revision": (int, "The revision to show, instead of the newest.")}
 
@@ -78,6 +82,12 @@ async def post_stack_plan(name: str, env: Env, deploy: _DeployBody) -> JsonRespo
     """Show the changes and errors of a deploy, without changing anything."""
     _check_name(name, deploy)
     return JsonResponse(await plan_stack(env, deploy))
+
+
+@router.post("/stacks/{name}/builds/plan", openapi_extra=describe(list[PlannedBuild]))
+async def post_stack_build_plan(name: str, env: _BuildEnv, request: _BuildPlanBody) -> JsonResponse:
+    """Show the node and the platforms of each build, and the images that it need not replace."""
+    return JsonResponse(await plan_stack_builds(env, name, request))
 
 
 @router.post("/stacks/{name}/deploy", openapi_extra=describe(StackDeployResponse))

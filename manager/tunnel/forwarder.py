@@ -1,4 +1,4 @@
-"""Send requests for a task's container, or for an exec in it, to the task's node."""
+"""Send requests for a task's container or an exec to the task's node, and builds to their node."""
 
 from __future__ import annotations
 
@@ -26,12 +26,13 @@ from skep.api.access.control import AccessControl
 from skep.api.access.operation import Operation, Transfer
 from skep.api.access.table import find_operation
 from skep.api.cluster_errors import REMEMBERED_EXECS, ExecInterrupted
-from skep.api.errors import Conflict, NoSuchContainer, SkepError, Unavailable
+from skep.api.errors import Conflict, NoSuchContainer, NotFound, SkepError, Unavailable
 from skep.api.http.access_middleware import AccessMiddleware
 from skep.api.http.bodies import EncodedJsonResponse, cancel_on_disconnect
 from skep.api.http.principals import delegate_audit, get_access_request
 from skep.api.http.rendering import redact
 from skep.api.types.nodes import NodeState
+from skep.api.types.stack_builds import BUILD_PATH
 
 
 class TunnelForwarder:
@@ -69,6 +70,9 @@ class TunnelForwarder:
         access_request = get_access_request(scope)
         ref = resolved_ref if access_request is None else access_request.target
         request, path = Request(scope, receive), scope["path"]
+        if path == BUILD_PATH:
+            await self._forward_build(request, send)
+            return
         if path.startswith("/exec/"):
             task = self._find_exec(operation, ref)
         else:
@@ -93,6 +97,18 @@ class TunnelForwarder:
                 may_hijack=operation.transfer is Transfer.HIJACK,
             )
             await response(scope, receive, send)
+
+    async def _forward_build(self, request: Request, send: Send) -> None:
+        node_id = request.query_params.get("node", "")
+        if self._get_view().nodes.get(node_id) is None:
+            raise NotFound(f"there is no node with the id {node_id[:64]!r} to build on")
+        head = await build_request_head(request, BUILD_PATH)
+        with closing(await self._open_node(request, node_id, head, "the builder")) as stream:
+            delegate_audit(request.scope)
+            relay = RequestRelay(request, stream, get_node_name(self._get_view(), node_id))
+            response_head = await relay.read_response_head(body_follows=False)
+            response = await relay.build_response(response_head, lambda: None, may_hijack=True)
+            await response(request.scope, request.receive, send)
 
     def _find_container(self, resolved_ref: str, ref: str) -> Task:
         task = require_task(self._get_view(), resolved_ref)
@@ -133,18 +149,22 @@ class TunnelForwarder:
 
     async def _open(self, request: Request, task: Task, head: RequestHead) -> TunnelStream:
         """Open a stream to a task's node. Errors: Unavailable, Conflict."""
-        node = self._get_view().nodes.get(task.node_id)
+        return await self._open_node(request, task.node_id, head, task.name)
+
+    async def _open_node(
+        self, request: Request, node_id: str, head: RequestHead, subject: str
+    ) -> TunnelStream:
+        node = self._get_view().nodes.get(node_id)
         try:
             if node is None or node.status.State == NodeState.DOWN:
                 raise Unavailable("it is down")
             if is_unreachable(node):
                 raise Unavailable("it does not answer")
-            return await cancel_on_disconnect(request, self._tunnels.open(task.node_id, head))
+            return await cancel_on_disconnect(request, self._tunnels.open(node_id, head))
         except SkepError as error:
             error_class = Conflict if isinstance(error, Conflict) else Unavailable
-            raise error_class(
-                f"cannot reach {task.name} on node {self._get_node_name(task)}: {error.message}"
-            ) from error
+            name = get_node_name(self._get_view(), node_id)
+            raise error_class(f"cannot reach {subject} on node {name}: {error.message}") from error
 
     def _get_node_name(self, task: Task) -> str:
         return get_node_name(self._get_view(), task.node_id)

@@ -164,6 +164,12 @@ DEPLOY_LOG: Final = BehaviorChange(
     "has a timed line for each phase, step of a rollout, and result of a service",
     level=CompatibilityLevel.V0_4,
 )
+STACK_BUILDS: Final = BehaviorChange(
+    "`skep stack deploy` without `--build`, for a service with both `build` and `image`",
+    "ignores `build` with a warning",
+    "builds the image unless a registry has it",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -22,6 +22,9 @@ from skep.api.errors import InvalidArgument
 
 _MAX_OPEN_FILES = 64
 _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+
+FileCheck = Callable[[os.stat_result | None, Stat, int], bool]
+"""Tests whether the copy of a file, if it exists, equals the listed file with the given mode."""
 
 
 class InvalidFileList(InvalidArgument):
@@ -65,8 +68,10 @@ class DirectorySync:
     A file's mtime is set last, so the next sync detects and repairs an interrupted transfer.
     """
 
-    def __init__(self, root: bytes) -> None:
+    def __init__(self, root: bytes, is_unchanged: FileCheck | None = None) -> None:
+        """`is_unchanged` replaces the comparison of size, mtime and mode."""
         self._root = root + b"/"
+        self._is_unchanged = is_unchanged or _is_unchanged
         stats = os.stat(root)
         # None if new files get this owner anyway, which saves a chown per file.
         owner = stats.st_uid, stats.st_gid
@@ -131,7 +136,7 @@ class DirectorySync:
             _remove(full_path)
             existing = None
         if stat.S_ISREG(mode):
-            if _is_unchanged(existing, entry, mode):
+            if self._is_unchanged(existing, entry, mode):
                 return False
             times = (entry.modTime, entry.modTime)
             xattrs = dict(entry.xattrs) or None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 
 from msgspec.structs import replace
@@ -34,9 +34,11 @@ async def export_index(
     attributes: Mapping[str, str],
     *,
     with_attestations: bool,
+    name_by_digest: Callable[[str], Sequence[Reference]] = lambda _digest: (),
 ) -> IndexRecord:
     """Register a build's images, create an index of them, and tag the index with `names`.
 
+    `name_by_digest` returns further names, which depend on the index's digest.
     The layers are compressed now, because the index pins the digests that a registry will see.
 
     Errors:  see `export_image`; also InvalidArgument (attestations). A failure is rolled back.
@@ -55,6 +57,7 @@ async def export_index(
                 env, result, records, names, leases, attributes, with_attestations=with_attestations
             )
             report(f"exporting manifest list {index.descriptor.digest}")
+            names = [*names, *name_by_digest(index.descriptor.digest)]
             image = await tag_index(images, index, list(map(str, names)))
             for name in names:
                 report(f"naming to {name}")

@@ -264,10 +264,11 @@ def _has_plugin(info: NodeInfo, kind: str, name: str) -> bool:
 def _matches_platform(required: Platform, actual: Platform) -> bool:
     return required.OS in ("", actual.OS) and (
         not required.Architecture
-        or _normalize_architecture(required.Architecture)
-        == _normalize_architecture(actual.Architecture)
+        or normalize_architecture(required.Architecture)
+        == normalize_architecture(actual.Architecture)
     )
 
 
-def _normalize_architecture(name: str) -> str:
+def normalize_architecture(name: str) -> str:
+    """Return the name that images use for an architecture that a kernel reports."""
     return _ARCHITECTURES.get(name, name)

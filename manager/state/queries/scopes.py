@@ -49,6 +49,12 @@ def get_image_namespace(state: View | Transaction, stack: str, confinement: Conf
     return get_namespace([scope.Name])
 
 
+def find_stack_scope(state: View | Transaction, stack: str) -> AccessScope | None:
+    """Return the scope of a stack, which need not exist; None if it has none."""
+    scopes = _find_scopes(state)
+    return None if scopes is None else scopes.by_stack.get(stack)
+
+
 def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
     """Return whether `stack` may mount a volume that belongs to the stack `owner`.
 

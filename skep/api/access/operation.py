@@ -51,7 +51,7 @@ class Server(Flag):
     DAEMON = auto()
     """The daemon that receives the request."""
     TASK_NODE = auto()
-    """The node that runs the requested task. A manager forwards the request through a tunnel."""
+    """The node of the requested task or build. A manager forwards the request through a tunnel."""
     EVERY_NODE = auto()
     """Every node. A manager sends a separate request to each node through a tunnel."""
     MANAGER = auto()

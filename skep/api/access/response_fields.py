@@ -314,12 +314,17 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ServiceCreateResponse": classify("ID", Warnings=MESSAGE),
         "ServiceUpdateResponse": classify(Warnings=MESSAGE),
     },
+    "skep.api.types.stack_builds": {
+        "DeployedBuild": classify("Digest Label"),
+        "PlannedBuild": classify("Source Platforms NodeID Node Problem Deployed"),
+    },
     "skep.api.types.stacks": {
         "StackProject": classify("Dialect Directory Folders"),
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),
         "StackChange": classify("Kind Name Action Strategy"),
         "PlannedPhase": classify("Services Jobs Images"),
+        "StackBuild": classify("Repositories Services Platforms Node Reason"),
         "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
         "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
         "StackDeployResponse": classify(Warnings=MESSAGE),

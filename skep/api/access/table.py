@@ -49,6 +49,7 @@ _CLUSTER_VOLUMES: Final = MinRelease("0.3.0", "cluster volumes")
 IDENTITY_ROUTES: Final = MinRelease("0.3.0", "identity tokens")
 COMPATIBILITY_ROUTES: Final = MinRelease("0.4.0", "compatibility levels")
 _ROLLBACK_PLANS: Final = MinRelease("0.4.0", "plans of rollbacks")
+_BUILDS: Final = MinRelease("0.4.0", "builds in a deploy")
 _RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
@@ -167,6 +168,8 @@ SKEP_OPERATIONS: Final = (
     Operation("StackDiff", "GET /stacks/{name}/diff", "inspect", "stack", MANAGER, level=TARGET),
     # A plan reveals whether a secret matches the data sent, so it needs the same right as a deploy.
     Operation("StackPlan", "POST /stacks/{name}/plan", "update", "stack", LEADER, level=TARGET, since=_STACKS),
+    Operation("StackBuildPlan", "POST /stacks/{name}/builds/plan", "update", "stack", LEADER, level=TARGET, since=_BUILDS),
+    Operation("StackBuild", "POST /skep/build", "create", "build", ANY_NODE, HIJACK, level=FILTERED),
     Operation("StackDeploy", "POST /stacks/{name}/deploy", "update", "stack", LEADER, level=TARGET, since=_STACKS),
     Operation("StackRollbackPlan", "POST /stacks/{name}/rollback/plan", "update", "stack", LEADER, level=TARGET, since=_ROLLBACK_PLANS),
     Operation("StackRollback", "POST /stacks/{name}/rollback", "update", "stack", LEADER, level=TARGET, since=_STACKS),

@@ -8,10 +8,9 @@ Source:  the Dockerfile reference.
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterable
 from itertools import groupby, islice
-
-import re2
 
 from skep.api.errors import InvalidArgument
 from skep.api.patterns.wildcards import Regex, translate_to_regex
@@ -22,6 +21,7 @@ _MAX_WILDCARDS = 30_000  # RE2 needs up to a kilobyte per wildcard
 # This prefix matches the empty string, but makes the regex ambiguous.
 # That keeps RE2 from building one-pass tables, which are very large.
 _AMBIGUOUS_PREFIX = r"(?:\x00*\x00)?"
+_WILDCARD = re.compile(r"[*?[\\]")
 _MAX_PATTERN_CHARS = 4096  # PATH_MAX
 _PATTERNS_PER_REGEX = 200  # keeps each RE2 program within a few megabytes
 
@@ -42,6 +42,9 @@ class PathPatterns:
             raise InvalidArgument(f"more than {_MAX_EXCEPTIONS} path patterns start with !")
         if sum(path.count(char) for _, path in paths for char in "*?[-") > _MAX_WILDCARDS:
             raise InvalidArgument(f"path patterns have more than {_MAX_WILDCARDS} wildcards")
+        self._exception_prefixes = tuple(
+            _WILDCARD.split(path, maxsplit=1)[0] for is_positive, path in paths if not is_positive
+        )
         regexes = [(is_positive, _to_regex(path)) for is_positive, path in paths]
         self._groups: list[tuple[bool, Regex]] = [
             (is_positive, expression)
@@ -65,6 +68,11 @@ class PathPatterns:
         """Whether a `!` pattern may re-include entries of a matched directory."""
         return any(not is_positive for is_positive, _ in self._groups)
 
+    def may_include_below(self, directory: str) -> bool:
+        """Return whether a `!` pattern may re-include entries of this matched directory."""
+        below = f"{directory}/"
+        return any(p.startswith(below) or below.startswith(p) for p in self._exception_prefixes)
+
     def matches(self, path: str) -> bool:
         """Return whether a path or one of its parent directories matches."""
         if self._any_pattern is not None and not any(
@@ -82,17 +90,14 @@ def _compile(regexes: list[str]) -> list[Regex]:
         regexes[start : start + _PATTERNS_PER_REGEX]
         for start in range(0, len(regexes), _PATTERNS_PER_REGEX)
     )
-    try:
-        return [Regex(f"{_AMBIGUOUS_PREFIX}(?:{'|'.join(batch)})(?:/.*)?") for batch in batches]
-    except re2.error:
-        raise InvalidArgument("the path patterns are too long") from None
+    return [Regex(f"{_AMBIGUOUS_PREFIX}(?:{'|'.join(batch)})(?:/.*)?") for batch in batches]
 
 
 def _to_regex(path: str) -> str:
     """Translate a pattern to a regular expression. As in Moby, `**.log` is a suffix match."""
     suffix = path.removeprefix("**")
     if suffix != path and not suffix.startswith("/") and not set("*?[\\") & set(suffix):
-        return f".*{re2.escape(suffix)}"
+        return f".*{re.escape(suffix)}"
     return translate_to_regex(path, allow_double_star=True)
 
 

@@ -5,15 +5,16 @@ Source:  Go's `filepath.Match`, which Dockerfiles use.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
-
-import re2
+from typing import Any
 
 from skep.api.errors import InvalidArgument
 
-_OPTIONS = re2.Options()
-_OPTIONS.log_errors = False
-_OPTIONS.dot_nl = True
+try:
+    import re2
+except ImportError:  # only a client lacks it, and a client matches only its own user's patterns
+    re2 = None
 
 
 class BadPattern(InvalidArgument):
@@ -24,12 +25,13 @@ class BadPattern(InvalidArgument):
 
 
 class Regex:
-    """A compiled RE2 expression; matching takes linear time for any pattern."""
+    """A compiled expression. On nodes, RE2 matches it in linear time for any pattern."""
 
     __slots__ = ("_compiled",)
 
     def __init__(self, text: str) -> None:
-        self._compiled = re2.compile(text, _OPTIONS)
+        """Compile an expression. Errors: InvalidArgument if it is too large."""
+        self._compiled = re.compile(text, re.DOTALL) if re2 is None else _compile_with_re2(text)
 
     def matches(self, text: str) -> bool:
         """Return whether the whole text matches."""
@@ -37,6 +39,16 @@ class Regex:
             return self._compiled.fullmatch(text) is not None
         except UnicodeEncodeError:  # a file name that is not valid UTF-8
             return self._compiled.fullmatch(text.encode(errors="replace").decode()) is not None
+
+
+def _compile_with_re2(text: str) -> Any:
+    options = re2.Options()
+    options.log_errors = False
+    options.dot_nl = True
+    try:
+        return re2.compile(text, options)
+    except re2.error:
+        raise InvalidArgument("the path patterns are too long") from None
 
 
 def has_wildcards(text: str) -> bool:
@@ -72,7 +84,7 @@ def translate_to_regex(pattern: str, *, allow_double_star: bool = False) -> str:
         elif char == "[":
             parts.append(_translate_class(scanner))
         else:
-            parts.append(re2.escape(scanner.next_char() if char == "\\" else char))
+            parts.append(re.escape(scanner.next_char() if char == "\\" else char))
     return "".join(parts)
 
 
@@ -120,7 +132,7 @@ def _translate_class(scanner: _Scanner) -> str:
         last = _read_range_bound(scanner) if scanner.skip("-") else first
         if last < first:
             raise BadPattern(scanner.pattern)
-        ranges.append(f"{re2.escape(first)}-{re2.escape(last)}")
+        ranges.append(f"{re.escape(first)}-{re.escape(last)}")
     return f"[{negation}{''.join(ranges)}]"
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct, field
+from msgspec import UNSET, Struct, UnsetType, field
 
 from skep.api.types.configs import ConfigSpec
 from skep.api.types.hazards import Hazard
@@ -187,8 +187,26 @@ class PlannedPhase(Struct, frozen=True, kw_only=True):
     Images: list[str] = field(default_factory=list)
 
 
+class StackBuild(Struct, frozen=True, kw_only=True):
+    """A build that a deploy would run first, and the services that would get its image."""
+
+    Repositories: list[str]
+    Services: list[str]
+    Platforms: list[str]
+    Node: str
+    Reason: str
+
+    def describe(self) -> str:
+        """Describe the build on one line."""
+        names, platforms = ", ".join(self.Repositories), ", ".join(self.Platforms)
+        return f"{names} for {platforms} on {self.Node}: {self.Reason}"
+
+
 class StackPlan(Struct, frozen=True, kw_only=True):
-    """The changes that a deploy would make. It would be refused if there are any Errors."""
+    """The changes that a deploy would make. It would be refused if there are any Errors.
+
+    Builds: only `skep stack plan` sets it, since managers do not know the source.
+    """
 
     Stack: str
     ID: str
@@ -198,6 +216,7 @@ class StackPlan(Struct, frozen=True, kw_only=True):
     Hazards: list[Hazard] = field(default_factory=list)
     Phases: list[PlannedPhase] = field(default_factory=list)
     Defaults: StackDefaults | None = None
+    Builds: list[StackBuild] | UnsetType = UNSET
 
 
 class StackRollbackPlan(Struct, frozen=True, kw_only=True):

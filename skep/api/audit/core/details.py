@@ -27,7 +27,9 @@ from skep.api.types.stacks import NAMESPACE_LABEL, StackDeployRequest, StackRoll
 Details = dict[str, Detail]
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
-_DRY_RUNS: Final = frozenset({"StackPlan", "StackRollbackPlan", "SecretPlan", "ConfigPlan"})
+_DRY_RUNS: Final = frozenset(
+    {"StackPlan", "StackBuildPlan", "StackRollbackPlan", "SecretPlan", "ConfigPlan"}
+)
 _SUMMARIZED_OPERATIONS: Final = frozenset(
     {
         *("ContainerPrune", "NetworkPrune", "VolumePrune", "StackDeploy", "StackRollback"),
@@ -42,6 +44,7 @@ _NAME_PARAMETERS: Final = {
     "ImageCommit": ("repo",),
     "ImageGetAll": ("names",),
     "ImageBuild": ("t",),
+    "StackBuild": ("t",),
 }
 _PARAMETERS: Final[Mapping[str, tuple[str, ...]]] = {
     "ContainerArchive": ("path",),

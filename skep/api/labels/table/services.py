@@ -31,6 +31,7 @@ STOP_DELAYS: Final = Topic("delayed stops", "proxies.md")
 MAINTENANCE: Final = Topic("drain settings", "maintenance.md")
 REBALANCING: Final = Topic("moves of tasks", "services.md#moving-tasks-to-empty-and-new-nodes")
 DATA: Final = Topic("stateful services", "stateful.md")
+BUILDS: Final = Topic("builds in a deploy", "deploy-from-source.md")
 
 MAX_DEPENDENCIES_LENGTH: Final = 4096
 
@@ -286,4 +287,13 @@ REBALANCE: Final = Label(
     ),
     is_raw=True,
     help="Moves tasks from busy nodes to idle ones, one at a time.",
+)
+BUILT_FROM: Final = Label(
+    name="skep.built-from",
+    type=text("a digest of a build's inputs, and the start of its image's digest"),
+    topic=BUILDS,
+    since="0.4.0",
+    access=Access.USER,
+    is_raw=True,
+    help="`skep stack deploy` sets it, and skips the service's build while it matches the source.",
 )

@@ -25,6 +25,7 @@ MODULES_WITHOUT_RESPONSES = {
     "node_health",
     "node_volumes",
     "overlay",
+    "stack_builds",  # except its plans, which FIELD_CLASSES lists
     "usage",
 }
 """The messages between Skep's processes."""

@@ -1,0 +1,37 @@
+"""Plan a deploy's builds on the leader, which knows the images that the nodes have."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from manager.images.tracker import ImageTracker
+from manager.raft.proposals import NotLeader
+from manager.routing.env import ClusterEnv
+from manager.stacks.core.builds import plan_builds
+from manager.state.queries.node_status import is_live
+from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
+
+
+@dataclass(frozen=True, kw_only=True)
+class BuildPlanEnv(ClusterEnv):
+    """Extends `ClusterEnv` with the leader's inventory of images."""
+
+    image_tracker: Callable[[], ImageTracker | None] = lambda: None
+
+
+async def plan_stack_builds(
+    env: BuildPlanEnv, stack: str, request: BuildPlanRequest
+) -> list[PlannedBuild]:
+    """Return the plan of each build. Errors: InvalidArgument, NotLeader."""
+    tracker = env.image_tracker()
+    if tracker is None:
+        raise NotLeader
+    await tracker.wait_for_reports()
+    view = await env.store.read_current()
+
+    def is_available(repository: str, digest: str) -> bool:
+        holders = tracker.inventory.find(repository, digest, None)
+        return any(map(is_live, filter(None, (view.nodes.get(held.node_id) for held in holders))))
+
+    return plan_builds(view, stack, request, is_available)

@@ -1,0 +1,184 @@
+"""Plan the builds of a deploy: their platforms, their nodes, and the images that are current."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.scheduler.core.constraint import is_met, parse_constraints
+from manager.scheduler.core.filters import normalize_architecture
+from manager.scheduler.core.scopes import may_run_on
+from manager.state.core.query import View
+from manager.state.objects.node import Node
+from manager.state.objects.service import Service
+from manager.state.queries.node_status import assume_registered, get_node_name
+from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.stacks import list_services
+from skep.api.errors import InvalidArgument
+from skep.api.labels.table.services import BUILT_FROM
+from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
+from skep.api.types.stack_builds import (
+    BuildConsumer,
+    BuildPlanRequest,
+    BuildQuery,
+    DeployedBuild,
+    PlannedBuild,
+    format_built_from,
+)
+from skep.api.types.tasks import Placement
+from skep.api.wire_version import supported_version
+
+ImageCheck = Callable[[str, str], bool]
+"""Tests whether a node can serve the image with this repository and digest."""
+
+_MAX_SERVICES: Final = 200
+_MAX_PLATFORMS: Final = 32
+_SOURCE_DIGITS: Final = 32
+_BUILDER_WIRE_VERSION: Final = 3  # release 0.4.0
+_ARM_PLATFORMS: Final = {"armv6l": "arm/v6", "armv7l": "arm/v7"}
+
+
+def plan_builds(
+    view: View, stack: str, request: BuildPlanRequest, is_available: ImageCheck
+) -> list[PlannedBuild]:
+    """Return the plan of each build. Errors: InvalidArgument."""
+    if sum(len(query.Services) or 1 for query in request.Builds) > _MAX_SERVICES:
+        raise InvalidArgument(f"a deploy builds for at most {_MAX_SERVICES} services")
+    if any(len(query.Platforms) > _MAX_PLATFORMS for query in request.Builds):
+        raise InvalidArgument(f"a build has at most {_MAX_PLATFORMS} platforms")
+    scope = find_stack_scope(view, stack)
+    # Nodes that are down or paused count, so that the image runs there when they return.
+    nodes = [
+        assume_registered(node)
+        for node in view.nodes
+        if node.description.Platform.Architecture
+        and has_engine(node.description)
+        and node.spec.Availability != NodeAvailability.DRAIN
+        and (scope is None or may_run_on(scope, node))
+    ]
+    return [
+        _plan_build(view, stack, query, nodes, request.NodeID, is_available)
+        for query in request.Builds
+    ]
+
+
+def _plan_build(
+    view: View,
+    stack: str,
+    query: BuildQuery,
+    nodes: Sequence[Node],
+    own_node_id: str,
+    is_available: ImageCheck,
+) -> PlannedBuild:
+    source = _compute_source(view, stack, query.Inputs)
+    services = list_services(view, stack)
+    platforms: set[str] = set()
+    deployed, problem = {}, ""
+    for consumer in query.Services:
+        constraints = parse_constraints(consumer.Constraints)
+        # If no node fits, the stack's own plan explains why, unless the service has no replicas.
+        targets = [node for node in nodes if is_met(constraints, node)] or nodes
+        available = {*map(_get_platform, targets)}
+        architectures = {*map(_get_architecture, available)}
+        needed = {p for p in query.Platforms if _get_architecture(p) in architectures}
+        if query.Platforms and available and not needed:
+            problem = (
+                f"service {consumer.Name} is limited to {', '.join(query.Platforms)}, but its "
+                f"nodes are {', '.join(sorted(available))}: change `platform` or `platforms`"
+            )
+        platforms |= needed or available
+        if found := _find_deployed(services, consumer, source, needed or available):
+            is_held = is_available(consumer.Repository, found.Digest)
+            deployed[consumer.Name] = replace(found, IsAvailable=is_held)
+    builder = _choose_builder(nodes, platforms, stack, own_node_id)
+    if builder is None:
+        problem = (
+            "no node can build: it must be ready and active, run release 0.4.0 or later, and be "
+            "allowed for the stack's scope"
+        )
+    return PlannedBuild(
+        Source=source,
+        Platforms=sorted(platforms),
+        NodeID=builder.id if builder else "",
+        Node=get_node_name(view, builder.id) if builder else "",
+        Problem=problem,
+        Deployed=deployed,
+    )
+
+
+def _compute_source(view: View, stack: str, inputs: str) -> str:
+    """Return a keyed digest, so that readers of the label cannot test guesses of arguments."""
+    key = "".join(cluster.root.key or cluster.root.manager_token for cluster in view.clusters)
+    content = f"build\0{stack}\0{inputs}".encode()
+    return hmac.new(key.encode(), content, "sha256").hexdigest()[:_SOURCE_DIGITS]
+
+
+def _find_deployed(
+    services: Sequence[Service], consumer: BuildConsumer, source: str, platforms: set[str]
+) -> DeployedBuild | None:
+    """Return the service's own built image, unless only another service has a current one."""
+    found = {
+        service.spec.Name: build
+        for service in services
+        if (build := _describe_deployed(service, consumer.Repository, source, platforms))
+    }
+    own = found.get(consumer.Name)
+    return next((build for build in (own, *found.values()) if build and build.IsCurrent), own)
+
+
+def _describe_deployed(
+    service: Service, repository: str, source: str, platforms: set[str]
+) -> DeployedBuild | None:
+    template, label = service.spec.TaskTemplate, BUILT_FROM.read(service.spec.Labels)
+    if not label or template.ContainerSpec is None:
+        return None
+    with suppress(InvalidReference):
+        image = parse_normalized(template.ContainerSpec.Image)
+        built_source = label.partition(":")[0]
+        if image.name == repository and label == format_built_from(built_source, image.digest):
+            built = (template.Placement or Placement()).Platforms
+            architectures = {normalize_architecture(platform.Architecture) for platform in built}
+            is_covered = {*map(_get_architecture, platforms)} <= architectures
+            is_current = built_source == source and is_covered
+            return DeployedBuild(
+                Digest=image.digest, Label=label, Platforms=built, IsCurrent=is_current
+            )
+    return None
+
+
+def _choose_builder(
+    nodes: Sequence[Node], platforms: set[str], stack: str, own_node_id: str
+) -> Node | None:
+    """Prefer a node that needs no emulation, then the client's node, then always the same one."""
+    architectures = {*map(_get_architecture, platforms)}
+    return min(
+        (
+            node
+            for node in nodes
+            if node.status.State == NodeState.READY
+            and node.spec.Availability == NodeAvailability.ACTIVE
+            and supported_version(node.description) >= _BUILDER_WIRE_VERSION
+        ),
+        key=lambda node: (
+            _get_architecture(_get_platform(node)) not in architectures,
+            node.id != own_node_id,
+            hashlib.sha256(f"{stack} {node.id}".encode()).digest(),
+        ),
+        default=None,
+    )
+
+
+def _get_platform(node: Node) -> str:
+    machine = node.description.Platform.Architecture
+    return f"linux/{_ARM_PLATFORMS.get(machine) or normalize_architecture(machine)}"
+
+
+def _get_architecture(platform: str) -> str:
+    """Return the architecture in `OS/ARCHITECTURE[/VARIANT]`."""
+    return normalize_architecture(platform.partition("/")[2].partition("/")[0])

@@ -1,0 +1,239 @@
+"""The builds of a stack's deploy: their plan, and the messages of one build. Not in Docker's API.
+
+A build runs on a hijacked connection. Each message is MessagePack, after its length in four bytes:
+
+    client                          node
+    BuildStart            ───►
+                          ◄───      MissingFiles      once for each local context, in order
+    FileChunk ...         ───►
+                          ◄───      StepState, StepOutput, BuildWarning, CredentialsRequest ...
+    CredentialsReply ...  ───►
+                          ◄───      BuildSucceeded or BuildFailed
+
+The client cancels a build by closing the connection.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct, field, msgpack
+
+from skep.api.types.nodes import Platform
+from skep.api.types.registry import AuthConfig
+
+BUILD_PATH: Final = "/skep/build"
+MAIN_CONTEXT: Final = "context"
+LENGTH_BYTES: Final = 4
+MAX_MESSAGE_BYTES: Final = 64 << 20
+MAX_CONTEXT_FILES: Final = 300_000
+MAX_SECRET_BYTES: Final = 500 << 10  # BuildKit's limit
+
+_IMAGE_DIGITS: Final = 12
+
+
+class BuildConsumer(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A service that runs a build's image, with its placement constraints."""
+
+    Name: str
+    Repository: str
+    Constraints: list[str] = field(default_factory=list)
+
+
+class BuildQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A build to plan.
+
+    Inputs:     a digest of its files and options.
+    Platforms:  the platforms that the compose file allows; empty for all.
+    """
+
+    Inputs: str
+    Services: list[BuildConsumer]
+    Platforms: list[str] = field(default_factory=list)
+
+
+class BuildPlanRequest(Struct, frozen=True, kw_only=True):
+    """The body of a request for the plan of a stack's builds. `NodeID` is the preferred node."""
+
+    Builds: list[BuildQuery]
+    NodeID: str = ""
+
+
+class DeployedBuild(Struct, frozen=True, kw_only=True):
+    """The image that an earlier deploy has built for a service.
+
+    Label:        the service's label `skep.built-from`.
+    IsCurrent:    the image has the same inputs, and covers the platforms that the service needs.
+    IsAvailable:  a node that is not down has the image.
+    """
+
+    Digest: str
+    Label: str
+    Platforms: list[Platform]
+    IsCurrent: bool = False
+    IsAvailable: bool = False
+
+
+class PlannedBuild(Struct, frozen=True, kw_only=True):
+    """The platforms of a build, and the node that would run it.
+
+    Source:    the digest of the inputs under a key of the cluster, which services may show.
+    Problem:   why no node can run the build.
+    Deployed:  the images of earlier builds, by service.
+    """
+
+    Source: str
+    Platforms: list[str]
+    NodeID: str = ""
+    Node: str = ""
+    Problem: str = ""
+    Deployed: dict[str, DeployedBuild] = field(default_factory=dict)
+
+
+def format_built_from(source: str, image_digest: str) -> str:
+    """Return the value of `skep.built-from`. It names the image, which an update may replace."""
+    return f"{source}:{image_digest.partition(':')[2][:_IMAGE_DIGITS]}"
+
+
+class ContextEntry(Struct, frozen=True, array_like=True, gc=False):
+    """A file, directory or symbolic link. A directory precedes its entries, which are sorted.
+
+    Mode:     the type and the permissions, as in `st_mode`.
+    Content:  a file's SHA-256 hash, or a link's target.
+    """
+
+    Path: bytes
+    Mode: int
+    Size: int
+    ModifiedNs: int
+    Content: bytes
+
+
+class LocalContext(Struct, frozen=True):
+    """A directory of the client, without its ignored files.
+
+    Paths:  the patterns that selected the entries; empty if the list is complete.
+    """
+
+    Name: str
+    Entries: list[ContextEntry]
+    Paths: tuple[str, ...] = ()
+
+
+class BuildSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The options of a build.
+
+    Remote:         the URL of the main context, unless that is local.
+    Dockerfile:     its name in messages, and its path in a remote context.
+    NamedContexts:  each is `local:NAME`, `docker-image://REF` or a URL.
+    Hosts:          (name, address) pairs for /etc/hosts.
+    Ulimits:        (name, soft, hard) triples.
+    """
+
+    Remote: str = ""
+    Dockerfile: str = "Dockerfile"
+    Target: str = ""
+    Args: dict[str, str] = field(default_factory=dict)
+    Labels: dict[str, str] = field(default_factory=dict)
+    NamedContexts: dict[str, str] = field(default_factory=dict)
+    Network: str = ""
+    Hosts: tuple[tuple[str, str], ...] = ()
+    CacheFrom: tuple[str, ...] = ()
+    ShmBytes: int = 0
+    Ulimits: tuple[tuple[str, int, int], ...] = ()
+    NoCache: bool = False
+    Pull: bool = False
+
+
+class BuildStart(Struct, frozen=True, kw_only=True, tag="start"):
+    """The first message. `Dockerfile` is the file's content; None if it is in a remote context."""
+
+    Settings: BuildSettings
+    Platforms: list[str]
+    Dockerfile: bytes | None
+    Contexts: list[LocalContext]
+    Secrets: dict[str, bytes]
+
+
+class MissingFiles(Struct, frozen=True, tag="missing"):
+    """The positions of the entries whose content the client must send, in this order."""
+
+    Indexes: list[int]
+
+
+class FileChunk(Struct, frozen=True, tag="chunk"):
+    """A part of a missing file. A chunk without data ends the file."""
+
+    Data: bytes
+
+
+class CredentialsRequest(Struct, frozen=True, tag="credentials?"):
+    """A request for the client's credentials for a registry."""
+
+    Registry: str
+
+
+class CredentialsReply(Struct, frozen=True, tag="credentials"):
+    """The answer to the oldest open `CredentialsRequest`."""
+
+    Auth: AuthConfig | None
+
+
+class StepState(Struct, frozen=True, kw_only=True, omit_defaults=True, tag="step"):
+    """A step that has started or ended. An internal step is not an instruction of a Dockerfile."""
+
+    ID: str
+    Name: str
+    IsInternal: bool = False
+    IsCached: bool = False
+    IsDone: bool = False
+    HasFailed: bool = False
+
+
+class StepOutput(Struct, frozen=True, tag="output"):
+    """Output of a step's command."""
+
+    ID: str
+    Data: bytes
+
+
+class BuildWarning(Struct, frozen=True, tag="warning"):
+    """A warning about the Dockerfile or an option."""
+
+    Message: str
+
+
+class BuildSucceeded(Struct, frozen=True, tag="succeeded"):
+    """The last message of a successful build, with the digest by which services pin its image."""
+
+    Digest: str
+
+
+class BuildFailed(Struct, frozen=True, kw_only=True, omit_defaults=True, tag="failed"):
+    """The last message of a failed build.
+
+    Line:               the line of the Dockerfile that failed; 0 if there is none.
+    NeedsWholeContext:  the build reads paths that `LocalContext.Paths` does not select.
+    """
+
+    Message: str
+    Line: int = 0
+    NeedsWholeContext: bool = False
+
+
+ClientMessage = BuildStart | FileChunk | CredentialsReply
+NodeMessage = (
+    MissingFiles
+    | CredentialsRequest
+    | StepState
+    | StepOutput
+    | BuildWarning
+    | BuildSucceeded
+    | BuildFailed
+)
+
+
+def pack_message(message: ClientMessage | NodeMessage) -> bytes:
+    """Return a message with its length."""
+    content = msgpack.encode(message)
+    return len(content).to_bytes(LENGTH_BYTES) + content
