@@ -31,17 +31,21 @@ def find_registry_auth(args: argparse.Namespace, image: str) -> str:
 
     Errors:  InvalidArgument for an invalid image name, a damaged entry, or a helper that fails.
     """
-    domain = parse_normalized(image).domain
+    credentials = find_credentials(args, parse_normalized(image).domain)
+    if credentials is None:
+        return ""
+    return base64.urlsafe_b64encode(msgspec.json.encode(credentials)).decode()
+
+
+def find_credentials(args: argparse.Namespace, domain: str) -> AuthConfig | None:
+    """Return the credentials for a registry, if there are any. Errors: InvalidArgument."""
     key = _DOCKER_HUB_KEY if domain == DEFAULT_DOMAIN else domain
     config = read_config(get_config_dir(args))
     if helper := (config.cred_helpers or {}).get(key, config.creds_store):
         credentials = _ask_helper(f"docker-credential-{helper}", key)
     else:
         credentials = _find_stored(config.auths or {}, key)
-    if credentials == AuthConfig():
-        return ""
-    content = msgspec.json.encode(replace(credentials, serveraddress=key))
-    return base64.urlsafe_b64encode(content).decode()
+    return None if credentials == AuthConfig() else replace(credentials, serveraddress=key)
 
 
 def _find_stored(auths: dict[str, AuthConfig], key: str) -> AuthConfig:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from skep.api.compatibility import STACK_BUILDS
 from skep.api.errors import InvalidArgument, SkepError
 from skep.api.types.stacks import (
     DEFAULT_DEADLINE_NS,
@@ -51,7 +52,7 @@ from skep.client.commands.stack_secrets import (
 )
 from skep.client.commands.stack_watch import WAIT_HELP, add_wait_flags, watch_deploy
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
-from skep.client.connection.node import require_flag_support
+from skep.client.connection.node import is_change_disabled, require_flag_support
 from skep.client.credentials import find_registry_auth
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import add_format_flags, print_object
@@ -60,6 +61,7 @@ from skep.client.output.terminal import print_error, print_lines, print_warnings
 from skep.client.waiting import is_transient, parse_seconds
 
 if TYPE_CHECKING:
+    from skep.client.commands.stack_builds import StackBuilds
     from skep.client.compose.load import LoadedStack
 
 _FLAGS_SINCE_0_4 = ("message", "commit", "replace", "skip_canary", "now")
@@ -90,9 +92,23 @@ def _add_spec_arguments(parser: argparse.ArgumentParser) -> None:
         help="switch the stack to the defaults of this release (default: a new stack gets the "
         "newest, and an existing stack keeps its own)",
     )
+    _add_build_flags(parser)
     add_secret_flags(parser)
     add_show_values_flag(parser)
     add_hotfix_flags(parser)
+
+
+def _add_build_flags(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_mutually_exclusive_group()
+    for flag, value, text in (
+        ("--build", True, "use `build` even if a registry has the service's `image`"),
+        ("--no-build", False, "build nothing; services keep their built images"),
+    ):
+        group.add_argument(flag, dest="build", action="store_const", const=value, help=text)
+    parser.add_argument(
+        "--pull", action="store_true", help="build again, with the newest base images"
+    )
+    parser.add_argument("--no-cache", action="store_true", help="build again, without the cache")
 
 
 def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
@@ -116,17 +132,32 @@ def _add_progress_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _build_request(
     api: ApiClient, args: argparse.Namespace
-) -> tuple[StackDeployRequest, LoadedStack]:
-    """Load the compose files, and return the deploy request and the loaded stack."""
-    from skep.client.commands.stack_images import get_image, pin_images  # noqa: PLC0415 - slow to import
+) -> tuple[StackDeployRequest, LoadedStack, StackBuilds | None]:
+    """Load the compose files; return the deploy request, the loaded stack, and any builds."""
+    from skep.client.commands.stack_images import ImageLookup, get_image, pin_images  # noqa: PLC0415 - slow to import
     from skep.client.compose.secret_commands import run_secret_commands  # noqa: PLC0415 - also slow
 
-    loaded = load_from_arguments(args, partial(fetch_settings, api, args.defaults))
+    if args.build is False and (args.pull or args.no_cache):
+        raise UsageError("--pull and --no-cache are for builds, so --no-build excludes them")
+    loaded = load_from_arguments(
+        args,
+        partial(fetch_settings, api, args.defaults),
+        lambda: args.build or not is_change_disabled(api, STACK_BUILDS),
+    )
     stack = run_secret_commands(loaded.spec, loaded.commands, print_error)
     images = {s.Name: get_image(s) for s in stack.Services} if args.with_registry_auth else {}
     auth = {name: find_registry_auth(args, image) for name, image in images.items() if image}
+    lookup, builds, built = ImageLookup(api, auth), None, []
+    if loaded.builds:
+        from skep.client.commands.stack_builds import plan_builds, with_services  # noqa: PLC0415 - also slow
+
+        builds = plan_builds(api, args, stack, loaded.builds, lookup)
+        built = builds.list_services()
+        stack = with_services(stack, built)
+        print_lines(() if args.quiet else builds.notes, sys.stderr)
+    get_hint = partial(_suggest_registry_auth, args)
     pinned_spec, denied_services = pin_images(
-        api, stack, args.resolve_image, auth, partial(_suggest_registry_auth, args)
+        api, stack, args.resolve_image, lookup, get_hint, [service.Name for service in built]
     )
     request = StackDeployRequest(
         Spec=pinned_spec,
@@ -137,7 +168,7 @@ def _build_request(
         DeniedServices=denied_services,
         Project=loaded.project,
     )
-    return request, loaded
+    return request, loaded, builds
 
 
 def _suggest_registry_auth(args: argparse.Namespace, image: str) -> str:
@@ -161,7 +192,7 @@ def _add_plan_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _plan(args: argparse.Namespace) -> int:
     api = connect(args)
-    request, loaded = _build_request(api, args)
+    request, loaded, builds = _build_request(api, args)
     request = apply_hotfix_flags(request, args)
     require_flag_support(api, _list_flags_since_0_4(args))
     plan = api.post(api_path("stacks", request.Spec.Name, "plan"), StackPlan, body=request)
@@ -169,7 +200,7 @@ def _plan(args: argparse.Namespace) -> int:
     if args.restore_secrets is False:
         check_plan_keeps_secrets(plan)
     plan = replace(plan, Hazards=merge_hazards(plan.Hazards, loaded.hazards))
-    plan = redact_result(plan, args, loaded)
+    plan = redact_result(builds.describe(plan) if builds else plan, args, loaded)
     print_hazards(plan.Hazards)
     print_warnings(plan.Warnings)
     _print_phases(args, plan.Phases)
@@ -200,9 +231,13 @@ def _deploy(args: argparse.Namespace) -> int:
     if args.plan == "":  # an unset shell variable must not disable the plan check
         raise UsageError("--plan needs the id that `skep stack plan -q` prints")
     api = connect(args)
-    request, loaded = _build_request(api, args)
+    request, loaded, builds = _build_request(api, args)
     request = replace(request, Deadline=round(args.deadline * 1e9), PlanID=args.plan or "")
     request = apply_hotfix_flags(with_notes(request, args), args)
+    if builds is not None and builds.pending:
+        from skep.client.commands.stack_builds import build_images  # noqa: PLC0415 - slow to import
+
+        request = build_images(api, args, request, builds)
     return _start_and_wait(api, args, request.Spec.Name, "deploy", request, loaded=loaded)
 
 
@@ -314,8 +349,8 @@ def _check_reachable(api: ApiClient, stack: str) -> None:
 
 
 PLAN = Command(
-    description="Show what a deploy would change: objects, fields, and the tasks that would be "
-    "replaced or be unschedulable. Nothing is changed.\n\n"
+    description="Show what a deploy would build and change: objects, fields, and the tasks that "
+    "would be replaced or be unschedulable. Nothing is built or changed.\n\n"
     "Exit codes: 0: the stack can be deployed; 1: a deploy would be refused; with "
     "--detailed-exitcode, 7: there are changes.",
     examples=(
@@ -326,8 +361,9 @@ PLAN = Command(
     run=_plan,
 )
 DEPLOY = Command(
-    description="Check a whole stack, deploy it, and wait for the result. If a service fails, the "
-    f"managers roll the whole stack back, even if this command was interrupted.\n\n{WAIT_HELP}",
+    description="Check a whole stack, build its changed images in the cluster, deploy it, and wait "
+    "for the result. If a service fails, the managers roll the whole stack back, even if this "
+    f"command was interrupted.\n\n{WAIT_HELP}",
     examples=(
         "skep stack deploy -c shop.yml shop",
         "skep stack deploy -c shop.yml -c prod.yml --prune --with-registry-auth shop",

@@ -80,7 +80,9 @@ def _is_stack_missing(api: ApiClient, stack: str) -> bool:
 
 
 def load_from_arguments(
-    args: argparse.Namespace, get_settings: Callable[[str], StackSettings]
+    args: argparse.Namespace,
+    get_settings: Callable[[str], StackSettings],
+    builds_named_images: Callable[[], bool] = lambda: True,
 ) -> LoadedStack:
     """Load the stack given on the command line, and print any warnings. Errors: ComposeError."""
     from skep.client.compose.load import load_stack  # noqa: PLC0415 - slow to import
@@ -92,6 +94,7 @@ def load_from_arguments(
         env_files=args.env_file,
         profiles=args.profile,
         fetch_settings=get_settings,
+        builds_named_images=builds_named_images,
     )
     print_warnings(loaded.warnings)
     return loaded
@@ -112,6 +115,11 @@ def _add_config_arguments(parser: argparse.ArgumentParser) -> None:
 def _print_config(args: argparse.Namespace) -> None:
     loaded = load_from_arguments(args, lambda _: StackSettings(Defaults=args.defaults, IsNew=True))
     print_hazards(loaded.hazards)
+    for build in loaded.builds.values():
+        # A registry may provide a named image, and then its build does not matter.
+        print_warnings((*build.warnings, *(build.errors if build.has_image else ())))
+        if build.errors and not build.has_image:
+            raise SkepError("\n".join(build.errors))
     spec = loaded.spec
     secrets = [msgspec.structs.replace(secret, Data=b"") for secret in spec.Secrets]
     spec = msgspec.structs.replace(spec, Secrets=secrets)

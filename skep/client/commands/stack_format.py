@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
 from skep.api.access.redaction import HIDDEN
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.stacks import (
     ABORTED_BY,
     IMAGE_LABEL,
@@ -44,6 +45,7 @@ _ABORTED_STATE_PHRASES = _STATE_PHRASES | {
     DeployState.ROLLED_BACK: "was rolled back",
     DeployState.ROLLBACK_FAILED: "could not be rolled back",
 }
+_IMAGE_LABEL_PATHS = (f"Labels.{IMAGE_LABEL}", f"Labels.{BUILT_FROM}")
 _COMMON_PREFIX = re.compile(r"^TaskTemplate\.(ContainerSpec\.)?|^Mode\.Replicated\.")
 _DIGEST = re.compile(r"(@sha256:[0-9a-f]{12})[0-9a-f]{52}$")
 _DURATION_PATH = re.compile(
@@ -54,6 +56,8 @@ _DURATION_PATH = re.compile(
 
 def format_plan(plan: StackPlan) -> Iterator[str]:
     """Yield a plan's changes, followed by a summary line."""
+    for build in plan.Builds or ():
+        yield colored("* build ", "green") + build.describe()
     yield from format_changes(plan.Changes)
     counts = Counter(change.Action for change in plan.Changes)
     if plan.Errors:
@@ -82,7 +86,7 @@ def format_changes(changes: Sequence[StackChange]) -> Iterator[str]:
         yield colored(f"{symbol} {change.Kind} {change.Name}", color) + suffix
         is_new_image = any(field.Path.endswith("Spec.Image") for field in change.Fields)
         for field in change.Fields:
-            if not (is_new_image and field.Path == f"Labels.{IMAGE_LABEL}"):
+            if not (is_new_image and field.Path in _IMAGE_LABEL_PATHS):
                 yield f"    {_format_field(field)}"
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -29,6 +29,7 @@ _AUTH_ERROR = re.compile(
 
 class _ImageDescriptor(Struct, frozen=True):
     digest: str
+    size: int | None = None  # 0 for an image that only nodes have
 
 
 class _ImagePlatform(Struct, frozen=True):
@@ -39,6 +40,39 @@ class _ImagePlatform(Struct, frozen=True):
 class _RemoteImage(Struct, frozen=True):
     Descriptor: _ImageDescriptor
     Platforms: list[_ImagePlatform] | None = None
+
+
+class ImageLookup:
+    """Asks for the digests of a stack's images, once for each image."""
+
+    def __init__(self, api: ApiClient, auth_by_service: dict[str, str]) -> None:
+        self._api = api
+        self._auth_by_service = auth_by_service
+        self._results: dict[str, _RemoteImage | str] = {}
+
+    def inspect(self, image_by_service: dict[str, str]) -> dict[str, _RemoteImage | str]:
+        """Return the digest and platforms of each image, or the error of its lookup."""
+        auth_by_image = {
+            image: self._auth_by_service.get(name, "")
+            for name, image in image_by_service.items()
+            if image and image not in self._results
+        }
+        with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
+            inspect = partial(_inspect_remote_image, self._api)
+            results = pool.map(inspect, auth_by_image, auth_by_image.values())
+            self._results.update(zip(auth_by_image, results, strict=True))
+        return {image: self._results[image] for image in image_by_service.values() if image}
+
+    def select_in_registry(self, services: Sequence[ServiceSpec]) -> list[ServiceSpec]:
+        """Return the services whose image a registry has."""
+        images = {service.Name: get_image(_with_default_tag(service)) for service in services}
+        lookups = self.inspect(images)
+        return [
+            service
+            for service in services
+            if isinstance(remote := lookups[images[service.Name]], _RemoteImage)
+            and remote.Descriptor.size != 0
+        ]
 
 
 def get_image(service: ServiceSpec) -> str:
@@ -54,8 +88,9 @@ def pin_images(
     api: ApiClient,
     stack: StackSpec,
     policy: str,
-    auth_by_service: dict[str, str],
+    lookup: ImageLookup,
     get_hint: Callable[[str], str] = lambda _image: "",
+    built: Collection[str] = (),
 ) -> tuple[StackSpec, list[str]]:
     """Pin each service's image to its digest and platforms.
 
@@ -63,20 +98,15 @@ def pin_images(
     policy: when to resolve digests: `always`, `changed` or `never`. If a tag is sent without a
     digest, the manager keeps the digest that it has stored.
     get_hint: returns a hint for an image whose digest could not be resolved, or "".
+    built: the names of the services with built images, for which no registry is asked.
     """
     stack = replace(stack, Services=[*map(_with_default_tag, stack.Services)])
     if policy == "never":
         return stack, []
     unchanged = _list_unchanged_services(api, stack) if policy == "changed" else set()
-    image_by_service = {s.Name: get_image(s) for s in stack.Services if s.Name not in unchanged}
-    auth_by_image = {
-        image: auth_by_service.get(name, "") for name, image in image_by_service.items() if image
-    }
-    with ThreadPoolExecutor(_PARALLEL_LOOKUPS) as pool:
-        results = pool.map(
-            partial(_inspect_remote_image, api), auth_by_image, auth_by_image.values()
-        )
-        lookups = dict(zip(auth_by_image, results, strict=True))
+    skipped = {*unchanged, *built}
+    image_by_service = {s.Name: get_image(s) for s in stack.Services if s.Name not in skipped}
+    lookups = lookup.inspect(image_by_service)
     for image, remote in lookups.items():
         if isinstance(remote, str):
             print_warning(f"image {image} gets no new digest, so nodes may differ: {remote}")

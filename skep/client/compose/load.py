@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import BinaryIO, Final
 
@@ -21,6 +22,12 @@ import msgspec
 from skep.api.types.hazards import Hazard, HazardKind
 from skep.api.types.stacks import StackDefaults, StackProject, StackSettings, StackSpec
 from skep.client.compose.core.binds import BindConverter, iterate_local_binds
+from skep.client.compose.core.builds import (
+    ServiceBuild,
+    ignore_unused_builds,
+    take_build_secrets,
+    take_builds,
+)
 from skep.client.compose.core.env_secrets import (
     SecretCommand,
     attach_env_secrets,
@@ -68,6 +75,7 @@ class LoadedStack:
 
     project: the project settings to store with the stack; None if it uses the defaults of 0.3.0.
     commands: the command that supplies each secret. A secret is empty until its command has run.
+    builds: the build of each service that has one, by the service's full name.
     """
 
     spec: StackSpec
@@ -76,6 +84,7 @@ class LoadedStack:
     project: StackProject | None = None
     commands: Mapping[str, SecretCommand] = field(default_factory=dict)
     private: PrivateValues = field(default_factory=PrivateValues)
+    builds: Mapping[str, ServiceBuild] = field(default_factory=dict)
 
 
 def load_stack(
@@ -88,14 +97,17 @@ def load_stack(
     cwd: Path | None = None,
     stdin: BinaryIO | None = None,
     fetch_settings: Callable[[str], StackSettings] = lambda _name: StackSettings(),
+    builds_named_images: Callable[[], bool] = lambda: True,
 ) -> LoadedStack:
     """Read compose files; `-` is standard input. Errors: ComposeError.
 
     Empty or None arguments fall back to Compose's defaults (docs/compose-files.md).
     fetch_settings: returns the settings of the stack with this name.
+    builds_named_images: returns whether a service that has an `image` may be built.
     """
     cwd = cwd or _get_working_directory(environment)
-    request = _Request(paths, name, environment, env_files, profiles, cwd, Files(cwd, stdin))
+    files, may_build = Files(cwd, stdin), cache(builds_named_images)
+    request = _Request(paths, name, environment, env_files, profiles, cwd, files, may_build)
     settings = fetch_settings(_find_name(request))
     if settings.Defaults is StackDefaults.V0_3:
         return _load_detecting_dialect(request, settings)
@@ -115,6 +127,7 @@ class _Request:
     profiles: Sequence[str]
     cwd: Path
     files: Files
+    builds_named_images: Callable[[], bool]
 
     def make_absolute(self, path: str) -> str:
         return path if path == STDIN else os.path.normpath(self.cwd / path)
@@ -204,6 +217,8 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     _warn_of_unknown_profiles(model, request.profiles, report)
     apply_label_blocks(model, report)
     attach_env_secrets(model, report)
+    ignore_unused_builds(model, request.builds_named_images)
+    build_secrets = take_build_secrets(model)
     model, inactive = select_profiles(model, profiles)
     if report.is_compose:
         project.resolve_environments(model, scope)
@@ -213,6 +228,7 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
         for reference in iterate_file_references(model)
     }
     namespace, project_settings = Namespace(name, model, report), None
+    builds = take_builds(namespace, build_secrets, request.files.read_bytes)
     if report.has_new_defaults:
         model["services"].update({k: remove_duplicates(s) for k, s in model["services"].items()})
         sources = {mount["source"] for mount in iterate_local_binds(model)}
@@ -233,8 +249,9 @@ def _load(request: _Request, settings: StackSettings, dialect: Dialect) -> Loade
     except UnicodeEncodeError:
         raise ComposeError("a variable or a path that the files use is not valid UTF-8") from None
     commands = list_secret_commands(namespace)
+    hazards = tuple(report.hazards)
     return LoadedStack(
-        spec, report.warnings, tuple(report.hazards), project_settings, commands, report.private
+        spec, report.warnings, hazards, project_settings, commands, report.private, builds
     )
 
 

@@ -75,7 +75,7 @@ def _convert_image(service: Section, report: Report) -> str:
     try:
         parse_normalized(image)
     except InvalidReference:
-        missing = "needs an image that nodes can pull: push one, and write its name as `image`"
+        missing = "needs an image: write its name as `image`, or its directory as `build`"
         problem = "is not a valid image name" if image else missing
         report.reject(service.locate("image"), problem)
     return image

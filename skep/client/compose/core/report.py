@@ -84,6 +84,23 @@ class Report:
         """The warnings, ordered by file and line."""
         return tuple(message for _, message in sorted(self._warnings.items()))
 
+    @property
+    def errors(self) -> tuple[str, ...]:
+        """The errors, in the order in which they were found."""
+        return tuple(self._errors.values())
+
+    def fork(self) -> Report:
+        """Return a report in Compose's dialect whose problems stay apart. Then call `join`."""
+        forked = Report(Dialect.COMPOSE, has_new_defaults=self.has_new_defaults)
+        forked._remaining_values = self._remaining_values
+        forked._remaining_comparisons = self._remaining_comparisons
+        return forked
+
+    def join(self, forked: Report, location: Location) -> None:
+        """Charge what a forked report has spent. Errors: ComposeError."""
+        self._remaining_comparisons = forked._remaining_comparisons
+        self.spend(location, self._remaining_values - forked._remaining_values)
+
     def require_compose(self) -> None:
         """Raise ComposeRequired to restart loading, unless Compose's rules already apply."""
         if not self.is_compose:

@@ -6,6 +6,7 @@ import re
 from typing import Any, Final
 
 from skep.client.compose.core import readers as r
+from skep.client.compose.core.build_schema import create_build_reader
 from skep.client.compose.core.commands import read_command, read_health_test
 from skep.client.compose.core.env_secrets import secret_or_file_reader
 from skep.client.compose.core.host_access import (
@@ -264,7 +265,7 @@ _STACK_KEYS: Final[dict[str, r.Reader]] = {
     "security_opt": ignored_by_docker(r.list_of(read_security_option)),
     "shm_size": ignored_by_docker(r.read_size),
     "tmpfs": ignored_by_docker(r.one_or_list_of(read_tmpfs)),
-    "build": ignored("a deploy builds nothing; build and push the image first"),
+    "build": create_build_reader(_read_extra_hosts, r.dictionary_of(_read_ulimit)),
     "container_name": by_stack_defaults(
         ignored("it resolves only with --defaults 0.4.0"), r.read_text
     ),
@@ -297,7 +298,7 @@ _COMPOSE_KEYS: Final[dict[str, r.Reader]] = {
     "attach": read_ignored_silently,
     "cpu_shares": ignored("tasks have equal weights; see deploy.resources.reservations"),
     "develop": read_ignored_silently,
-    "pull_policy": ignored("each node pulls the image that the deploy has resolved", "always"),
+    "pull_policy": r.read_text,
     "pull_refresh_after": ignored("each node pulls the image that the deploy has resolved"),
     "blkio_config": refused("a service has no limits on block devices"),
     "cpu_count": refused(_USE_CPUS, "0"),

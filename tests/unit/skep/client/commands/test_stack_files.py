@@ -16,7 +16,7 @@ from skep.api.types.stacks import StackDefaults, StackSettings
 from skep.client.commands.stack_files import fetch_settings
 from skep.client.connection.api_client import ErrorResponse
 from skep.client.main import main
-from tests.manual.pages import example, read_blocks
+from tests.manual.pages import example
 
 
 @pytest.fixture(autouse=True)
@@ -27,12 +27,12 @@ def _project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("TAG", raising=False)
 
 
-def test_example_prints_the_warning_of_the_manual(capsys: pytest.CaptureFixture[str]) -> None:
+def test_example_passes_the_check_without_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(shlex.split(example("compose-files.md", "check"))[1:]) == 0
 
     output = capsys.readouterr()
     assert output.out == ""
-    assert output.err in [block.text for block in read_blocks("compose-files.md")]
+    assert output.err == ""
 
 
 def test_yaml_and_json_have_the_same_specs_and_no_secret_data(

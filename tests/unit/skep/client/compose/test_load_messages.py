@@ -81,7 +81,7 @@ def test_invalid_key_is_named_with_its_file_and_line(
         (stack_file("<<: a"), "compose.yaml:4: <<: must be a mapping"),
         ("a: &a [*a]", "compose.yaml:1: no anchor above has this name"),
         (stack_file("user: ä").encode("cp1252"), "compose.yaml:4: the text is not valid UTF-8"),
-        ("services: {web: {build: .}}", "compose.yaml:1: services.web: needs an image"),
+        ("services: {web: {tty: true}}", "compose.yaml:1: services.web: needs an image"),
         ("include: [compose.yaml]", "compose.yaml:1: include[0]: forms a cycle"),
         (stack_file() + "secrets: {a: {}}", "compose.yaml:5: secrets.a: needs a source"),
         (
@@ -137,7 +137,9 @@ def test_variable_that_is_not_utf_8_is_refused(folder: Folder) -> None:
 
 
 def test_anchor_with_many_aliases_is_reported_once(folder: Folder) -> None:
-    loaded = folder.load("services:\n  a: &a {image: app, build: ., domainname: a}\n  b: *a")
+    loaded = folder.load(
+        "services:\n  a: &a {image: app, external_links: [c], domainname: a}\n  b: *a"
+    )
 
     assert len(loaded.warnings) == 2
 

@@ -1,0 +1,193 @@
+"""Take the `build` sections out of the model, and convert them to the definitions of builds."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from skep.api.references import InvalidReference, parse_normalized
+from skep.api.types.stack_builds import MAIN_CONTEXT, MAX_SECRET_BYTES, BuildSettings
+from skep.client.compose.core.build_schema import IMAGE_SCHEME, is_url
+from skep.client.compose.core.namespace import Namespace
+from skep.client.compose.core.report import ComposeError, Location
+from skep.client.compose.core.values import Section, Unsupported
+
+ReadFile = Callable[[str, Location], bytes]
+
+_BUILD_IGNORED: Final = "ignored: a deploy builds nothing; build and push the image first"
+_POLICY_IGNORED: Final = "ignored: each node pulls the image that the deploy has resolved"
+_BUILD_POLICIES: Final = ("build", "never")
+_DEFAULT_NETWORKS: Final = ("default", "bridge")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BuildDefinition:
+    """Everything that a compose file says about a build. Equal definitions share one build.
+
+    directories:  the absolute path of each local context, by its name.
+    dockerfile:   the path as written, relative to the main context; "" for the default.
+    inline:       the text of `dockerfile_inline`.
+    secret_files: the paths of the files from which `secrets` were read.
+    """
+
+    settings: BuildSettings
+    directories: Mapping[str, str]
+    dockerfile: str = ""
+    inline: str | None = None
+    platforms: tuple[str, ...] = ()
+    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    secret_files: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServiceBuild:
+    """A service's build. Its `errors` and `warnings` count only if the deploy uses the build.
+
+    prefers_registry:  the file names an image, and its `pull_policy` lets a registry provide it.
+    """
+
+    definition: BuildDefinition
+    has_image: bool
+    prefers_registry: bool
+    errors: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def ignore_unused_builds(model: Section, builds_named_images: Callable[[], bool]) -> None:
+    """Mark `build` and `pull_policy` as ignored where they have no effect.
+
+    builds_named_images: returns whether a service that has an `image` may be built.
+    """
+    for service in model.get("services", {}).values():
+        if "build" in service and service.get("image") and not builds_named_images():
+            is_empty = service["build"].keys() <= {"directory", "errors", "warnings"}
+            service["build"] = Unsupported("" if is_empty else _BUILD_IGNORED)
+        policy = service.get("pull_policy")
+        if policy is not None and not isinstance(service.get("build"), Section):
+            is_default = str(policy).lower() in ("", "always")
+            service["pull_policy"] = Unsupported("" if is_default else _POLICY_IGNORED)
+
+
+def take_build_secrets(model: Section) -> dict[str, Section]:
+    """Return the secrets that builds use. Remove from the model those that no task uses."""
+    services, definitions = model.get("services", {}).values(), model.get("secrets", {})
+    builds = [s["build"] for s in services if isinstance(s.get("build"), Section)]
+    used = {reference["source"] for build in builds for reference in build.get("secrets", ())}
+    mounted = {reference["source"] for s in services for reference in s.get("secrets", ())}
+    secrets = {key: definitions[key] for key in used if key in definitions}
+    for key in secrets.keys() - mounted:
+        del definitions[key]
+    return secrets
+
+
+def take_builds(
+    namespace: Namespace, secrets: Mapping[str, Section], read_file: ReadFile
+) -> dict[str, ServiceBuild]:
+    """Return the builds by their service's full name, and give each such service an image."""
+    builds = {}
+    for key, service in namespace.model["services"].items():
+        if (build := service.pop("build", None)) is None:
+            continue
+        errors = [*build["errors"]]
+        policy = service.pop("pull_policy", "").lower()
+        builds[namespace.qualify_service(key)] = ServiceBuild(
+            definition=_convert_build(build, service, secrets, read_file, errors),
+            has_image=bool(service.get("image")),
+            prefers_registry=bool(service.get("image")) and policy not in _BUILD_POLICIES,
+            errors=tuple(errors),
+            warnings=tuple(build["warnings"]),
+        )
+        service["image"] = service.get("image") or _derive_repository(namespace.name, key)
+    return builds
+
+
+def _derive_repository(stack: str, service: str) -> str:
+    """Return `STACK-SERVICE` as Compose names an image, made valid where necessary."""
+    name = f"{stack}-{service}".lower()
+    try:
+        return parse_normalized(name).familiar_name
+    except InvalidReference:
+        return re.sub(r"[^a-z0-9]+", "-", name).strip("-")
+
+
+def _convert_build(
+    build: Section,
+    service: Section,
+    secrets: Mapping[str, Section],
+    read_file: ReadFile,
+    errors: list[str],
+) -> BuildDefinition:
+    contexts = {MAIN_CONTEXT: build.get("context", build["directory"])}
+    contexts |= build.get("additional_contexts", {})
+    directories = {
+        name: path
+        for name, path in sorted(contexts.items())
+        if not is_url(path) and not path.startswith(IMAGE_SCHEME)
+    }
+    main_context = contexts.pop(MAIN_CONTEXT)
+    if build.get("dockerfile") and "dockerfile_inline" in build:
+        location = build.locate("dockerfile_inline")
+        errors.append(location.describe("cannot be combined with dockerfile"))
+    values: dict[str, bytes] = {}
+    secret_files: list[str] = []
+    for reference in build.get("secrets", ()):
+        try:
+            value = _read_secret(reference, secrets, read_file)
+        except ComposeError as error:
+            errors.append(error.message)
+            continue
+        values[reference.get("target") or reference["source"]] = value
+        secret_files += filter(None, [secrets[reference["source"]].get("file")])
+    network = build.get("network", "")
+    settings = BuildSettings(
+        Remote="" if MAIN_CONTEXT in directories else main_context,
+        Dockerfile=build.get("dockerfile") or "Dockerfile",
+        Target=build.get("target", ""),
+        Args={name: value for name, value in build.get("args", {}).items() if value is not None},
+        Labels=dict(build.get("labels", {})),
+        NamedContexts={
+            name: f"local:{name}" if name in directories else source
+            for name, source in contexts.items()
+        },
+        Network="" if network in _DEFAULT_NETWORKS else network,
+        Hosts=tuple(line.partition(" ")[::-2] for line in build.get("extra_hosts", ())),
+        CacheFrom=tuple(filter(None, build.get("cache_from", ()))),
+        ShmBytes=build.get("shm_size", 0),
+        Ulimits=tuple((name, *limits) for name, limits in sorted(build.get("ulimits", {}).items())),
+        NoCache=build.get("no_cache", False),
+        Pull=build.get("pull", False),
+    )
+    platform = service.get("platform", "").lower()
+    return BuildDefinition(
+        settings=settings,
+        directories=directories,
+        dockerfile=build.get("dockerfile", ""),
+        inline=build.get("dockerfile_inline"),
+        platforms=(platform,) if "/" in platform else tuple(sorted(build.get("platforms", ()))),
+        secrets=values,
+        secret_files=tuple(secret_files),
+    )
+
+
+def _read_secret(reference: Section, secrets: Mapping[str, Section], read_file: ReadFile) -> bytes:
+    """Return the value of a build's secret. Errors: ComposeError."""
+    key = reference["source"]
+    secret = secrets.get(key)
+    if secret is None:
+        text = f"{key} is not defined under the top-level key secrets"
+    elif secret.get("external") or not secret.keys() & {"file", "environment"}:
+        text = f"a build's secret needs `file` or `environment`, and {key} has neither"
+    elif "file" not in secret and secret["environment"][1] is None:
+        text = f"the variable {secret['environment'][0]} of the secret {key} is not set"
+    else:
+        value: bytes = (
+            read_file(secret["file"], secret.locate("file"))
+            if "file" in secret
+            else secret["environment"][1].encode(errors="surrogateescape")
+        )
+        if len(value) <= MAX_SECRET_BYTES:
+            return value
+        text = f"the secret {key} is larger than {MAX_SECRET_BYTES >> 10} KiB"
+    raise ComposeError(reference.location.describe(text))

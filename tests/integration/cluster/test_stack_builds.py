@@ -1,0 +1,251 @@
+"""`skep stack deploy` builds: docs/deploy-from-source.md, failures, and builds on another node."""
+
+import json
+import os
+import re
+import shutil
+import signal
+from pathlib import Path
+
+import pytest
+
+from tests.integration.cluster.services import running_tasks
+from tests.manual import shell
+from tests.manual.pages import example
+from tests.support.waiting import wait_until
+
+AT_ONCE = "{parallelism: 0, monitor: 100ms}"
+QUICK = f"update_config: {AT_ONCE}, rollback_config: {AT_ONCE}"
+IDLE = "deploy: {replicas: 0}"
+
+
+@pytest.fixture
+def manager(swarm):
+    """Provide the manager, with an empty working directory."""
+    shutil.rmtree(shell.home(swarm[0]))
+    return swarm[0]
+
+
+def write(host, files):
+    for name, text in files.items():
+        path = shell.home(host) / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+
+def get_image(manager, service):
+    return manager.get(f"/services/{service}")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+
+
+def read_from_image(host, manager, service, command):
+    image = re.sub(r":[^@]*@", "@", get_image(manager, service))
+    return host.docker("run", "--rm", "--network=none", image, "sh", "-c", command).stdout
+
+
+def list_task_ids(manager, service):
+    return {task["ID"] for task in running_tasks(manager, service)}
+
+
+def fetch_page(manager):
+    return manager.run("curl", "-s", "--max-time", "5", "http://127.0.0.1:8080/", check=False)
+
+
+def test_manual_deploys_a_change_and_an_unchanged_source_replaces_no_task(manager):
+    compose = example(
+        "deploy-from-source.md", "compose.yaml", {"replicas: 3": f"replicas: 3, {QUICK}"}
+    )
+    dockerfile = example("deploy-from-source.md", "Dockerfile")
+    write(manager, {"compose.yaml": compose, "Dockerfile": dockerfile, "index.html": "version 1\n"})
+
+    output = shell.run(manager, example("deploy-from-source.md", "deploy"))
+
+    assert "Warning" not in output
+    assert f"* build hello-web for linux/amd64 on {manager.hostname}: its source" in output
+    assert "~ service hello_web (3 tasks replaced)" in output
+    assert "-> hello-web:latest (to be built)" in output
+    assert fetch_page(manager) == "version 2\n"
+    tags = manager.docker("images", "hello-web", "--format", "{{.Tag}}").stdout.split()
+    assert [tag[:5] for tag in tags] == ["skep-", "skep-"]
+
+    task_ids = list_task_ids(manager, "hello_web")
+    manager.docker("builder", "prune", "--all", "--force")
+    clone = "mkdir clone && cp Dockerfile compose.yaml index.html clone && cd clone && date > notes"
+    output = shell.run(manager, f"{clone}; skep stack plan --detailed-exitcode; skep stack deploy")
+    assert "Building" not in output
+    assert list_task_ids(manager, "hello_web") == task_ids
+
+    shell.run(manager, "skep stack rollback hello")
+    assert fetch_page(manager) == "version 1\n"
+
+
+def test_secret_reaches_the_step_and_no_disk(swarm, manager):
+    write(manager, {"secrets.yaml": example("deploy-from-source.md", "secrets.yaml")})
+    token = os.urandom(12).hex()
+
+    output = shell.run(manager, example("deploy-from-source.md", "secrets", {"hush": token}))
+
+    assert read_from_image(manager, manager, "private_app", "cat /version") == "1.2\n"
+    assert manager.get("/secrets") == []
+    assert token not in output
+    assert manager.run("grep", "-rlsF", "-D", "skip", token, str(manager.root), check=False) == ""
+
+
+def test_only_changed_files_travel_and_the_image_equals_the_directory(manager):
+    write(
+        manager,
+        {
+            "compose.yaml": f"name: tree\nservices:\n  a: {{build: app, {IDLE}}}",
+            "app/Dockerfile": "FROM busybox\nCOPY . /app",
+            "app/.dockerignore": "*.log\nDockerfile\n.dockerignore",
+            **{f"app/{name}": name for name in ("a.log", "keep", "gone", "dir/file", "same size")},
+        },
+    )
+    assert "sending 4 of 4 files" in shell.run(manager, "skep stack deploy")
+    changes = """cd app; rm -r gone dir; ln -s /etc/shadow dir; touch keep
+        touch -r 'same size' ../time; printf 'SAME SIZE' > 'same size'
+        touch -r ../time 'same size'; cd .."""
+
+    output = shell.run(manager, f"{changes}; skep stack deploy")
+
+    assert "sending 1 of 2 files" in output
+    listing = read_from_image(manager, manager, "tree_a", "cd /app; ls; readlink dir; cat same*")
+    assert listing.splitlines() == ["dir", "keep", "same size", "/etc/shadow", "SAME SIZE"]
+
+
+def test_failed_build_shows_its_step_and_changes_nothing(manager):
+    write(
+        manager,
+        {
+            "compose.yaml": "name: broken\nservices: {a: {build: a}, slow: {build: slow}}",
+            "a/Dockerfile": "FROM busybox\nRUN echo no such $((6*7)) >&2; exit 3",
+            "slow/Dockerfile": "FROM busybox\nRUN sleep 1001",
+        },
+    )
+
+    output = shell.run(manager, "skep stack deploy", exit_code=1)
+
+    assert "[2/2] RUN echo no such $((6*7)) >&2; exit 3\n  | no such 42\n  Dockerfile:2: " in output
+    assert "broken" not in [stack["Name"] for stack in manager.get("/stacks")]
+    wait_until(lambda: not is_sleeping(1001), "the other build to stop", 30)
+
+
+def is_sleeping(seconds):
+    def read(path):
+        try:
+            return path.read_bytes()
+        except OSError:
+            return b""
+
+    return f"sleep\0{seconds}\0".encode() in map(read, Path("/proc").glob("[0-9]*/cmdline"))
+
+
+def test_another_node_builds_for_a_drained_manager_and_an_interrupt_stops_it(swarm, manager):
+    compose = f"name: far\nservices:\n  a: {{build: ., {IDLE}}}"
+    write(manager, {"compose.yaml": compose, "Dockerfile": "FROM busybox\nCOPY big /big"})
+    (shell.home(manager) / "big").write_bytes(os.urandom(5 << 20))
+    manager.docker("node", "update", "--availability=drain", manager.hostname)
+    try:
+        output = shell.run(manager, "skep stack deploy")
+        [builder] = [host for host in swarm[1:] if f" on {host.hostname}: " in output]
+        copied = read_from_image(builder, manager, "far_a", "sha256sum < /big")
+        assert copied == shell.run(manager, "sha256sum < big")
+
+        write(manager, {"Dockerfile": "FROM busybox\nRUN sleep 1002"})
+        process = shell.start(manager, "exec skep stack deploy")
+        wait_until(lambda: is_sleeping(1002), "the step to start", 60)
+        process.send_signal(signal.SIGINT)
+
+        assert f" on {builder.hostname}: " in shell.finish(process, exit_code=130)
+        wait_until(lambda: not is_sleeping(1002), "the step to stop", 30)
+    finally:
+        manager.docker("node", "update", "--availability=active", manager.hostname)
+
+
+def test_plan_id_covers_the_source_and_a_refused_deploy_builds_nothing(manager):
+    compose = f"name: reviewed\nservices:\n  a: {{build: ., {IDLE}}}"
+    write(manager, {"compose.yaml": compose, "Dockerfile": "FROM busybox\nCOPY f /f", "f": "1"})
+    plan = json.loads(shell.run(manager, "skep stack plan --detailed-exitcode --format json", 7))
+    deploy = f"skep stack deploy --plan {plan['ID']}"
+    assert [build["Services"] for build in plan["Builds"]] == [["reviewed_a"]]
+
+    outdated = shell.run(manager, f"printf 2 > f; {deploy}", exit_code=1)
+    write(manager, {"f": "1", "bad.yaml": compose.replace(IDLE, "mem_reservation: 9000G")})
+    refused = shell.run(manager, "skep stack deploy -c bad.yaml", exit_code=1)
+    shell.run(manager, deploy)
+
+    assert "plan again" in outdated
+    assert "would find no node" in refused
+    assert "Building" not in outdated + refused
+    assert read_from_image(manager, manager, "reviewed_a", "cat /f") == "1"
+
+
+def test_services_share_a_build_and_flags_decide_whether_it_runs(manager):
+    compose = f"""name: shared
+services:
+  a: {{build: ., image: "app:1", pull_policy: build, {IDLE}}}
+  b: {{build: ., {IDLE}}}
+  c: {{image: "app:1", {IDLE}}}"""
+    dockerfile = "FROM busybox\nRUN cat /proc/sys/kernel/random/uuid > /id"
+    write(manager, {"compose.yaml": compose, "Dockerfile": dockerfile})
+    assert "no image yet" in shell.run(manager, "skep stack deploy --no-build", 1)
+
+    output = shell.run(manager, "skep stack deploy")
+
+    assert output.count("Building") == 1
+    images = [get_image(manager, f"shared_{name}").split("@") for name in "abc"]
+    assert [name for name, _ in images] == ["app:1", "shared-b:latest", "app:1"]
+    assert len({digest for _, digest in images}) == 1
+
+    shell.run(manager, "skep stack deploy --no-cache")
+    rebuilt = get_image(manager, "shared_a")
+    assert rebuilt != "@".join(images[0])
+
+    write(manager, {"Dockerfile": "FROM nothing"})
+    assert "has no changes" in shell.run(manager, "skep stack deploy --no-build")
+
+
+def test_onbuild_trigger_gets_the_whole_context(manager):
+    manager.docker("build", "-t", "onbuild", "-", stdin=b"FROM busybox\nONBUILD COPY f /f")
+    compose = f"name: trigger\nservices:\n  a: {{build: ., {IDLE}}}"
+    write(manager, {"compose.yaml": compose, "Dockerfile": "FROM onbuild", "f": "1"})
+
+    shell.run(manager, "skep stack deploy; printf 2 > f; skep stack deploy")
+
+    assert read_from_image(manager, manager, "trigger_a", "cat /f") == "2"
+
+
+def test_options_reach_the_build(manager):
+    compose = f"""name: options
+services:
+  a:
+    {IDLE}
+    build:
+      context: app
+      dockerfile: ../build/Containerfile
+      target: one
+      labels: {{team: shop}}
+      extra_hosts: ["db=192.0.2.7"]
+      shm_size: 7m
+      ulimits: {{nofile: 777}}
+      additional_contexts: {{assets: ./assets, base: "docker-image://busybox"}}
+      secrets: [{{source: key, target: renamed}}]
+secrets:
+  key: {{file: app/key}}"""
+    dockerfile = """FROM base AS one
+COPY . /app
+COPY --from=assets logo /app/
+RUN --mount=type=secret,id=renamed (ls /app; wc -c < /run/secrets/renamed; ulimit -n; \\
+    grep -w db /etc/hosts | cut -f1; grep -o size=7168k /proc/mounts) > /result
+FROM one
+RUN false"""
+    files = {"build/Containerfile": dockerfile, "build/Containerfile.dockerignore": "ignored"}
+    files |= dict.fromkeys(("app/key", "app/ignored", "app/code", "assets/logo"), "123")
+    write(manager, {"compose.yaml": compose, **files})
+
+    output = shell.run(manager, "skep stack deploy")
+
+    assert "key is left out of the build context" in output
+    result = read_from_image(manager, manager, "options_a", "cat /result")
+    assert result.split() == ["code", "logo", "3", "777", "192.0.2.7", "size=7168k"]
+    image_id = get_image(manager, "options_a").partition("@")[2]
+    assert manager.get(f"/images/{image_id}/json")["Config"]["Labels"] == {"team": "shop"}
