@@ -29,6 +29,7 @@ from skep.api.errors import Conflict, NotFound
 from skep.api.filters import passes_label_filters
 from skep.api.ids import short_id
 from skep.api.references import Reference, parse_normalized
+from skep.api.types.cluster_images import is_retention_tag
 from skep.api.types.images import ImageDeleteItem, ImagesPruneReport
 from skep.registry.core.manifest import OciPlatform
 
@@ -70,6 +71,8 @@ async def remove(
         requested_reference=requested[0] if requested else None,
     )
     plan = replace(plan, untag=[*plan.untag, *requested[1:]])
+    if not force:
+        _check_not_kept(env, ref, image, plan.untag)
     items = [ImageDeleteItem(Untagged=name.familiar) for name in plan.untag]
     if not plan.delete or env.store.indexes.find_index_references(image.id):
         untagged = [str(name) for name in plan.untag]
@@ -79,6 +82,17 @@ async def remove(
             publish_event(env, "untag", image)
         return items + await _delete_orphans(env, orphans)
     return items + await delete_image(env, image, len(plan.untag))
+
+
+def _check_not_kept(
+    env: ImagesEnv, ref: str, image: ImageRecord, names: Iterable[Reference]
+) -> None:
+    """Reject the removal of the retention tag of an image that the swarm needs."""
+    if image.id in env.store.kept and any(is_retention_tag(name.tag) for name in names):
+        raise Conflict(
+            f"conflict: unable to remove {ref} (must be forced) - the image is in no registry, "
+            "and this node keeps it for a service or its rollback"
+        )
 
 
 async def delete_image(
@@ -232,6 +246,7 @@ async def prune(env: ImagesEnv, filters: Mapping[str, Collection[str]]) -> Image
         is_dangling = not any(name.tag for name in names)
         if (
             image.id in used_image_ids
+            or image.id in env.store.kept
             or env.store.is_held(image.id)
             or not (is_dangling or prune_all)
         ):

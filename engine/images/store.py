@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 
 from engine.images.catalog import ImageCatalog, IndexTable, decode_index_record, encode_index_record
+from engine.images.kept import KeptImages
 from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
@@ -47,6 +48,7 @@ class ImageStore:
         self.owners = OwnerTable()
         self.has_policy: Callable[[], bool] = lambda: False
         """A callback that returns whether access control is enabled."""
+        self.kept = KeptImages(records)
         self._layers: dict[str, LayerRecord] = {}
         self._compressed: dict[str, CompressedBlobInfo] = {}
         self._signatures: dict[str, bytes] = {}
@@ -99,6 +101,7 @@ class ImageStore:
             image_id = document.decode()
             if image_id in self.catalog.images:
                 self.catalog.set_reference(name, image_id)
+        await self.kept.load()
         await self._load_indexes()
         await self._load_signatures()
         await self._load_owners()
