@@ -29,7 +29,7 @@ from skep.api.types.cluster_images import (
     SourceReply,
     sign_ticket,
 )
-from skep.api.types.nodes import has_engine
+from skep.api.types.nodes import NodeRole, has_engine
 from skep.api.wire_version import supported_version
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
@@ -52,7 +52,7 @@ class ImageTracker:
     """
 
     def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
-        self.inventory = ImageInventory()
+        self.inventory = ImageInventory(self._is_manager)
         self.changed = Notifier()
         self._store = store
         self._clock = clock
@@ -130,6 +130,10 @@ class ImageTracker:
     def end_pull(self, node_id: str, grant: ImageGrant) -> None:
         """Stop sending other nodes to a node's unfinished downloads of an image."""
         self._downloads.end(node_id, _get_pull_key(self._store.view(), grant))
+
+    def _is_manager(self, node_id: str) -> bool:
+        node = self._store.view().nodes.get(node_id)
+        return node is not None and node.role is NodeRole.MANAGER
 
     def _find_holders(self, pull: PullKey) -> Iterator[NodeImage]:
         nodes, namespaces = self._store.view().nodes, [pull.namespace] if pull.namespace else None

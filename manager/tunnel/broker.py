@@ -1,4 +1,4 @@
-"""The node broker: delivers the leader's commands (`Order`) to nodes, which have no open port."""
+"""The node broker: delivers the leader's commands (`Order`) to nodes, on their own connections."""
 
 from __future__ import annotations
 

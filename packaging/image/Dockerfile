@@ -15,7 +15,7 @@ RUN --mount=from=package,target=/mnt apt-get update \
     && apt-get clean && rm -rf /var/lib/apt/lists/*
 # Layers of containers cannot lie on layers of containers.
 VOLUME /var/lib/skep
-EXPOSE 2377/tcp 4789/udp
+EXPOSE 2377/tcp 2378/tcp 4789/udp
 # Monitors of containers become children of the first process, which must collect them.
 ENTRYPOINT ["tini", "-s", "--", "skep"]
 CMD ["daemon"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from skep.api.errors import InvalidArgument
@@ -27,7 +27,8 @@ class ImageInventory:
     `namespaces` arguments limit a lookup to what these scopes may use; None means no limit.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, is_manager: Callable[[str], bool] = lambda _node_id: False) -> None:
+        self._is_manager = is_manager
         self.endpoints: dict[str, PeerEndpoint] = {}
         self._by_node: dict[str, set[ReportedImage]] = {}
         # Keyed by (repository, tag or digest). The values are ordered sets, oldest report first.
@@ -71,7 +72,11 @@ class ImageInventory:
     def resolve(
         self, repository: str, tag_or_digest: str, namespaces: Collection[str] | None
     ) -> NodeImage | None:
-        """Return the newest local image with this name. A scope's own name hides a shared one."""
+        """Return the newest local image with this name.
+
+        A scope's own name hides a shared name. A manager's name hides a worker's, so that a stolen
+        worker cannot replace an image that was built on a manager.
+        """
         return max(
             (
                 held
@@ -81,6 +86,7 @@ class ImageInventory:
             key=lambda held: (
                 bool(held.image.Namespace),
                 len(held.image.Platforms) if ":" in tag_or_digest else 0,  # the fullest copy
+                self._is_manager(held.node_id),
                 held.image.TaggedNs,
             ),
             default=None,

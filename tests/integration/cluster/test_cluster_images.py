@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.integration.cluster.access import call_as_root
 from tests.integration.cluster.lan_registry import run_lan_registry
 from tests.integration.cluster.services import (
     create_service,
@@ -23,6 +24,9 @@ from tests.integration.node.images import (
     make_layer,
 )
 from tests.integration.node.registry import BINARY
+from tests.manual import shell
+from tests.manual.pages import example
+from tests.support.trust_policies import policy
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(BINARY is None, reason="needs docker-registry")
@@ -144,6 +148,39 @@ def test_image_built_on_a_worker_runs_on_all_nodes_and_follows_a_rebuild(swarm):
     assert get_image(manager, "app") == f"app:1@{second_id}"
     wait_for_version(swarm, "app", "two")
     assert [inspect_image(host, f"app@{second_id}")["Id"] for host in swarm] == [second_id] * 3
+
+
+def test_example_of_the_manual_runs_on_all_nodes(swarm):
+    script = example("cluster-images.md", "local", {" app:1": " manual:1"})
+
+    output = shell.run(swarm[0], script)
+
+    assert "could not be accessed" not in output
+    wait_for_version(swarm, "app", "one")
+    swarm[0].docker("service", "rm", "app")
+    for host in swarm:
+        host.remove_containers()  # `sleep` ignores SIGTERM
+
+
+def test_trust_policy_treats_a_received_image_as_local(swarm, registry):
+    manager, holder, _ = swarm
+    name = f"{registry.host}/team/unpushed:1"
+    load(holder, name, "unpushed")
+    create_service(manager, "unpushed", *on_node(manager), name, *SLEEP)
+    wait_for_tasks(manager, "unpushed", 1)
+    rules = {f"{registry.host}/team/*": "allow", "*": "refuse release"}
+    call_as_root(manager, "POST", "/cluster/trust", policy(rules))
+    try:
+        pinned = get_image(manager, "unpushed")
+
+        def is_refused():
+            return (
+                "trust policy" in manager.docker("run", "--rm", pinned, "true", check=False).stderr
+            )
+
+        wait_until(is_refused, "the refusal")
+    finally:
+        call_as_root(manager, "DELETE", "/cluster/trust")
 
 
 def test_stack_runs_a_loaded_image_without_a_warning(swarm, tmp_path):

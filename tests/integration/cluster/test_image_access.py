@@ -18,6 +18,7 @@ from tests.integration.cluster.markers import (
     create_marked_objects,
     read_everything,
 )
+from tests.integration.cluster.services import tasks, wait_for_tasks
 from tests.integration.node.images import ImageFile, busybox_layer, make_layer
 from tests.integration.node.registry import BINARY, htpasswd_auth
 from tests.manual.pages import example
@@ -309,3 +310,64 @@ def test_no_response_to_a_viewer_has_a_marker_of_the_scope(users, tmp_path):
         *("ServiceDiff", "ServiceList", "RevisionList", "TaskList", "SystemDataUsage"),
         *("SystemEvents", "ClusterEventStream", "buildx du", "buildx history inspect"),
     }
+
+
+def create_on(user, host, name, image, *options):
+    constraint = f"node.hostname=={host.hostname}"
+    flags = (
+        "-d",
+        "--restart-condition",
+        "none",
+        "--stop-grace-period",
+        "0s",
+        "--constraint",
+        constraint,
+    )
+    return user.docker(
+        "service", "create", "--name", name, *flags, *options, image, "sleep", "3600"
+    )
+
+
+def wait_until_rejected(manager, name):
+    wait_until(
+        lambda: [t["Status"]["State"] for t in tasks(manager, name)] == ["rejected"],
+        "the rejection",
+        40,
+    )
+
+
+def test_built_image_reaches_other_nodes_only_for_its_scope(swarm, users, tmp_path):
+    manager, worker = swarm
+    build(users.shop, tmp_path, "FROM busybox\nRUN echo peers >/f\n", "-t", "shop-peers:1")
+    image_id = users.shop.docker("image", "inspect", "-f", "{{.Id}}", "shop-peers:1").stdout.strip()
+
+    own = create_on(users.shop, worker, "shop_peers", "shop-peers:1")
+    wait_for_tasks(manager, "shop_peers", 1)
+    by_name = create_on(users.blog, worker, "blog_name", "shop-peers:1")
+    by_digest = create_on(users.blog, worker, "blog_digest", f"shop-peers:1@{image_id}")
+
+    assert own.stderr == ""
+    assert "could not be accessed" in by_name.stderr
+    assert "could not be accessed" in by_digest.stderr
+    wait_until_rejected(manager, "blog_digest")
+    names = worker.get(f"/images/{image_id}/json")["RepoTags"]
+    assert [name.split("/")[:2] for name in names] == [["scope.invalid", "shop"]]
+    manager.docker("service", "rm", "shop_peers", "blog_name", "blog_digest")
+
+
+def test_image_from_a_private_registry_stays_private_on_a_peer(swarm, users, registry):
+    manager, worker = swarm
+    layers = [busybox_layer(), make_layer([ImageFile("private", b"from a peer")])]
+    name = (
+        f"{registry.host}/private/peer@{registry.local.push('private/peer', '1', layers).manifest}"
+    )
+    manager.docker("login", "-u", "ann", "--password-stdin", registry.host, stdin=b"secret")
+    manager.docker("pull", name)
+    manager.docker("logout", registry.host)
+
+    create_on(manager, worker, "admin_peer", name)
+    wait_for_tasks(manager, "admin_peer", 1)
+    create_on(users.blog, worker, "blog_peer", name)
+
+    wait_until_rejected(manager, "blog_peer")
+    manager.docker("service", "rm", "admin_peer", "blog_peer")
