@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from functools import partial
+from msgspec.structs import replace
 
 from agent.images.wire import ImageDocuments
 from engine.core.images.platform import parse_platform
 from engine.core.images.pull_plan import choose_manifest
+from engine.core.images.push_plan import encode_manifest
 from engine.images.env import ImagesEnv
 from engine.images.manifests import generate_local_manifest, get_manifest, read_index
+from engine.images.record import ImageRecord
 from engine.images.resolve import ResolvedImage, resolve_image
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.references import Reference
@@ -18,41 +20,53 @@ from skep.registry.core.manifest import Descriptor, Manifest, OciPlatform, parse
 from skep.registry.port import FetchedManifest
 
 
-def list_stored_blobs(env: ImagesEnv, reference: Reference) -> list[str]:
-    """Return the blobs of a stored image, for all its platforms. Errors: NoSuchImage."""
+def list_stored_layers(env: ImagesEnv, reference: Reference) -> list[str]:
+    """Return the layer blobs of a stored image, for all its platforms. Errors: NoSuchImage."""
     image, index = env.store.resolve(str(reference)), env.store.find_index(str(reference))
-    is_index = index is not None and index.descriptor.digest == reference.digest
-    return index.blobs if index and is_index else image.blobs
+    images = filter(None, map(env.store.find, index.images)) if index else [image]
+    listed = [digest for entry in (index.entries if index else ()) for digest in entry.layers]
+    return [*listed, *(digest for one in images for digest in one.layer_digests)]
 
 
 def export_documents(env: ImagesEnv, reference: Reference, platform: str) -> ImageDocuments:
     """Return the documents that prove the digest of a stored image. Errors: NotFound."""
     image, index = env.store.resolve(str(reference)), env.store.find_index(str(reference))
-    create = partial(
-        ImageDocuments,
+    digest, index_document = reference.digest, b""
+    if index is not None and index.descriptor.digest == digest:
+        index_document = env.blobs.read(digest)
+        wanted = parse_platform(platform, env.platform)
+        digest = choose_manifest(read_index(env, index.descriptor), wanted).digest
+        entry = next((entry for entry in index.entries if entry.listed.digest == digest), None)
+        if entry is None:
+            raise NotFound(f"it does not have the image for {platform}")
+        image = env.store.resolve(entry.image)
+    _, own_manifest = get_manifest(env, image)
+    manifest = own_manifest if digest == image.id else _read_manifest(env, image, digest)
+    layers = _list_layers(manifest)
+    has_layers = {layer.digest for layer in layers} <= {*list_stored_layers(env, reference)}
+    return ImageDocuments(
+        index=index_document,
+        manifest=manifest,
+        config=env.blobs.read(image.id),
+        stored_layers=None if has_layers else _list_layers(own_manifest),
         is_local=env.store.get_image_id(str(reference)) is None,
         is_private=env.store.owners.is_private(image.id),
     )
-    if index is not None and index.descriptor.digest == reference.digest:
-        listed = choose_manifest(
-            read_index(env, index.descriptor), parse_platform(platform, env.platform)
-        )
-        for entry in index.entries:
-            if entry.descriptor.digest == listed.digest:
-                manifest_digest, config_digest = entry.blobs[:2]
-                return create(
-                    index=env.blobs.read(reference.digest),
-                    manifest=env.blobs.read(manifest_digest),
-                    config=env.blobs.read(config_digest),
-                )
-        raise NotFound(f"it does not have the original manifest for {platform}")
-    descriptor, manifest = get_manifest(env, image)
-    local_manifest = b""
-    if reference.digest not in (descriptor.digest, image.id):
-        descriptor, local_manifest = generate_local_manifest(env, image)
-        if descriptor.digest != reference.digest:
-            raise NotFound("it does not have the original manifest")
-    return create(manifest=manifest, config=env.blobs.read(image.id), local_manifest=local_manifest)
+
+
+def _read_manifest(env: ImagesEnv, image: ImageRecord, digest: str) -> bytes:
+    """Return the manifest with a digest that resolves to the image. Errors: NotFound."""
+    if env.blobs.has(digest):
+        return env.blobs.read(digest)
+    descriptor, document = generate_local_manifest(env, image)
+    if descriptor.digest != digest:
+        raise NotFound("it does not have the registry's manifest")
+    return document
+
+
+def _list_layers(document: bytes) -> list[Descriptor]:
+    manifest = parse_manifest(document)
+    return manifest.layers if isinstance(manifest, Manifest) else []
 
 
 async def verify_documents(
@@ -68,20 +82,14 @@ async def verify_documents(
     root = documents.index or documents.manifest
     fetched = FetchedManifest("", digest_of(root, algorithm), root)
     resolved = await resolve_image(env, _PeerSource(documents), reference, fetched, platform, None)
-    config_digest = resolved.manifest.config.digest
-    proven_digests = {resolved.root_digest}
-    if resolved.index is None:
-        proven_digests.add(config_digest)
-        if documents.local_manifest and _get_config(documents.local_manifest) == config_digest:
-            proven_digests.add(digest_of(documents.local_manifest, algorithm))
-    if reference.digest not in proven_digests:
+    image_id = "" if resolved.index else resolved.manifest.config.digest
+    if reference.digest not in (resolved.root_digest, image_id):
         raise InvalidArgument("its manifest has another digest")
+    if documents.stored_layers:
+        layers = documents.stored_layers
+        # Parse them as part of a manifest, which validates their digests and sizes.
+        parse_manifest(encode_manifest(replace(resolved.manifest, layers=layers)))
     return resolved
-
-
-def _get_config(document: bytes) -> str:
-    manifest = parse_manifest(document)
-    return manifest.config.digest if isinstance(manifest, Manifest) else ""
 
 
 class _PeerSource:

@@ -24,7 +24,7 @@ from engine.images.pull import PullRequest, pull_resolved
 from engine.images.resolve import ResolvedImage, resolve_image
 from engine.images.retention import get_retention_name
 from engine.images.transfers import ReportBytes
-from skep.api.errors import InvalidArgument, NotFound, SkepError
+from skep.api.errors import InvalidArgument, NoSpaceLeft, NotFound, SkepError
 from skep.api.types.cluster_images import ImageGrant, ImagePeer, SourceQuery
 from skep.api.types.registry import AuthConfig
 from skep.process.tasks import finish_in_thread
@@ -79,20 +79,45 @@ class _Pull:
         self._platform = parse_platform(query.Platform, images.platform)
         self._auth = auth
         self._shared = shared
+        self._documents_peer = ""
 
     async def run(self) -> None:
-        documents, resolved = await self._resolve()
-        self._shared.documents[self._query.Platform] = documents
-        self._shared.changed.notify()
+        while True:
+            documents, resolved = await self._resolve()
+            self._shared.documents[self._query.Platform] = documents
+            self._shared.changed.notify()
+            try:
+                return await self._store(documents, resolved)
+            except InvalidArgument:
+                # No digest covers a peer's own list of layers, so a wrong list shows only now.
+                is_proven = (
+                    resolved.root_digest == self._reference.digest and not documents.stored_layers
+                )
+                if is_proven or self._documents_peer in ("", *self._query.Skipped):
+                    raise
+                skipped = [*self._query.Skipped, self._documents_peer]
+                self._query = replace(self._query, Skipped=skipped)
+
+    async def _store(self, documents: ImageDocuments, resolved: ResolvedImage) -> None:
+        """Fetch the manifest's layers or, if no source has them, the peer's own compression."""
         request = PullRequest(
             "",
             self._platform,
             self._auth,
-            download=partial(self._download, is_local=documents.is_local),
+            download=partial(self._download, has_registry=not documents.is_local),
             local_name=get_retention_name(self._reference) if documents.is_local else "",
             is_private=documents.is_private,
         )
-        record, _ = await pull_resolved(self._images, self._reference, resolved, request)
+        pull = partial(pull_resolved, self._images, self._reference, resolved)
+        try:
+            record, _ = await pull(request)
+        except SkepError as error:
+            if not documents.stored_layers or isinstance(error, NoSpaceLeft):
+                raise
+            download = partial(self._download, has_registry=False)
+            record, _ = await pull(
+                replace(request, layers=documents.stored_layers, download=download)
+            )
         try:
             self._images.store.resolve(str(self._reference))
         except NotFound:
@@ -109,7 +134,8 @@ class _Pull:
             # answer proves that origin, which trust policies depend on.
             with suppress(SkepError, TimeoutError):
                 async with asyncio.timeout(_ORIGIN_CHECK_TIMEOUT_S):
-                    return await self._resolve_at_registry()
+                    await self._resolve_at_registry()
+                    documents = replace(documents, is_local=False)
         return documents, resolved
 
     async def _resolve_at_peer(self, peer: ImagePeer) -> tuple[ImageDocuments, ResolvedImage]:
@@ -120,6 +146,7 @@ class _Pull:
             )
         except SkepError as error:
             raise PeerFailed(peer, error.message) from error
+        self._documents_peer = peer.NodeID
         is_local = documents.is_local or resolved.root_digest != self._reference.digest
         return replace(documents, is_local=is_local), resolved
 
@@ -139,7 +166,7 @@ class _Pull:
         return documents, resolved
 
     async def _download(
-        self, blob: Descriptor, source: str, report: ReportBytes, *, is_local: bool
+        self, blob: Descriptor, source: str, report: ReportBytes, *, has_registry: bool
     ) -> None:
         """Implement `DownloadBlob`."""
         images, query = self._images, replace(self._query, Blob=blob.digest)
@@ -162,7 +189,7 @@ class _Pull:
 
         self._shared.paths[blob.digest] = path
         try:
-            await self._search(query, from_peer).run(None if is_local else from_registry)
+            await self._search(query, from_peer).run(from_registry if has_registry else None)
         except BaseException:
             del self._shared.paths[blob.digest]
             if source:

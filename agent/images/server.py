@@ -18,7 +18,7 @@ from typing import Final
 
 import structlog
 
-from agent.images.documents import export_documents, list_stored_blobs
+from agent.images.documents import export_documents, list_stored_layers
 from agent.images.shared_pulls import SharedPull, SharedPulls
 from agent.images.wire import ImageDocuments, PeerRequest, PeerResponse, read_message, write_message
 from agent.ports.certificates import Certificates
@@ -190,7 +190,7 @@ def _create_path_finder(
 
     @cache
     def find_stored() -> Path:
-        if request.blob not in list_stored_blobs(images, request.grant.reference):
+        if request.blob not in list_stored_layers(images, request.grant.reference):
             raise NotFound("it does not have this layer")
         return images.blobs.path(request.blob)
 

@@ -92,7 +92,7 @@ class SourceSearch(Generic[T]):
 
     async def _try_peers(self, skipped: Collection[str], limit: int) -> list[T]:
         """Return a list with the first peer's result; it is empty if no peer has delivered."""
-        query = replace(self._query, Skipped=[*skipped])
+        query = replace(self._query, Skipped=[*self._query.Skipped, *skipped])
         while len(query.Skipped) < limit:
             self._reply = await self._tracker.locate(query)
             if self._reply is None or (peer := self._reply.Peer) is None:

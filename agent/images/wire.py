@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 from msgspec import DecodeError, Struct, msgpack
 
 from skep.api.types.cluster_images import ImageGrant
+from skep.registry.core.manifest import Descriptor
 
 T = TypeVar("T")
 
@@ -31,16 +32,15 @@ class PeerRequest(Struct, frozen=True, kw_only=True):
 class ImageDocuments(Struct, frozen=True, kw_only=True):
     """The JSON documents of an image, for one platform.
 
-    manifest:        lists the blobs that the peer has.
-    local_manifest:  the manifest behind a local digest, if that differs from `manifest`.
-    is_local:        the peer has the image from no registry.
-    is_private:      the image is hidden from scopes.
+    stored_layers:  the peer's blobs, if it has the manifest's layers in another compression.
+    is_local:       the peer has the image from no registry.
+    is_private:     the image is hidden from scopes.
     """
 
     index: bytes = b""
     manifest: bytes
     config: bytes
-    local_manifest: bytes = b""
+    stored_layers: list[Descriptor] | None = None
     is_local: bool = False
     is_private: bool = False
 

@@ -23,7 +23,7 @@ from engine.images.fetch import DownloadBlob, download_blob, fetch_layer
 from engine.images.manifests import generate_manifest
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.record import ImageRecord, IndexEntry, IndexRecord
-from engine.images.register import create_record, put_image, single_chunk
+from engine.images.register import create_record, put_image, single_chunk, with_registry_manifest
 from engine.images.release import release
 from engine.images.resolve import ResolvedImage, ResolvedIndex, resolve_image
 from engine.images.reuse import may_reuse_blob
@@ -36,6 +36,7 @@ from skep.api.references import Reference, is_digest, parse_normalized
 from skep.api.types.registry import AuthConfig
 from skep.process.tasks import run_concurrently
 from skep.registry.core.manifest import (
+    Descriptor,
     OciPlatform,
 )
 from skep.registry.credentials import has_credentials
@@ -58,6 +59,7 @@ class PullRequest(Struct, frozen=True):
 
     platform:    the string that the client sent, or "" for the host's platform.
     download:    replaces the download of layers from the registry.
+    layers:      replace the manifest's layers: the same content in another compression.
     local_name:  the tag for an image that is in no registry, which gets no digest reference.
     is_private:  hide the image from scopes, even if it is pulled without credentials.
     """
@@ -68,6 +70,7 @@ class PullRequest(Struct, frozen=True):
     keep_other_platforms: bool = False
     with_attestations: bool = False
     download: DownloadBlob | None = None
+    layers: list[Descriptor] | None = None
     local_name: str = ""
     is_private: bool = False
 
@@ -157,7 +160,7 @@ async def pull_resolved(
     progress: ProgressOutput = NO_PROGRESS,
 ) -> tuple[ImageRecord, bool]:
     """Pull one image; return its record, and whether the reference is new or has changed."""
-    manifest = resolved.manifest
+    manifest = replace(resolved.manifest, layers=request.layers or resolved.manifest.layers)
     config = parse_image_config(resolved.config)
     if request.platform and not matches_platform(config.platform, request.parsed_platform):
         raise PlatformMismatch(reference, request.parsed_platform, config.platform)
@@ -213,7 +216,7 @@ async def _fetch_image(
             await env.blobs.ingest(
                 single_chunk(resolved.config), config_digest, len(resolved.config)
             )
-            matches_manifest = layer_digests == [plan.blob.digest for plan in plans]
+            matches_manifest = layer_digests == [blob.digest for blob in resolved.manifest.layers]
             manifest_digest = resolved.digest if matches_manifest else ""
             if request.local_name and not resolved.index and matches_manifest:
                 manifest_digest = _omit_generated(env, resolved)
@@ -224,6 +227,10 @@ async def _fetch_image(
             image = await create_record(
                 env, config_digest, manifest_digest, layers, layer_digests, holds
             )
+            if not matches_manifest and (resolved.index or not request.local_name):
+                image = await with_registry_manifest(
+                    env, image, resolved.document, resolved.digest, holds
+                )
             entries = []
             if index := resolved.index:
                 entries.append(await _store_entry(env, index, image, manifest_digest, holds))

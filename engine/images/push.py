@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from engine.core.images.index_document import attested_digest
 from engine.core.images.platform import format_platform
 from engine.core.images.push_plan import build_manifest, encode_manifest, find_repository_references
@@ -14,6 +16,7 @@ from engine.images.env import ImagesEnv
 from engine.images.progress import NO_PROGRESS, ProgressOutput
 from engine.images.push_index import push_index, reduce_index
 from engine.images.record import ImageRecord, IndexRecord
+from engine.images.register import with_registry_manifest
 from engine.images.select_platform import choose_image, with_index_blobs
 from engine.images.upload import (
     LayerToPush,
@@ -31,6 +34,7 @@ from skep.process.tasks import unwrap_group
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import (
     DOCKER_MANIFEST,
+    INDEX_MEDIA_TYPES,
     OCI_MANIFEST,
     ImageIndex,
     Manifest,
@@ -157,10 +161,14 @@ async def _push_one(
     tag = target.reference.tag
     progress.report_message(f"{tag}: digest: {digest} size: {len(document)}")
     progress.report_aux({"Tag": tag, "Digest": digest, "Size": len(document)})
-    if (stored := env.store.find(image.id)) is not None:
-        name = str(target.reference.bare().with_digest(digest))
-        has_all_images = index is not None and all(map(env.store.find, index.images))
-        await env.store.put(stored, [], [name], index if has_all_images else None)
+    with ExitStack() as holds:
+        if media_type not in INDEX_MEDIA_TYPES and env.store.find(image.id):
+            image = await with_registry_manifest(env, image, document, digest, holds)
+        if (stored := env.store.find(image.id)) is not None:
+            name = str(target.reference.bare().with_digest(digest))
+            has_all_images = index is not None and all(map(env.store.find, index.images))
+            stored = replace(stored, registry_manifests=image.registry_manifests)
+            await env.store.put(stored, [], [name], index if has_all_images else None)
     env.events.publish(
         "image",
         "push",

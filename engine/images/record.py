@@ -17,6 +17,8 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     layer. `size` is the total size of the unpacked layers in bytes. `created` is an RFC 3339
     timestamp. `parent` is the id of a committed image's parent. `descriptor` describes the manifest
     that `save` writes; it is None if an older release wrote the record or a blob is missing.
+    `registry_manifests` are manifests from registries that list the layers in another compression.
+    They prove to other nodes that this image has a registry's digest.
     """
 
     id: str
@@ -37,6 +39,7 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     size: int = 0
     tagged_ns: int = 0
     descriptor: Descriptor | None = None
+    registry_manifests: list[str] = field(default_factory=list)
 
     @property
     def platform(self) -> OciPlatform:
@@ -45,9 +48,9 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
 
     @property
     def blobs(self) -> list[str]:
-        """The digests of the image's config, manifest and layers."""
+        """The digests of the image's config, manifests and layers."""
         others = (self.config_digest, self.manifest_digest, *self.layer_digests)
-        return [self.id, *filter(None, others)]
+        return [self.id, *filter(None, others), *self.registry_manifests]
 
 
 class IndexEntry(Struct, frozen=True, kw_only=True, omit_defaults=True):

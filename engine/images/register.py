@@ -20,6 +20,8 @@ from skep.process.tasks import run_concurrently
 from skep.registry.core.digest import digest_of
 from skep.registry.core.manifest import MAX_LAYERS
 
+_MAX_REGISTRY_MANIFESTS = 4
+
 
 class LayerBlob(Struct, frozen=True):
     """The digest of a stored layer blob, and the diff id of its uncompressed content."""
@@ -138,6 +140,7 @@ async def create_record(
         chain_ids=[layer.chain_id for layer in layers],
         size=sum(layer.size for layer in layers),
         tagged_ns=existing.tagged_ns if existing else 0,
+        registry_manifests=existing.registry_manifests if existing else [],
     )
     if not manifest_digest and layers:
         record = await _ensure_manifest(env, record, holds)
@@ -157,6 +160,19 @@ async def _ensure_manifest(env: ImagesEnv, image: ImageRecord, holds: ExitStack)
     holds.enter_context(env.store.holding([digest]))
     await env.blobs.ingest(single_chunk(document), digest)
     return replace(image, manifest_digest=digest)
+
+
+async def with_registry_manifest(
+    env: ImagesEnv, image: ImageRecord, document: bytes, digest: str, holds: ExitStack
+) -> ImageRecord:
+    """Store a registry's manifest of an image, and return the record that keeps it."""
+    if digest in (image.manifest_digest, *image.registry_manifests):
+        return image
+    holds.enter_context(env.store.holding([digest]))
+    await env.blobs.ingest(single_chunk(document), digest)
+    digests = [*image.registry_manifests, digest]
+    env.store.indexes.gc_candidates.update(digests)
+    return replace(image, registry_manifests=digests[-_MAX_REGISTRY_MANIFESTS:])
 
 
 async def put_image(

@@ -54,7 +54,8 @@ class SavedImage:
     @property
     def blobs(self) -> set[str]:
         """All blobs that the archive needs, except the image's manifest, which may be generated."""
-        image_blobs = {*self.image.blobs} - {self.image.manifest_digest}
+        manifests = {self.image.manifest_digest, *self.image.registry_manifests}
+        image_blobs = {*self.image.blobs} - manifests
         return image_blobs | {*(self.index.blobs if self.index else ())}
 
 

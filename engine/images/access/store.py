@@ -113,7 +113,8 @@ class ScopedImageStore(ImageStore):
             tagged_ns = (
                 max(image.tagged_ns, existing.tagged_ns) if has_same_owners else existing.tagged_ns
             )
-            image = replace(existing, tagged_ns=tagged_ns)
+            manifests = image.registry_manifests or existing.registry_manifests
+            image = replace(existing, tagged_ns=tagged_ns, registry_manifests=manifests)
         await self._store.put(image, layers, names, index, owners)
         # Remove the same name from the default namespace, where it would shadow the new one.
         if shadowing_names := [

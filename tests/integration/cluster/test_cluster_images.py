@@ -244,9 +244,7 @@ def test_registry_is_asked_once_for_the_manifest_and_each_layer(swarm, registry)
 def test_task_starts_while_the_registry_is_down(swarm, registry):
     manager = swarm[0]
     images = {
-        arch: registry.local.push(
-            "down", arch, list_layers(f"down-{arch}")[::-1], architecture=arch
-        )
+        arch: registry.local.push("down", arch, list_layers(f"down-{arch}"), architecture=arch)
         for arch in ("amd64", "arm64")
     }
     digest = registry.local.push_index("down", "1", images)
@@ -261,6 +259,21 @@ def test_task_starts_while_the_registry_is_down(swarm, registry):
         registry.start()
     name = f"{registry.host}/down@{digest}"
     assert [inspect_image(host, name)["RepoDigests"] for host in swarm] == [[name]] * 3
+
+
+def test_node_that_built_and_pushed_serves_the_image_while_the_registry_is_down(swarm, registry):
+    manager, name = swarm[0], f"{registry.host}/pushed:1"
+    build(manager, name, "FROM busybox\nRUN echo pushed >/version")
+    manager.docker("push", name)
+    (pinned,) = inspect_image(manager, name)["RepoDigests"]
+    registry.stop()
+    try:
+        create_service(manager, "pushed", "--mode", "global", "--no-resolve-image", pinned, *SLEEP)
+
+        wait_for_version(swarm, "pushed", "pushed")
+    finally:
+        registry.start()
+    assert len(tasks(manager, "pushed")) == 3
 
 
 def test_peer_with_a_damaged_layer_is_skipped(swarm, registry):

@@ -51,6 +51,8 @@ class ListedPeers:
 
 
 class PeerNode:
+    """An image store with its server and its client."""
+
     def __init__(self, name, root, authority):
         root.mkdir()
         self.name, self.store, self.tracker = name, ImageStoreHarness(root), ListedPeers()
@@ -123,6 +125,8 @@ class Link:
 
 
 class Peers:
+    """Starts nodes of one cluster, and links between them."""
+
     def __init__(self, root, stack):
         self._root, self._stack, self._authority = root, stack, Authority()
 
@@ -224,6 +228,24 @@ async def test_peer_that_sends_another_image_is_skipped(peers):
         await node.puller.pull(grant, None)
 
     assert [image.id for image in node.store.env.store.all()] == [grant.Digest]
+
+
+async def test_peer_that_lists_the_layers_of_another_image_is_skipped(peers):
+    liar, holder, node = [await peers.start(name) for name in ("liar", "holder", "node")]
+    grant, other = await holder.load(), await liar.load(seed=1)
+    true = await node.client.fetch_documents(holder.offer(node, grant), query(grant))
+    own_layer = liar.store.env.store.resolve("web:1").layer_digests[0]
+    true_layer = holder.store.env.store.resolve("web:1").layer_digests[0]
+    forged = replace(true, manifest=true.manifest.replace(true_layer.encode(), own_layer.encode()))
+    node.tracker.peers = [liar.offer(node, grant), holder.offer(node, grant)]
+
+    with liar.pulls.join(grant, "") as pull:
+        pull.documents["linux/amd64"] = forged
+        pull.paths[own_layer] = liar.store.blobs.path(own_layer)
+        await node.puller.pull(grant, None)
+
+    assert other != grant
+    assert node.store.env.store.resolve(grant.Digest).layer_digests == [true_layer]
 
 
 async def test_ticket_is_valid_only_for_its_node_image_and_owner(peers):
