@@ -1,4 +1,4 @@
-"""`make cluster` as the README uses it, and its failures."""
+"""`make cluster` as the README and the manual use it, and its failures."""
 
 from __future__ import annotations
 
@@ -8,13 +8,33 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.application.images import save_hub_images
 from tests.manual import fresh_machine
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
 
 pytestmark = needs_hosts
 
-# Starting a cluster takes long, so these checks run on the README's, before its `make down`.
+# The orders go to another node than the README's requests, and so leave its shares exact.
+_START_ORDERS = """
+(
+    for ((number = 1; ; number++)); do
+        curl -s -m 30 -o /dev/null -w '%{http_code}\\n' -d photo 10.199.0.12:8080/$number || true
+        [ ! -e stop ] || break
+        sleep 0.2
+    done >statuses
+) &
+customer=$!
+"""
+_SHOP_CHECKS = """
+skep exec shop_db psql -U postgres -c 'alter role shop_a password null'
+echo "order with the new password: $(curl -fsS -d photo 10.199.0.13:8080/0)"
+touch stop; wait $customer
+echo "orders: $(skep exec shop_db psql -U postgres -XAtq shop -c 'select count(*) from orders')"
+echo "nodes with tasks: $(skep stack ps shop --format '{{.Node}}' | sort -u | xargs)"
+skep status --strict
+"""
+# Starting a cluster takes long, so these checks run on the example's, before its `make down`.
 _CHECKS = """
 until [ "$(curl -s '10.199.0.12:8080/?[1-8]' | grep -c 'version 2')" = 8 ]; do sleep 0.2; done
 echo "nodes with tasks: $(docker service ps web --format '{{.Node}}' | sort -u | xargs)"
@@ -62,9 +82,34 @@ def run_on_fresh_machine(script: str, home: Path) -> str:
 
 
 @pytest.mark.timeout(400)
-def test_readme_releases_a_canary_on_three_nodes(tmp_path: Path) -> None:
+def test_readme_takes_the_shop_from_source_to_three_nodes(tmp_path: Path) -> None:
+    (tmp_path / "hub.tar").write_bytes(save_hub_images())
+    changes = {
+        "cd examples/shop": (
+            f"docker load -q -i {tmp_path}/hub.tar; echo ==start\n"
+            f"cp -r examples/shop {tmp_path} && cd {tmp_path}/shop"
+        ),
+        "sed -i": _START_ORDERS + "sed -i",
+        "cd - && ": _SHOP_CHECKS + "cd - && ",
+    }
+
+    output = run_on_fresh_machine(example("README.md", "shop", changes), tmp_path)
+
+    session = output.partition("==start")[2]
+    assert not re.search("warning|hazard", session, re.IGNORECASE), session
+    assert sorted(re.findall(r"^\d$", session, re.MULTILINE)) == list("11111122"), session
+    assert "nodes with tasks: node1 node2 node3\n" in session
+    assert "order with the new password: 2\n" in session
+    assert "Nothing is wrong." in session
+    statuses = (tmp_path / "shop/statuses").read_text().split()
+    assert set(statuses) == {"200"}
+    assert f"orders: {len(statuses) + 1}\n" in session
+
+
+@pytest.mark.timeout(400)
+def test_docker_command_releases_a_canary_on_three_nodes(tmp_path: Path) -> None:
     checks = _CHECKS + example("cluster-setup.md", "access") + _ACCESS_CHECKS
-    script = example("README.md", "first-cluster", {"make down  ": checks})
+    script = example("cluster-setup.md", "first-cluster", {"make down  ": checks})
 
     output = run_on_fresh_machine(script + _LEFTOVERS, tmp_path)
 

@@ -1,4 +1,4 @@
-"""The README's session and a rotation, on Debian's kernel with systemd and cgroup v2."""
+"""The manual's first session and a rotation, on Debian's kernel with systemd and cgroup v2."""
 
 import os
 import re
@@ -24,7 +24,7 @@ make down
 
 
 @pytest.mark.timeout(3000)
-def test_readme_releases_a_canary_and_a_rotation_reaches_every_task():
+def test_manual_releases_a_canary_and_a_rotation_reaches_every_task():
     # An emulated machine is too slow for three managers, and for the default heartbeat.
     changes = {
         "make cluster  ": "make cluster SKEP_CLUSTER_MANAGERS=1  ",
@@ -32,10 +32,11 @@ def test_readme_releases_a_canary_and_a_rotation_reaches_every_task():
         "make down  ": _ROTATION,
         "=canary ": "=canary --label skep.rollout.bake=1s --label skep.rollout.min-requests=0 ",
     }
+    script = example("cluster-setup.md", "first-cluster", changes)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 
     result = subprocess.run(
-        ["unshare", "-m", "bash", "-ec", _DISK + example("README.md", "first-cluster", changes)],
+        ["unshare", "-m", "bash", "-ec", _DISK + script],
         cwd=ROOT, env={**os.environ, "PATH": path}, stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
     )  # fmt: skip

@@ -9,9 +9,23 @@ from functools import cache
 from pathlib import Path
 
 from tests.integration.cluster.lan import run
-from tests.integration.node.images import PASSWD, ImageFile, busybox_layer, make_layer
+from tests.integration.node.images import (
+    PASSWD,
+    ImageFile,
+    ImageSpec,
+    busybox_layer,
+    docker_archive,
+    make_layer,
+)
+from tests.manual.pages import ROOT
 from tests.support.programs import require_program
 
+_PYTHON = Path(sys.executable).resolve()
+_SHOP = ROOT / "examples/shop/shop.py"
+# There is no package server, so the image already has the one package that the shop installs.
+_APK = b"""#!/bin/sh
+test "$*" = "add --no-cache postgresql-client" && psql --version
+"""
 _POSTGRES_ID = 70
 _DATA = "/var/lib/postgresql/data"
 # It behaves as the official image's: an empty volume becomes a new database, without complaint.
@@ -34,7 +48,28 @@ for module in [*sys.modules.values()]:
 
 
 def push_databases(registry):
-    """Push `postgres:18` and `redis:8`, with the volumes that the official images declare."""
+    """Push `postgres:18` and `redis:8`."""
+    for name, tag, image in (("postgres", "18", _make_postgres()), ("redis", "8", _make_redis())):
+        registry.push(name, tag, image.layers, config=image.config, compress=False)
+
+
+def save_hub_images():
+    """Return an archive of stand-ins for the images that examples/shop takes from Docker Hub."""
+    links = [
+        ImageFile("bin/python3", str(_PYTHON)),
+        ImageFile("usr/bin/env", "/bin/busybox"),
+        ImageFile("bin/apk", _APK),
+    ]
+    python = ImageSpec(
+        ["python:3.13-alpine"],
+        [busybox_layer(), _make_python_layer(), make_layer(links)],
+        {"Env": ["PATH=/usr/local/bin:/bin"]},
+    )
+    return docker_archive([python, _make_postgres(), _make_redis()])
+
+
+def _make_postgres():
+    """Return PostgreSQL, with the volume that the official image declares."""
     names = ("postgres", "initdb", "pg_ctl", "pg_dump", "pg_isready", "psql")
     programs = [_find("postgresql", name) for name in names]
     prefix = programs[0].parents[1]
@@ -53,29 +88,32 @@ def push_databases(registry):
         "StopSignal": "SIGINT",
         "Volumes": {_DATA: {}},
     }
-    registry.push("postgres", "18", layers, config=config, compress=False)
+    return ImageSpec(["postgres:17"], layers, config)
+
+
+def _make_redis():
     layers = [busybox_layer(), _copy([_find("redis", "redis-server")])]
     config = {"Cmd": ["redis-server"], "WorkingDir": "/data", "Volumes": {"/data": {}}}
-    registry.push("redis", "8", layers, config=config, compress=False)
+    return ImageSpec(["redis:8"], layers, config)
 
 
 def push_shop(registry, version):
     """Push `shop:VERSION`."""
     config = {"Cmd": ["shop", "web"], "Env": ["PATH=/bin", f"VERSION={version}"]}
-    registry.push("shop", version, _make_shop_layers(), config=config, compress=False)
+    program = ImageFile("bin/shop", f"#!{_PYTHON} -IS\n".encode() + _SHOP.read_bytes())
+    layers = [busybox_layer(), _make_python_layer(), make_layer([program])]
+    registry.push("shop", version, layers, config=config, compress=False)
 
 
 @cache
-def _make_shop_layers():
-    python, source = Path(sys.executable).resolve(), Path(__file__).with_name("shop.py")
-    script = f"import sys; sys.path.append({str(source.parent)!r})\n{_LIST_MODULES}"
-    modules = map(Path, run(str(python), "-ISB", "-c", script).split())
-    files = [path for path in modules if path.exists() and source.parent not in path.parents]
+def _make_python_layer():
+    """Return Python with the modules that the shop imports, and psql."""
+    script = f"import sys; sys.path.append({str(_SHOP.parent)!r})\n{_LIST_MODULES}"
+    modules = map(Path, run(str(_PYTHON), "-ISB", "-c", script).split())
+    files = [path for path in modules if path.exists() and _SHOP.parent not in path.parents]
     # Python finds its library by this file, and by the folder of compiled modules.
     files += [Path(os.__file__), *list(Path(os.__file__).parent.glob("lib-dynload/*"))[:1]]
-    program = ImageFile("bin/shop", f"#!{python} -IS\n".encode() + source.read_bytes())
-    system = _copy([python, _find("postgresql", "psql")], files)
-    return [busybox_layer(), system, make_layer([program])]
+    return _copy([_PYTHON, _find("postgresql", "psql")], files)
 
 
 def _find(part, name):

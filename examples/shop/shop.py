@@ -1,4 +1,5 @@
-"""The shop of docs/tutorial.md. It runs in containers as `shop web`, `worker`, `migrate` or `sql`.
+#!/usr/bin/env python3
+"""A small shop. It runs in containers as `shop web`, `worker`, `migrate` or `sql`.
 
 An order is an upload, a row and a queued job. The worker reads the upload, and marks the row as
 shipped. So an order ships only if all three stores keep their data, and the volume is shared.
@@ -12,7 +13,8 @@ import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-VERSION = os.environ.get("VERSION", "")
+RELEASE = "1"
+VERSION = os.environ.get("VERSION", RELEASE)
 UPLOADS = "/uploads"
 STOPPING = threading.Event()
 

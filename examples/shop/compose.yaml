@@ -1,0 +1,51 @@
+# A shop with a web server, a worker, a migration, PostgreSQL and Redis. See ../../README.md.
+name: shop
+x-shop: &shop
+  build: .
+  secrets: [database_url]
+services:
+  web:
+    <<: *shop
+    command: [shop, web]
+    ports: ["8080:8000"]
+    volumes: ["uploads:/uploads"]
+    healthcheck: {test: "wget -q -O - http://127.0.0.1:8000/", interval: 2s}
+    depends_on: &needs
+      migrate: {condition: service_completed_successfully}
+      redis: {condition: service_started}
+    x-skep:
+      http: {port: 8000}
+      rollout: {strategy: canary, steps: ["25:pause", 100], bake: 1s}
+      secrets: {change-mode: none} # the shop reads its secret for each query
+  worker:
+    <<: *shop
+    command: [shop, worker]
+    volumes: ["uploads:/uploads"]
+    depends_on: *needs
+    x-skep:
+      secrets: {change-mode: none}
+  migrate:
+    <<: *shop
+    command: [shop, migrate]
+    depends_on:
+      db: {condition: service_healthy}
+  db:
+    image: postgres:17
+    environment: {POSTGRES_PASSWORD_FILE: /run/secrets/db_password}
+    secrets: [db_password]
+    volumes:
+      - pgdata:/var/lib/postgresql/data
+      - ./users.sql:/docker-entrypoint-initdb.d/users.sql:ro
+    healthcheck: {test: "pg_isready -h 127.0.0.1", interval: 2s}
+  redis:
+    image: redis:8
+    command: [redis-server, --appendonly, "yes", --protected-mode, "no"]
+    volumes: ["queue:/data"]
+volumes:
+  uploads:
+    x-skep: {volume: shared} # two releases may write to it at once
+  pgdata:
+  queue:
+secrets:
+  db_password: {file: db-password.txt}
+  database_url: {file: database-url.txt}
