@@ -115,9 +115,11 @@ class _Pull:
             if not documents.stored_layers or isinstance(error, NoSpaceLeft):
                 raise
             download = partial(self._download, has_registry=False)
-            record, _ = await pull(
-                replace(request, layers=documents.stored_layers, download=download)
-            )
+            request = replace(request, layers=documents.stored_layers, download=download)
+            try:
+                record, _ = await pull(request)
+            except NotFound:
+                raise error from None  # it has the registry's reason
         try:
             self._images.store.resolve(str(self._reference))
         except NotFound:
