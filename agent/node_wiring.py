@@ -33,6 +33,7 @@ from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
 from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
+from agent.images.cleanup.collector import ImageCollector
 from agent.images.sharing import ImageSharing
 from agent.images.tracker_client import TrackerClient
 from agent.overlay.bridge_subnets import BridgeSubnets
@@ -89,6 +90,7 @@ def new_node(
     app: ASGIApp,
     access: AccessReplica,
     tracker: TrackerClient,
+    collector: ImageCollector,
 ) -> SwarmNode:
     """Create a node without starting it. `app` serves the API over tunnels and task sockets."""
     random = SystemRandom().random
@@ -125,7 +127,7 @@ def new_node(
         engine.containers, tracker, certificates, split_host_port(state.listen, 0)[0], clock
     )
     health.add_problem_source("the port for images", images.server.list_problems)
-    executor = EngineExecutor(engine.containers, engine.overlay.state, images.puller)
+    executor = EngineExecutor(engine.containers, engine.overlay.state, images.puller, collector)
     health.add_problem_source("the networks' start", overlays.list_startup_problems)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
     disks = DiskSpaceMonitor(
@@ -174,6 +176,7 @@ def new_node(
             access=AccessSync(access),
             report_volumes=reporter.run,
             serve_images=images.run,
+            collect_images=collector.run,
             report_images=images.run_session,
             set_trust_policy=engine.containers.trust.set_swarm_policy,
             set_compatibility_level=partial(follow_cluster_level, settings),

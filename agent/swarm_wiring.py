@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,8 +28,11 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
+from agent.health.disks import read_space
+from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
 from agent.routes import cluster_volumes
+from agent.routes import images as image_routes
 from agent.routes import networks as network_routes
 from agent.routes import node as node_routes
 from agent.routes import openapi as openapi_routes
@@ -61,6 +65,7 @@ from skep.registry.credentials import parse_credentials
 
 ROUTERS = (
     auth_routes.router,
+    image_routes.router,
     node_routes.router,
     network_routes.router,
     openapi_routes.router,
@@ -142,6 +147,11 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
 
     host_networks = partial(_read_host_networks, engine)
     describe_node = partial(_describe_node, engine)
+    app.state.image_collector = collector = ImageCollector(
+        engine.containers.images,
+        swarm.tracker.list_needs,
+        partial(asyncio.to_thread, read_space, settings.data_root),
+    )
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         node = node_wiring.new_node(
@@ -155,6 +165,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
             app=app,
             access=swarm.access,
             tracker=swarm.tracker,
+            collector=collector,
             host_networks=host_networks,
         )
         swarm.membership.address_problems = ()

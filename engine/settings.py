@@ -55,6 +55,20 @@ class BuilderSettings:
     rules: tuple[PruneRule, ...] | None = None
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImageGcSettings:
+    """When a swarm's node removes automatic images; 0 turns a rule off.
+
+    `is_enabled` is None to follow the compatibility level. Without a minimum of free space, a
+    default applies that depends on the disk's size.
+    """
+
+    is_enabled: bool | None = None
+    max_unused_ns: int = 7 * 24 * 3600 * 10**9
+    min_free_bytes: int | None = None
+    min_free_fraction: float | None = None
+
+
 # Setting `bridge` to "none" disables the default bridge network.
 NO_BRIDGE = "none"
 DEFAULT_BRIDGE = "skep0"
@@ -149,6 +163,7 @@ class Settings:
     max_concurrent_downloads: int = 3
     max_concurrent_uploads: int = 5
     max_download_attempts: int = 5
+    image_gc: ImageGcSettings = ImageGcSettings()
     image_peer_port: int = 2378
     trust_policy: TrustPolicy | None = None
 

@@ -17,6 +17,7 @@ from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
 from manager.gateway import routes as gateway
 from manager.identity import routes as identity
+from manager.images.cleanup import routes as images
 from manager.logs import routes as logs
 from manager.logs.read import LogsEnv
 from manager.monitoring import routes as health
@@ -65,6 +66,7 @@ ROUTERS = (
     events.router,
     gateway.router,
     identity.router,
+    images.router,
     logins.router,
     logs.router,
     overview.router,

@@ -74,7 +74,10 @@ def create_grpc_services(
         "skep.v1.Access": AccessService(leader.create_getter(lambda term: term.access_feed)),
         "skep.v1.Identity": IdentityService(store, consensus.read_barrier),
         "skep.v1.Volumes": VolumesService(store),
-        "skep.v1.Images": ImagesService(leader.create_getter(lambda term: term.images)),
+        "skep.v1.Images": ImagesService(
+            leader.create_getter(lambda term: term.images),
+            leader.create_getter(lambda term: term.image_judge),
+        ),
         "skep.v1.Logs": LogsService(
             leader.create_getter(lambda term: term.log_broker),
             leader.create_getter(lambda term: term.node_broker),

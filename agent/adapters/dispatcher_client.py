@@ -62,6 +62,7 @@ from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport
+from skep.api.types.image_cleanup import ImageNeed, NeedQuery
 from skep.api.types.node_health import HealthReport
 from skep.api.types.node_volumes import InventoryReply, InventoryReport
 from skep.api.types.nodes import NodeAvailability, NodeRole
@@ -383,6 +384,12 @@ class _GrpcDispatcher:
         with _translate_unary_errors():
             reply = await self._images.Locate(to_wire(query), timeout=_UPDATE_TIMEOUT_S)
         return msgspec.msgpack.decode(reply.msgpack, type=SourceReply)
+
+    async def list_image_needs(self, query: NeedQuery) -> list[ImageNeed]:
+        """Ask how much the cluster needs some of this node's images."""
+        with _translate_unary_errors():
+            reply = await self._images.ListNeeds(to_wire(query), timeout=_UPDATE_TIMEOUT_S)
+        return msgspec.msgpack.decode(reply.msgpack, type=list[ImageNeed])
 
     async def end_pull(self, grant: ImageGrant) -> None:
         """Announce that this node no longer downloads an image."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -18,6 +19,7 @@ from agent.core.host_bindings import has_subnets, resolve_subnets
 from agent.core.task_files import TaskFileMount
 from agent.core.task_to_container import TaskContainer
 from agent.health.tasks import PullMonitor
+from agent.images.cleanup.collector import ImageCollector
 from agent.images.pull import PeerPuller
 from agent.ports.executor import ExitStatus, RunningContainer
 from engine.access.tasks import create_admission, select_task_images
@@ -63,11 +65,19 @@ _CHECK_POLL_S = 0.25
 
 
 class EngineExecutor:
-    """Implements `Executor`. With `peers`, pinned images may come from other nodes."""
+    """Implements `Executor`. With `peers`, pinned images may come from other nodes.
+
+    `collector` makes room for a pull that has filled the disk.
+    """
 
     def __init__(
-        self, env: ContainersEnv, overlay: OverlayState, peers: PeerPuller | None = None
+        self,
+        env: ContainersEnv,
+        overlay: OverlayState,
+        peers: PeerPuller | None = None,
+        collector: ImageCollector | None = None,
     ) -> None:
+        self._collector = collector
         self._env = env
         self._peers = peers
         self._overlay = overlay
@@ -93,8 +103,11 @@ class EngineExecutor:
         pull_key = f"{reference} {auth} {scope}"
         if pull_key not in self._pulls:
             activity = RegistryActivity()
+            fetch = partial(self._pull_or_refresh, reference, auth, owner, confinement)
             pull_task = asyncio.create_task(
-                self._pull_or_refresh(reference, auth, owner, confinement),
+                self._collector.guard_pull(images, reference, fetch)
+                if self._collector
+                else fetch(),
                 context=activity.create_context(),
             )
             self._pulls[pull_key] = pull_task, activity

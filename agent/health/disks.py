@@ -117,18 +117,23 @@ class DiskSpaceMonitor:
                 )
 
 
+def read_space(path: Path) -> DiskSpace:
+    """Return the size and the free space of a path's file system. Errors: OSError."""
+    usage = os.statvfs(path)
+    return DiskSpace(
+        # Exclude the blocks reserved for root, which most containers cannot use.
+        (usage.f_blocks - usage.f_bfree + usage.f_bavail) * usage.f_frsize,
+        usage.f_bavail * usage.f_frsize,
+        usage.f_files,
+        usage.f_favail,
+    )
+
+
 def _read_disks(directories: Mapping[DiskPurpose, Path]) -> dict[int, _Disk]:
     disks: dict[int, _Disk] = {}
     for purpose, path in directories.items():
         with suppress(OSError):  # disk errors are reported by another check
-            device, usage = path.stat().st_dev, os.statvfs(path)
-            space = DiskSpace(
-                # Exclude the blocks reserved for root, which most containers cannot use.
-                (usage.f_blocks - usage.f_bfree + usage.f_bavail) * usage.f_frsize,
-                usage.f_bavail * usage.f_frsize,
-                usage.f_files,
-                usage.f_favail,
-            )
+            device, space = path.stat().st_dev, read_space(path)
             disks.setdefault(device, _Disk(path, device, space)).purposes.append(purpose)
     return disks
 

@@ -8,6 +8,7 @@
     server.py           serves peers: stored images, and the pulls in progress (shared_pulls.py)
     documents.py        the manifests and the configuration of an image: export and verification
     wire.py             the messages between peers
+    cleanup/            removes the images that the node no longer needs
 
 Invariants:
 - Everything from a peer is verified against the digest in the task's spec.

@@ -11,7 +11,7 @@ import hmac
 import secrets
 import socket
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import cache, partial
 from pathlib import Path
 from typing import Final
@@ -111,10 +111,11 @@ class PeerServer:
         task.add_done_callback(self._connections.discard)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        uploads = ExitStack()
         try:
             async with asyncio.timeout(_REQUEST_TIMEOUT_S):
                 request = await read_message(reader, PeerRequest, _MAX_REQUEST_BYTES)
-                find_path = await self._respond(request, writer)
+                find_path = await self._respond(request, writer, uploads)
             if find_path is not None:
                 await _send_blob(writer, find_path, request.offset, request.end)
             # The peer closes first: closing here could discard data that is still on its way.
@@ -123,10 +124,11 @@ class PeerServer:
         except (OSError, EOFError, ValueError, SkepError) as error:
             log.info("images.upload_ended", error=str(error) or type(error).__name__)
         finally:
+            uploads.close()
             writer.transport.abort()
 
     async def _respond(
-        self, request: PeerRequest, writer: asyncio.StreamWriter
+        self, request: PeerRequest, writer: asyncio.StreamWriter, uploads: ExitStack
     ) -> Callable[[], Path] | None:
         """Send the response; for a blob, return a function that finds its current file."""
         find_path = None
@@ -136,6 +138,7 @@ class PeerServer:
             if not hmac.compare_digest(request.ticket, expected):
                 raise Forbidden("the ticket is invalid")
             images = self._select_images(request.grant)
+            uploads.enter_context(images.store.usage.uploading(request.grant.Digest))
             pull = self._pulls.find(request.grant, images.namespace)
             if request.blob:
                 find_path = _create_path_finder(images, request, pull)

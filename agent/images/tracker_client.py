@@ -18,6 +18,7 @@ from skep.api.types.cluster_images import (
     SourceQuery,
     SourceReply,
 )
+from skep.api.types.image_cleanup import ImageNeed, NeedQuery
 from skep.process.notifier import Notifier
 
 log = structlog.get_logger(__name__)
@@ -27,6 +28,7 @@ T = TypeVar("T")
 # Long enough for an election, and for the node to register with the new leader.
 _FAILOVER_TIMEOUT_S: Final = 15.0
 _RESOLVE_TIMEOUT_S: Final = 8.0
+_NEEDS_TIMEOUT_S: Final = 25.0  # a new leader delays its answers
 _END_TIMEOUT_S: Final = 1.0
 _RETRY_S: Final = 0.2
 
@@ -55,6 +57,10 @@ class TrackerClient:
     async def locate(self, query: SourceQuery) -> SourceReply | None:
         """Ask for a peer; return None if the leader does not answer or refuses."""
         return await self._call(lambda leader: leader.locate_image(query), _FAILOVER_TIMEOUT_S)
+
+    async def list_needs(self, query: NeedQuery) -> list[ImageNeed] | None:
+        """Ask which images are needed; return None if the leader does not answer or refuses."""
+        return await self._call(lambda leader: leader.list_image_needs(query), _NEEDS_TIMEOUT_S)
 
     async def end_pull(self, grant: ImageGrant) -> None:
         """Announce the end of a pull. The end of the session has the same effect."""

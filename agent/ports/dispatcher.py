@@ -24,6 +24,7 @@ from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.cluster_volumes import AssignedVolume, VolumeReport
 from skep.api.types.connections import ConnectionCounts
 from skep.api.types.gateway import GatewayReport
+from skep.api.types.image_cleanup import ImageNeed, NeedQuery
 from skep.api.types.logs import LogOptions, LogPosition
 from skep.api.types.node_health import HealthReport
 from skep.api.types.node_volumes import InventoryReply, InventoryReport
@@ -274,6 +275,10 @@ class DispatcherClient(Protocol):
 
     async def locate_image(self, query: SourceQuery) -> SourceReply:
         """Ask from which peer to fetch one part of an image."""
+        ...
+
+    async def list_image_needs(self, query: NeedQuery) -> list[ImageNeed]:
+        """Ask how much the cluster needs some of this node's images."""
         ...
 
     async def end_pull(self, grant: ImageGrant) -> None:

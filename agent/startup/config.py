@@ -39,6 +39,7 @@ RELOADABLE = (
     "allow_service_privileges",
     "builder",
     "debug",
+    "image_gc",
     "labels",
     "live_restore",
     "shutdown_timeout_s",

@@ -6,6 +6,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from agent.startup.builder_options import BuilderOption
+from agent.startup.image_gc_options import ImageGcOption
 from skep.api.auto_unlock import AutoUnlockSettings
 from skep.api.types.containers import Ulimit
 
@@ -38,7 +39,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     """The options from the configuration file and the flags; UNSET if given in neither.
 
     The names are dockerd's, except for allow-plain-tcp, allow-service-privileges, audit-log-*,
-    auto-unlock, dashboard, docker-paths, firewall-table, json-log-files, log-format,
+    auto-unlock, dashboard, docker-paths, firewall-table, image-*, json-log-files, log-format,
     monitor-cgroup, monitor-path and trust-policy.
     """
 
@@ -119,6 +120,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     max_concurrent_downloads: int | UnsetType = UNSET
     max_concurrent_uploads: int | UnsetType = UNSET
     max_download_attempts: int | UnsetType = UNSET
+    image_gc: ImageGcOption | UnsetType = UNSET
     image_peer_port: int | UnsetType = UNSET
     trust_policy: str | UnsetType = UNSET
     swarm_default_advertise_addr: str | UnsetType = UNSET

@@ -91,6 +91,7 @@ class NodeEnv:
     access: AccessSync
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     serve_images: Callable[[], Coroutine[Any, Any, None]]
+    collect_images: Callable[[], Coroutine[Any, Any, None]]
     report_images: Callable[[DispatcherClient, str], Coroutine[Any, Any, None]]
     set_trust_policy: Callable[[bytes], Awaitable[None]]
     set_compatibility_level: Callable[[str], Awaitable[None]]
@@ -304,6 +305,7 @@ class SwarmNode:
                 group.create_task(self._env.health.repeat_checks(), name="swarm.health")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")
                 group.create_task(self._env.serve_images(), name="swarm.images")
+                group.create_task(self._env.collect_images(), name="swarm.image_cleanup")
                 group.create_task(self._run_session(), name="swarm.session")
                 group.create_task(self._follow_events(), name="swarm.events")
                 group.create_task(

@@ -6,6 +6,7 @@ node. A scope is a set of stacks that the access policy isolates from other stac
 
 from __future__ import annotations
 
+import dataclasses
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -52,9 +53,10 @@ def create_admission(
 
 
 def select_task_images(env: ContainersEnv, stack: str, confinement: Confinement) -> ImagesEnv:
-    """Return the images that a stack's tasks may use on this node."""
+    """Return the images that a stack's tasks may use on this node. New images are automatic."""
     admission = create_admission(env, stack, confinement)
-    return env.images if admission is UNRESTRICTED else admission.select_images(stack)
+    images = env.images if admission is UNRESTRICTED else admission.select_images(stack)
+    return dataclasses.replace(images, is_automatic=True)
 
 
 @dataclass(frozen=True, slots=True)

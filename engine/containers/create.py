@@ -90,6 +90,7 @@ async def create(
         rollback.callback(env.store.release_name, reserved_name, container_id)
         image, platform_warnings = _choose_image(env, request.Image, platform)
         rollback.enter_context(env.images.store.holding([image.id, *image.chain_ids]))
+        env.images.store.usage.touch(image.id, env.clock.now_ns())
         trust_warnings = await env.trust.check(env.images, request.Image, image)
         record, warnings = await build_record(
             env,

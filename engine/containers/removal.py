@@ -44,6 +44,8 @@ async def unregister(
     state = apply_event(record.state, LifecycleEvent.REMOVE, record.id)
     record = replace(record, state=state)
     env.store.set(record)
+    if env.images.store.unfiltered.find(record.image_id):
+        env.images.store.usage.touch(record.image_id, env.clock.now_ns())
     if durable:
         # At startup, the daemon finishes an interrupted removal and deletes every volume that is
         # marked as anonymous. Clear that flag if the volumes must be kept.

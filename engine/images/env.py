@@ -37,7 +37,8 @@ class ImagesEnv:
     a container changes, so callers can cache by identity. `transfers` schedules layer downloads,
     and `uploads` schedules layer uploads. `platform` is the host's OCI platform, such as
     linux/amd64. `access` holds the restrictions of a user or task; if there are any, `store` is a
-    filtered view (see access/views.py).
+    filtered view (see access/views.py). `is_automatic` is true if the swarm acts instead of a user,
+    so that the node may later remove the new images.
     """
 
     settings: LiveSettings
@@ -52,6 +53,7 @@ class ImagesEnv:
     uploads: Transfers
     platform: OciPlatform
     access: ImageAccess | Unrestricted
+    is_automatic: bool = False
 
     @property
     def event_owner(self) -> str:

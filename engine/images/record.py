@@ -19,6 +19,10 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     that `save` writes; it is None if an older release wrote the record or a blob is missing.
     `registry_manifests` are manifests from registries that list the layers in another compression.
     They prove to other nodes that this image has a registry's digest.
+
+    An *automatic* image came to the node for the swarm, and no user has stored it since. Only
+    `ImageStore.put` sets `is_automatic`. An older release drops the field when it rewrites the
+    record, which makes the image the user's.
     """
 
     id: str
@@ -40,6 +44,7 @@ class ImageRecord(Struct, frozen=True, kw_only=True):
     tagged_ns: int = 0
     descriptor: Descriptor | None = None
     registry_manifests: list[str] = field(default_factory=list)
+    is_automatic: bool = False
 
     @property
     def platform(self) -> OciPlatform:

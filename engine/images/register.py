@@ -188,7 +188,10 @@ async def put_image(
     if references:
         image = replace(image, tagged_ns=env.clock.now_ns())
     layer_records = [LayerRecord(layer.diff_id, layer.chain_id, layer.size) for layer in layers]
-    await env.store.put(image, layer_records, references, index, () if is_private else None)
+    owners = () if is_private else None
+    await env.store.put(
+        image, layer_records, references, index, owners, is_automatic=env.is_automatic
+    )
     if not is_private:
         await env.store.share(image.id)
     return image

@@ -26,6 +26,8 @@ async def release(env: ImagesEnv, digests: Iterable[str], chain_ids: Iterable[st
         async with env.store.named_lock(chain):
             if chain in used_chains or env.store.is_held(chain):
                 continue
+            if chain in env.store.chains_in_use():  # a pull may have finished meanwhile
+                continue
             if await env.snapshotter.remove_layer(chain):
                 env.store.forget_layer(chain)
                 deleted.append(chain)

@@ -35,4 +35,4 @@ async def retain(env: ImagesEnv, reference: Reference) -> None:
     image, index = env.store.resolve(reference.digest), env.store.find_index(reference.digest)
     name = get_retention_name(reference)
     if env.store.get_image_id(name) != image.id:
-        await env.store.tag(name, image, index)
+        await env.store.tag(name, image, index, is_automatic=True)

@@ -18,15 +18,18 @@ from contextlib import asynccontextmanager, contextmanager
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from engine.images.catalog import ImageCatalog, IndexTable, decode_index_record, encode_index_record
 from engine.images.kept import KeptImages
 from engine.images.lookup import find_index, resolve_image_id
 from engine.images.owners import OwnerTable
 from engine.images.record import CompressedBlobInfo, ImageRecord, IndexRecord, LayerRecord
+from engine.images.usage import ImageUsage
 from engine.ports.cluster import ImageObserver
 from engine.ports.records import RecordChange, Records
 from skep.api.access.image_namespaces import split_namespace
+from skep.api.errors import NoSuchImage
 
 
 class ImageStore:
@@ -46,6 +49,9 @@ class ImageStore:
         self._records = records
         self._catalog = ImageCatalog()
         self.owners = OwnerTable()
+        self.usage = ImageUsage(records)
+        self._claimed_ids: set[str] = set()  # a user has stored them, or is about to
+        self._hidden_ids: set[str] = set()
         self.has_policy: Callable[[], bool] = lambda: False
         """A callback that returns whether access control is enabled."""
         self.kept = KeptImages(records)
@@ -105,6 +111,7 @@ class ImageStore:
         await self._load_indexes()
         await self._load_signatures()
         await self._load_owners()
+        await self.usage.load(self.catalog.images)
         self._on_change()
 
     async def _load_indexes(self) -> None:
@@ -173,7 +180,28 @@ class ImageStore:
 
     def resolve_id(self, ref: str) -> str:
         """Return the id that `resolve` would find. Errors: as `resolve`."""
-        return resolve_image_id(self.catalog, ref, self._may_abbreviate)
+        image_id = resolve_image_id(self.catalog, ref, self._may_abbreviate)
+        if image_id in self._hidden_ids:
+            raise NoSuchImage(ref)
+        return image_id
+
+    def is_automatic(self, image_id: str) -> bool:
+        """Return whether an image is stored, and no user has stored it or is about to."""
+        image = self._catalog.images.get(image_id)
+        return image is not None and image.is_automatic and image_id not in self._claimed_ids
+
+    def is_hidden(self, image_id: str) -> bool:
+        """Return whether an image is being removed; see `hiding`."""
+        return image_id in self._hidden_ids
+
+    @contextmanager
+    def hiding(self, image_ids: Collection[str]) -> Iterator[None]:
+        """Let lookups of images fail during their removal, so that nothing starts to use them."""
+        self._hidden_ids.update(image_ids)
+        try:
+            yield
+        finally:
+            self._hidden_ids.difference_update(image_ids)
 
     def _may_abbreviate(self, image_id: str) -> bool:
         """Return whether an id prefix under 12 digits may match this image.
@@ -287,21 +315,30 @@ class ImageStore:
         references: Sequence[str],
         index: IndexRecord | None = None,
         owners: Collection[str] | None = None,
+        *,
+        is_automatic: bool = False,
     ) -> None:
         """Write an image with its layers and references in one transaction.
 
         `index` replaces any index that the references had. If `owners` is not None, a new image is
         made private, and the owners are added to it and to the private images in `index`. An
         existing image gains the owners only if it is already private.
+
+        With `is_automatic`, a new image is automatic, and an existing image stays what it is.
+        Otherwise the image and the images in `index` become the user's.
         """
         layers = list(layers)
+        other_ids = {*index.images} - {image.id} if index and not is_automatic else set()
+        if not is_automatic:
+            self._claimed_ids.update([image.id, *other_ids])
         if self._has_new_files(image, index):
             await self._records.sync_files()
             self._unsynced_layers.difference_update(image.chain_ids)
         changes = [
             RecordChange("layer", layer.chain_id, msgspec.json.encode(layer)) for layer in layers
         ]
-        changes.append(RecordChange("image", image.id, msgspec.json.encode(image)))
+        records = self._mark_origin(image, other_ids, is_automatic=is_automatic)
+        changes += [RecordChange("image", one.id, msgspec.json.encode(one)) for one in records]
         changes += [RecordChange("reference", name, image.id.encode()) for name in references]
         document = None if index is None else encode_index_record(index)
         index_names = [name for name in references if index or self.indexes.get(name)]
@@ -310,7 +347,7 @@ class ImageStore:
         await self._records.apply(changes + owner_changes)
         self.owners.apply(owner_changes)
         self._layers.update({layer.chain_id: layer for layer in layers})
-        self.catalog.images[image.id] = image
+        self.catalog.images.update({record.id: record for record in records})
         for name in references:
             self.catalog.set_reference(name, image.id)
         for name in index_names:
@@ -318,6 +355,18 @@ class ImageStore:
         self._on_change()
         if references and self.observer is not None:
             await self.observer.wait_until_reported()
+
+    def _mark_origin(
+        self, image: ImageRecord, claimed_ids: Iterable[str], *, is_automatic: bool
+    ) -> list[ImageRecord]:
+        """Return the record to store for an image, and those of other images that a user claims."""
+        is_new = self.find(image.id) is None and image.id not in self._claimed_ids
+        is_automatic &= is_new or self.is_automatic(image.id)
+        claimed = (other for other in map(self.find, claimed_ids) if other and other.is_automatic)
+        return [
+            replace(image, is_automatic=is_automatic),
+            *(replace(other, is_automatic=False) for other in claimed),
+        ]
 
     def _plan_owner_changes(
         self, image: ImageRecord, index: IndexRecord | None, owners: Collection[str]
@@ -344,10 +393,15 @@ class ImageStore:
             self._on_change()
 
     async def tag(
-        self, reference: str, image: ImageRecord, index: IndexRecord | None = None
+        self,
+        reference: str,
+        image: ImageRecord,
+        index: IndexRecord | None = None,
+        *,
+        is_automatic: bool = False,
     ) -> None:
         """Point a full reference to an image, and store the image's updated `tagged_ns`."""
-        await self.put(image, [], [reference], index)
+        await self.put(image, [], [reference], index, is_automatic=is_automatic)
 
     async def untag(self, references: Sequence[str]) -> None:
         """Delete references and their indexes; unknown references are ignored."""
@@ -377,6 +431,7 @@ class ImageStore:
                 *(RecordChange("index", name, None) for name in index_names),
                 RecordChange("image", image_id, None),
                 RecordChange("signature", image_id, None),
+                RecordChange("image use", image_id, None),
                 *owner_changes,
                 *(RecordChange("layer", chain_id, None) for chain_id in chain_ids),
                 *(RecordChange("blob", digest, None) for digest in unused_digests),
@@ -390,6 +445,8 @@ class ImageStore:
             self.indexes.put(name, None)
         self.catalog.images.pop(image_id, None)
         self._signatures.pop(image_id, None)
+        self._claimed_ids.discard(image_id)
+        self.usage.forget(image_id)
         self.owners.apply(owner_changes)
         for chain_id in chain_ids:
             self._layers.pop(chain_id, None)

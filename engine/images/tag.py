@@ -60,5 +60,5 @@ async def tag_index(env: ImagesEnv, index: IndexRecord, references: Sequence[str
     if image is None or not all(map(env.store.find, index.images)):
         raise Conflict("an image of the index was removed before the index was tagged")
     image = replace(image, tagged_ns=env.clock.now_ns())
-    await env.store.put(image, [], references, index)
+    await env.store.put(image, [], references, index, is_automatic=env.is_automatic)
     return image

@@ -11,6 +11,7 @@ RecordKind = Literal[
     "container",
     "image",
     "image owner",
+    "image use",
     "reference",
     "index",
     "kept image",

@@ -4,6 +4,7 @@
     core/inventory.py   the images that the nodes have reported
     core/sources.py     chooses the peer for each blob, so that downloads form chains
     core/grants.py      decides whether a node may fetch an image
+    cleanup/            says which images are needed; lists and prunes those of all nodes
 
 Invariants:
 - Blobs never pass through a manager. The leader only names a peer, and signs a ticket for it.

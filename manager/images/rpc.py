@@ -8,12 +8,14 @@ from typing import TypeVar
 import msgspec
 
 from manager.caller import caller
+from manager.images.cleanup.judge import ImageJudge
 from manager.images.tracker import ImageTracker
 from manager.raft.proposals import NotLeader
 from protos.skep.v1.dispatcher_pb2 import ApiValue
 from protos.skep.v1.images_pb2 import ImagesResponse
 from skep.api.errors import InvalidArgument
 from skep.api.types.cluster_images import ImageGrant, ImageQuery, ImageReport, SourceQuery
+from skep.api.types.image_cleanup import NeedQuery
 from skep.transport.server import ServerCall
 
 T = TypeVar("T")
@@ -22,7 +24,12 @@ T = TypeVar("T")
 class ImagesService:
     """The Images service. Only the leader serves it; `get_tracker` returns None on a follower."""
 
-    def __init__(self, get_tracker: Callable[[], ImageTracker | None]) -> None:
+    def __init__(
+        self,
+        get_tracker: Callable[[], ImageTracker | None],
+        get_judge: Callable[[], ImageJudge | None],
+    ) -> None:
+        self._get_judge = get_judge
         self._get_tracker = get_tracker
 
     async def Report(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
@@ -38,6 +45,12 @@ class ImagesService:
         """Return the caller's source for a blob. Errors: Forbidden, NotLeader, InvalidArgument."""
         query = _decode(request, SourceQuery)
         return _encode(await self._require_tracker().locate(caller().node_id, query))
+
+    async def ListNeeds(self, request: ApiValue, context: ServerCall) -> ApiValue:
+        """Return how much the caller needs each image. Errors: NotLeader, InvalidArgument."""
+        if (judge := self._get_judge()) is None:
+            raise NotLeader
+        return _encode(await judge.list_needs(caller().node_id, _decode(request, NeedQuery)))
 
     async def EndPull(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
         """Record the end of the caller's pull. Errors: NotLeader, InvalidArgument."""

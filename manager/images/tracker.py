@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from manager.dispatcher.agent_sessions import AgentSessions
+from manager.images.cleanup.core.leases import CopyLeases
 from manager.images.core.grants import is_needed_by_task
 from manager.images.core.inventory import ImageInventory, NodeImage
 from manager.images.core.sources import REGISTRY, DownloadGraph, PullKey
@@ -53,6 +54,7 @@ class ImageTracker:
 
     def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
         self.inventory = ImageInventory(self._is_manager)
+        self.leases = CopyLeases()
         self.changed = Notifier()
         self._store = store
         self._clock = clock
@@ -88,9 +90,13 @@ class ImageTracker:
         reference = parse_normalized(query.Reference).with_default_tag()
         name = reference.digest or reference.tag
         while held := self.inventory.resolve(reference.name, name, query.Namespaces):
-            if held.node_id in self._store.view().nodes:
+            if held.node_id not in self._store.view().nodes:
+                self.inventory.forget(held.node_id)
+            elif wait_s := self.leases.lease(held.node_id, held.image.Digest, self._clock.now_s()):
+                with suppress(TimeoutError):  # the node may be removing the image
+                    await asyncio.wait_for(self.changed.wait(), wait_s)
+            else:
                 return held.image
-            self.inventory.forget(held.node_id)
         return None
 
     async def locate(self, node_id: str, query: SourceQuery) -> SourceReply:

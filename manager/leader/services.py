@@ -22,6 +22,7 @@ from manager.gateway.acme_server import ConnectAcme
 from manager.gateway.certificate_loop import CertificateLoop
 from manager.identity.loop import SigningKeyLoop
 from manager.identity.vault import check_key
+from manager.images.cleanup.judge import ImageJudge
 from manager.images.tracker import ImageTracker
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
@@ -95,6 +96,7 @@ class LeaderServices:
     autoscaling: AutoscaleLoop
     one_offs: OneOffLoop
     images: ImageTracker
+    image_judge: ImageJudge
     secret_clients: Mapping[str, SourceClient]
     loops: Mapping[str, Loop]
 
@@ -155,6 +157,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         autoscaling=autoscaling,
         one_offs=one_offs,
         images=images,
+        image_judge=ImageJudge(store, clock, images),
         secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,

@@ -50,6 +50,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Images/Report": _NODES,
     "/skep.v1.Images/Resolve": _MANAGERS,
     "/skep.v1.Images/Locate": _NODES,
+    "/skep.v1.Images/ListNeeds": _NODES,
     "/skep.v1.Images/EndPull": _NODES,
     "/skep.v1.Logs/Read": _MANAGERS,
     "/skep.v1.Logs/Listen": _NODES,

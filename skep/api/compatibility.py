@@ -170,6 +170,12 @@ STACK_BUILDS: Final = BehaviorChange(
     "builds the image unless a registry has it",
     level=CompatibilityLevel.V0_4,
 )
+IMAGE_CLEANUP: Final = BehaviorChange(
+    "an image that a node has pulled for a task, without `image-gc` in daemon.json",
+    "stays until a user removes it",
+    "is removed once nothing needs it, after a week or when the disk is low",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

@@ -154,6 +154,10 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("claim move", "skep.client.commands.claim:MOVE", "bind a volume or slot to another node"),
         Entry("claim release", "skep.client.commands.claim:RELEASE", "let tasks start without their data"),
 
+        Entry("image", "", "list the images of all nodes, and remove unneeded ones"),
+        Entry("image ls", "skep.client.commands.image:LS", "list the images with their nodes, and what needs them"),
+        Entry("image prune", "skep.client.commands.image:PRUNE", "remove the images that the swarm has fetched and no longer needs"),
+
         Entry("identity", "", "manage the keys that sign the tokens for Vault and cloud providers"),
         Entry("identity keys", "skep.client.commands.identity:KEYS", "list the public keys, or print them as PEM or JWKS"),
         Entry("identity rotate", "skep.client.commands.identity:ROTATE", "publish the next signing key"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -48,6 +49,7 @@ async def serve_build(
     env: BuildEnv, user: str, repositories: Sequence[Reference], duplex: Duplex
 ) -> None:
     """Run a build, and send its result. It is cancelled if the client disconnects."""
+    env = replace(env, images=replace(env.images, is_automatic=True))
     channel = BuildChannel(duplex)
     try:
         result = await _receive_and_build(env, user, repositories, channel)
@@ -134,8 +136,10 @@ async def _export(env: BuildEnv, result: BuildResult, repositories: Sequence[Ref
         index = await export_index(
             env, result, (), _ignore, {}, with_attestations=False, name_by_digest=list_names
         )
+        env.images.store.usage.await_spec(index.image, env.clock.now_ns())
         return index.descriptor.digest
     image = await export_image(env, result.images[0], (), _ignore)
+    env.images.store.usage.await_spec(image.id, env.clock.now_ns())
     await export_image(env, result.images[0], list_names(image.id), _ignore)  # only tags it
     return image.id
 

@@ -42,16 +42,18 @@ async def export_image(
     image = None
     if diff_ids is not None:
         image = images.store.find(digest_of(await _render_config(env, built_image, diff_ids)))
-    if image is None:
+    if image is None or images.store.is_hidden(image.id):
         image = await _register(env, built_image)
         publish_event(images, "create", image)
     else:
         report(IMAGE_EXISTS)
+        if image.is_automatic and not images.is_automatic:
+            await images.store.put(image, [], [])  # it is the user's now, even without a name
     report(f"writing image {image.id}")
     for name in names:
         report(f"naming to {name}")
         image = replace(image, tagged_ns=images.clock.now_ns())
-        await images.store.tag(str(name), image)
+        await images.store.tag(str(name), image, is_automatic=images.is_automatic)
         publish_event(images, "tag", image, name.familiar)
     return image
 

@@ -78,6 +78,7 @@ class BaseImages:
             image = None if self._request.options.pull else self._find_local(request)
             image = image or await self._pull(request, vertex_id)
             self._env.cache.acquire_base(image)
+            self._images.store.usage.touch(image.id, self._images.clock.now_ns())
             self.records.append(image)
             await self._check_trust(request, image)
             document = await asyncio.to_thread(self._images.blobs.read, image.id)

@@ -92,6 +92,8 @@ class ScopedImageStore(ImageStore):
         references: Sequence[str],
         index: IndexRecord | None = None,
         owners: Collection[str] | None = None,
+        *,
+        is_automatic: bool = False,
     ) -> None:
         """Store an image and its names in the user's namespaces. `owners` is ignored."""
         default_namespace = self._access.default_namespace
@@ -115,7 +117,7 @@ class ScopedImageStore(ImageStore):
             )
             manifests = image.registry_manifests or existing.registry_manifests
             image = replace(existing, tagged_ns=tagged_ns, registry_manifests=manifests)
-        await self._store.put(image, layers, names, index, owners)
+        await self._store.put(image, layers, names, index, owners, is_automatic=is_automatic)
         # Remove the same name from the default namespace, where it would shadow the new one.
         if shadowing_names := [
             add_namespace(default_namespace, name)

@@ -37,6 +37,16 @@ class ImageUse(NamedTuple):
     is_current: bool = False
 
 
+class SpecImage(NamedTuple):
+    """An image as a spec names it, with or without a digest. See `ImageUse`."""
+
+    image: str
+    owner: str
+    confinement: Confinement
+    service: str
+    is_current: bool = False
+
+
 def list_needed_images(view: View) -> set[ImageGrant]:
     """Return all needed images, from registries too. On the leader, ask `NeededImages` instead."""
     return {use.grant for source_id in list_source_ids(view) for use in list_uses(view, source_id)}
@@ -49,6 +59,15 @@ def list_source_ids(view: View) -> list[str]:
 
 def list_uses(view: View, source_id: str) -> set[ImageUse]:
     """Return the images that a service or a stack's revision needs; none if it has been removed."""
+    return {
+        ImageUse(grant, named.service, named.is_current)
+        for named in list_spec_images(view, source_id)
+        if (grant := build_grant(named.image, named.owner, named.confinement))
+    }
+
+
+def list_spec_images(view: View, source_id: str) -> set[SpecImage]:
+    """Return the images of `list_uses`, and also those that are not pinned."""
     if service := view.services.get(source_id):
         return set() if service.is_removed else {*_iter_service_uses(view, service)}
     revision = view.stack_revisions.get(source_id)
@@ -105,7 +124,7 @@ class NeededImages:
         return old ^ new
 
 
-def _iter_service_uses(view: View, service: Service) -> Iterator[ImageUse]:
+def _iter_service_uses(view: View, service: Service) -> Iterator[SpecImage]:
     revisions = view.revisions.by(service=service.id)
     current = {get_image(spec.TaskTemplate) for spec in specs_in_use(view, service)}
     one_offs = filter(is_active, view.tasks.by(one_off=service.id))
@@ -116,8 +135,9 @@ def _iter_service_uses(view: View, service: Service) -> Iterator[ImageUse]:
     if _may_have_unrecorded_tasks(service, revisions):
         others.update(map(get_image, task_specs_in_use(view, service)))
     for image in current | others:
-        if grant := build_grant(image, get_owner(service), service.confinement):
-            yield ImageUse(grant, service.spec.Name, image in current)
+        yield SpecImage(
+            image, get_owner(service), service.confinement, service.spec.Name, image in current
+        )
 
 
 def _may_have_unrecorded_tasks(service: Service, revisions: Iterable[Revision]) -> bool:
@@ -129,7 +149,7 @@ def _may_have_unrecorded_tasks(service: Service, revisions: Iterable[Revision]) 
     return not numbers or max(numbers) > len(numbers)
 
 
-def _iter_stack_uses(view: View, revision: StackRevision) -> Iterator[ImageUse]:
+def _iter_stack_uses(view: View, revision: StackRevision) -> Iterator[SpecImage]:
     snapshots = revision.snapshot, revision.baseline
     specs = [saved.spec for snapshot in snapshots for saved in snapshot.services.values()]
     steps = [*filter(None, (revision.step, *revision.next_steps))]
@@ -140,5 +160,4 @@ def _iter_stack_uses(view: View, revision: StackRevision) -> Iterator[ImageUse]:
         service = view.services.find(name=name)
         is_member = service is not None and get_owner(service) == revision.stack
         confinement = service.confinement if service and is_member else revision.confinement
-        if grant := build_grant(image, revision.stack, confinement):
-            yield ImageUse(grant, name)
+        yield SpecImage(image, revision.stack, confinement, name)

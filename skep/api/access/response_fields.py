@@ -199,6 +199,14 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.hazards": {
         "Hazard": classify("Kind Object", Message=MESSAGE, Remedy=MESSAGE),
     },
+    "skep.api.types.image_cleanup": {
+        "ClusterImage": classify("Name Repository Tags Namespace Digest Source Nodes UserNodes Services Rollbacks"),
+        "NodeFailure": classify("Node", Error=MESSAGE),
+        "NodePruneReport": classify("Node", Error=MESSAGE),
+        "RemovedImage": classify("Name ID"),
+        "StoredImage": classify("ID Digests"),
+        "StoredName": classify("Namespace Repository Tag Digest"),
+    },
     "skep.api.types.images": {
         "ImageManifestData": classify("Platform Containers"),
         "AttestationManifestData": classify("For"),

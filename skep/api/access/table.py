@@ -51,6 +51,7 @@ COMPATIBILITY_ROUTES: Final = MinRelease("0.4.0", "compatibility levels")
 _ROLLBACK_PLANS: Final = MinRelease("0.4.0", "plans of rollbacks")
 _BUILDS: Final = MinRelease("0.4.0", "builds in a deploy")
 _RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
+_IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
@@ -138,6 +139,11 @@ SKEP_OPERATIONS: Final = (
     Operation("TrustPolicyApply", "POST /cluster/trust", "update", "cluster", LEADER, since=_TRUST_POLICIES),
     Operation("TrustPolicyDelete", "DELETE /cluster/trust", "update", "cluster", LEADER, since=_TRUST_POLICIES),
     Operation("TrustVerdict", "GET /cluster/trust/verdict", "inspect", "registry", LEADER, level=SHARED),
+
+    Operation("ClusterImageList", "GET /cluster/images", "list", "image", MANAGER, level=FILTERED),
+    Operation("ClusterImagePrune", "POST /cluster/images/prune", "delete", "image", MANAGER, level=FILTERED, since=_IMAGE_PRUNES),
+    Operation("NodeImageList", "GET /skep/images", "list", "image", EVERY_NODE, level=FILTERED),
+    Operation("NodeImagePrune", "POST /skep/images/prune", "delete", "image", EVERY_NODE, level=FILTERED),
 
     Operation("ClaimList", "GET /cluster/claims", "list", "claim", MANAGER, level=FILTERED),
     Operation("ClaimAdopt", "POST /cluster/claims/adopt", "update", "claim", LEADER, level=FILTERED, since=_ADOPTED_VOLUMES),

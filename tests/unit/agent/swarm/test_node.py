@@ -77,6 +77,7 @@ class NodeHarness:
                 access=AccessSync(AccessReplica()),
                 report_volumes=lambda _: asyncio.Event().wait(),
                 serve_images=follow_no_events,
+                collect_images=follow_no_events,
                 report_images=lambda *_: asyncio.Event().wait(),
                 set_trust_policy=lambda _: asyncio.sleep(0),
                 set_compatibility_level=lambda _: asyncio.sleep(0),

@@ -1,0 +1,1 @@
+"""Decisions about the removal of images, without I/O."""

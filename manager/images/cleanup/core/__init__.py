@@ -1,0 +1,1 @@
+"""Decisions about unneeded images, without I/O."""
