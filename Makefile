@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-rollouts bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-rollouts bench-deploy bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -163,6 +163,14 @@ bench-durability: environment ## measure what syncing to disk costs, beside a re
 bench-rollouts: environment ## measure canaries and blue-green switches; ARGS=--help
 	@packaging/system_packages.sh bench
 	$(BIN)/python -m bench.rollouts $(ARGS)
+
+bench-deploy: test-environment ## measure a deploy from source beside Docker's, and a large image's way to ten nodes
+	@packaging/system_packages.sh bench
+	@packaging/docker_plugins.sh >/dev/null
+	@packaging/other_builders.sh docker-newest
+	@$(WITH_DOCKER) missed=0; for name in source_deploy image_distribution; do \
+		$(BIN)/python -m bench.$$name || missed=1; \
+	done; exit $$missed
 
 bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three nodes, then speed beside HAProxy and Traefik
 	@packaging/system_packages.sh bench

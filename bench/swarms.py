@@ -58,9 +58,12 @@ class Swarm:
 
 @contextmanager
 def swarms(
-    size: int = 1, flags: Sequence[str] = (), *, alone: bool, managers: int = 1
+    size: int = 1, flags: Sequence[str] = (), *, alone: bool, managers: int = 1, outsiders: int = 0
 ) -> Iterator[list[Swarm]]:
-    """Yield a Skep swarm and, if dockerd is installed and not `alone`, a dockerd swarm."""
+    """Yield a Skep swarm and, if dockerd is installed and not `alone`, a dockerd swarm.
+
+    Each LAN has `outsiders` more hosts without a daemon, which are numbered from `size`.
+    """
     kinds: dict[str, type[Host]] = {"skep": Host}
     if not alone and Reference.is_installed():
         kinds["dockerd"] = DockerHost
@@ -68,7 +71,8 @@ def swarms(
         contenders = []
         for name, kind in kinds.items():
             meter = stack.enter_context(cpu_meter())
-            swarm = Swarm(name, stack.enter_context(hosts_on_a_lan(size, kind)), meter)
+            hosts = stack.enter_context(hosts_on_a_lan(size + outsiders, kind))
+            swarm = Swarm(name, hosts[:size], meter)
             for host in swarm.hosts:
                 host.flags = [*host.flags, *flags]
             _init_swarm(swarm, managers)

@@ -145,6 +145,13 @@ class Lan:
                 stack.enter_context(shaped_link(self.namespace(number), "eth0", shape))
             yield
 
+    def limit_rate(self, rate_mbit: int) -> None:
+        """Limit every host's link in both directions, with the kernel's token bucket filter."""
+        bucket = ("root", "tbf", "rate", f"{rate_mbit}mbit", "burst", "128k", "latency", "50ms")
+        for number in range(self.size):
+            run("tc", "-n", self.namespace(number), "qdisc", "replace", "dev", "eth0", *bucket)
+            run("tc", "-n", self._switch, "qdisc", "replace", "dev", f"port{number}", *bucket)
+
     def replace_host(self, number: int) -> None:
         """Give a host without processes a fresh namespace, as after a reboot. It is unplugged."""
         mac = run("ip", "-n", self.namespace(number), "-br", "link", "show", "eth0").split()[2]

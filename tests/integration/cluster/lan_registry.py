@@ -5,16 +5,24 @@ import signal
 import subprocess
 from contextlib import contextmanager
 
-from tests.integration.node.registry import BINARY, run_registry
+from tests.integration.cluster.lan import Lan
+from tests.integration.node.registry import BINARY, RegistryServer, run_registry
 from tests.support.waiting import wait_until
 
 
 class LanRegistry:
-    """Serves the files of a registry on loopback, `local`, through which tests push and sign."""
+    """Serves the files of a registry on loopback, `local`, through which tests push and sign.
 
-    def __init__(self, local, lan):
+    It runs on the switch, or on the host with this `number`.
+    """
+
+    def __init__(self, local: RegistryServer, lan: Lan, number: int | None = None) -> None:
         self.local = local
-        address, self._enter = lan.add_server_address()
+        if number is None:
+            address, self._enter = lan.add_server_address()
+        else:
+            address = lan.address(number)
+            self._enter = ("nsenter", f"--net=/run/netns/{lan.namespace(number)}")
         self.host = f"{address}:5000"
         self.names = {"registry.example.com": self.host}
         """The replacements for the manual's examples."""
@@ -25,7 +33,7 @@ class LanRegistry:
         self._config.write_text(config.replace(local.host, self.host))
         self._process = None
 
-    def start(self):
+    def start(self) -> None:
         command = [*self._enter, BINARY, "serve", self._config]
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(command, stdout=log, stderr=subprocess.DEVNULL)
@@ -35,7 +43,7 @@ class LanRegistry:
             "the registry on the LAN",
         )
 
-    def stop(self):
+    def stop(self) -> None:
         if self._process is not None:
             self._process.kill()
             self._process.wait()
