@@ -24,10 +24,10 @@ services:
 networks: {elk: {driver: bridge}}
 volumes: {index: }
 ---
-files: {elasticsearch/main.yml: search, logstash/pipeline/main.conf: pipe, kibana/main.yml: boards}
-refused: true
-plan: ["push one, and write its name as `image`", build and push the image first]
-remedy:
-  "build: {context: elasticsearch/}": "image: $HUB/app:$TAG"
-  "build: {context: logstash/}": "image: $HUB/app:$TAG"
-  "build: {context: kibana/}": "image: $HUB/app:$TAG"
+files:
+  elasticsearch/main.yml: search
+  elasticsearch/Dockerfile: FROM $HUB/app:$TAG
+  logstash/pipeline/main.conf: pipe
+  logstash/Dockerfile: FROM $HUB/app:$TAG
+  kibana/main.yml: boards
+  kibana/Dockerfile: FROM $HUB/app:$TAG

@@ -20,7 +20,4 @@ services:
 volumes: {rows: }
 secrets: {db-password: {file: db/password.txt}}
 ---
-files: {db/password.txt: swordfish, proxy/nginx.conf: proxy}
-refused: true
-plan: ["push one, and write its name as `image`", build and push the image first]
-remedy: {"build: {context: backend, target: builder}": "image: $HUB/app:$TAG"}
+files: {db/password.txt: swordfish, proxy/nginx.conf: proxy, backend/Dockerfile: "FROM $HUB/app:$TAG AS builder"}

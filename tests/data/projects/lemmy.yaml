@@ -20,8 +20,5 @@ services:
   postgres: {<<: *all, image: $HUB/postgres:$TAG, hostname: postgres, ports: ["8138:8000"], volumes: ["./volumes/postgres:/var/lib/postgresql/data:Z"]}
 networks: {outer: , inner: {driver: bridge, internal: true}}
 ---
-files: {nginx.conf: proxy, lemmy.hjson: "{database: {host: postgres}}"}
-refused: true
-plan: ["push one, and write its name as `image`", build and push the image first, selinux-enabled]
-remedy: {"build: {context: ../, dockerfile: docker/Dockerfile}": "image: $HUB/app:$TAG"}
+files: {nginx.conf: proxy, lemmy.hjson: "{database: {host: postgres}}", ../docker/Dockerfile: "FROM $HUB/app:$TAG"}
 warnings: ["if nodes have selinux-enabled, use volumes"]

@@ -17,7 +17,4 @@ services:
     depends_on: [app]
 volumes: {db: , files: }
 ---
-files: {db.env: POSTGRES_PASSWORD=swordfish, web/Dockerfile: FROM scratch}
-refused: true
-plan: ["push one, and write its name as `image`", build and push the image first]
-remedy: {"build: ./web": "image: $HUB/app:$TAG"}
+files: {db.env: POSTGRES_PASSWORD=swordfish, web/Dockerfile: "FROM $HUB/app:$TAG"}

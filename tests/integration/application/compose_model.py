@@ -51,7 +51,7 @@ class ComposeModel:
     def list_mounts(self, name):
         """Return a service's mounts, without those of the machine's own files."""
         service = self.services[name]
-        image = service["image"].rpartition("/")[2].partition(":")[0]
+        image = service.get("image", "app").rpartition("/")[2].partition(":")[0]
         mounts = [Mount(f"unnamed/{name}{target}", target) for target in VOLUMES[image]]
         for key in service.get("secrets", []):
             source = f"project/{self._secrets[key]['file']}"

@@ -3,7 +3,7 @@
 A project's file has the compose file, and after `---` these keys, all optional:
 
     name:      the compose file's name, by default docker-compose.yml
-    files:     the project's other files
+    files:     the project's other files; $HUB and $TAG in a Dockerfile are filled in
     ends:      the services that run once, each with the file in which it records its runs
     plan:      the words of each message, if the project cannot work as it is
     refused:   whether that plan ends with 1
@@ -88,6 +88,10 @@ class Project:
 
     def _run_stack(self, command, tag, exit_code=0):
         """Run `skep stack` in the project's folder; return its messages."""
+        for path, content in self.files.items():
+            if path.endswith("Dockerfile"):
+                text = content.replace("$HUB", self.registry.host).replace("$TAG", tag)
+                (self.folder / path).write_text(text)
         flags = [] if self.file_name in _USUAL_NAMES else ["-c", self.file_name]
         result = subprocess.run(
             [Path(sys.executable).with_name("skep"), "stack", command, *flags],

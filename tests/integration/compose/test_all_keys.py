@@ -11,7 +11,6 @@ from typing import Any
 
 import yaml
 
-from skep.api.types.stacks import StackSpec
 from skep.client.compose.core.report import ComposeError
 from skep.client.compose.load import load_stack
 from tests.integration.compose.corpus import DIRECTORY, SHELL
@@ -22,14 +21,15 @@ KeyPath = tuple[str | int, ...]  # "*" is a name that the user chooses, and 0 an
 _HONOURED = yaml.safe_load((DIRECTORY / "keys/honoured.yaml").read_text())
 
 
-def _load(document: dict[str, Any]) -> tuple[StackSpec | None, str]:
-    """Return the spec, unless the document is refused, and the messages."""
+def _load(document: dict[str, Any]) -> tuple[object, str]:
+    """Return the spec and the builds, unless the document is refused, and the messages."""
     stdin = io.BytesIO(json.dumps(document).encode())
     try:
         loaded = load_stack(["-"], None, SHELL, cwd=DIRECTORY / "keys", stdin=stdin)
     except ComposeError as error:
         return None, error.message
-    return loaded.spec, "\n".join(loaded.warnings)
+    problems = [text for b in loaded.builds.values() for text in (*b.errors, *b.warnings)]
+    return (loaded.spec, loaded.builds), "\n".join([*loaded.warnings, *problems])
 
 
 def _read_schema(plugin: Path) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def _edit(parent: KeyPath) -> tuple[dict[str, Any], dict[Any, Any]]:
     return document, mapping
 
 
-def _has_effect(path: KeyPath, complete: StackSpec) -> bool:
+def _has_effect(path: KeyPath, complete: object) -> bool:
     document, mapping = _edit(path[:-1])
     del mapping[path[-1]]
     return _load(document)[0] != complete

@@ -13,7 +13,6 @@ from skep.client.compose.core import readers as r
 from skep.client.compose.core.report import InvalidValue
 from skep.client.compose.core.support import (
     ignored,
-    read_ignored_silently,
     refused,
     report_unsupported,
 )
@@ -103,7 +102,7 @@ def create_build_reader(read_hosts: r.Reader, read_ulimits: r.Reader) -> r.Reade
         "tags": ignored("a deploy names the image only after `image`"),
         "provenance": ignored(_NO_ATTESTATIONS, "false"),
         "sbom": ignored(_NO_ATTESTATIONS, "false"),
-        "isolation": read_ignored_silently,
+        "isolation": ignored("it is for Windows containers", "default"),
         "ssh": refused("a deploy forwards no SSH agent; pass a key or a token under `secrets`"),
         "privileged": refused(_NO_PRIVILEGES, "false"),
         "entitlements": refused(_NO_PRIVILEGES),

@@ -5,6 +5,24 @@ include:
 services:
   a:
     image: app
+    pull_policy: build
+    build:
+      context: app
+      dockerfile: Containerfile
+      dockerfile_inline: FROM a
+      additional_contexts: {a: b}
+      args: [A=1]
+      cache_from: [a]
+      extra_hosts: [a=192.0.2.1]
+      labels: [a=1]
+      network: none
+      no_cache: true
+      platforms: [linux/amd64]
+      pull: true
+      secrets: [{source: a, target: b}]
+      shm_size: 1m
+      target: a
+      ulimits: {nofile: {soft: 1, hard: 2}}
     cap_add: [NET_ADMIN]
     cap_drop: [CHOWN]
     cgroup: host

@@ -1,0 +1,104 @@
+"""The platforms and the node of a deploy's builds, and the images that are current."""
+
+import pytest
+from msgspec.structs import replace
+
+from manager.stacks.core.builds import plan_builds
+from skep.api.labels.table.services import BUILT_FROM
+from skep.api.types.nodes import Platform
+from skep.api.types.stack_builds import (
+    BuildConsumer,
+    BuildPlanRequest,
+    BuildQuery,
+    format_built_from,
+)
+from skep.api.types.tasks import Placement
+from skep.api.wire_version import build_version_plugins
+from tests.stateful.specs import with_container
+from tests.unit.manager.stacks.harness import service, stack
+
+DIGEST = f"sha256:{'a' * 64}"
+
+
+def set_node(shop, name, architecture="x86_64", availability="active", version=3):
+    def change(tx):
+        node = tx.nodes.require(name)
+        engine = replace(node.description.Engine, Plugins=build_version_plugins(version))
+        platform = Platform(architecture, "linux")
+        description = replace(node.description, Platform=platform, Engine=engine)
+        spec = replace(node.spec, Availability=availability)
+        tx.nodes.update(replace(node, description=description, spec=spec))
+
+    shop.call(shop.env.store.update(change))
+
+
+@pytest.fixture(autouse=True)
+def _nodes(shop):
+    for name in shop.agents:
+        set_node(shop, name)
+
+
+def plan(shop, inputs="1", *, name="shop_web", constraints=(), platforms=(), is_available=True):
+    consumer = BuildConsumer(
+        Name=name, Repository="docker.io/library/web", Constraints=[*constraints]
+    )
+    query = BuildQuery(Inputs=inputs, Services=[consumer], Platforms=[*platforms])
+    request = BuildPlanRequest(Builds=[query], NodeID="w1")
+    return plan_builds(shop.view, "shop", request, lambda *_: is_available)[0]
+
+
+def deploy_built(shop, digest=DIGEST):
+    web = service("web", labels={BUILT_FROM.name: format_built_from(plan(shop).Source, DIGEST)})
+    placement = Placement(Platforms=[Platform("amd64", "linux")])
+    web = replace(web, TaskTemplate=replace(web.TaskTemplate, Placement=placement))
+    shop.start(stack(with_container(web, Image=f"web:latest@{digest}")))
+
+
+def test_connected_node_builds_for_all_architectures(shop):
+    set_node(shop, "w2", "aarch64")
+    set_node(shop, "w3", "armv7l", "pause")
+
+    build = plan(shop)
+
+    assert (build.NodeID, build.Platforms) == ("w1", ["linux/amd64", "linux/arm/v7", "linux/arm64"])
+
+
+@pytest.mark.parametrize(
+    "limit", [{"constraints": ["node.id == w2"]}, {"platforms": ["linux/arm64", "linux/s390x"]}]
+)
+def test_node_of_the_needed_architecture_builds(shop, limit):
+    set_node(shop, "w2", "aarch64")
+
+    build = plan(shop, **limit)
+
+    assert (build.NodeID, build.Platforms) == ("w2", ["linux/arm64"])
+
+
+def test_drained_and_older_nodes_do_not_build(shop):
+    set_node(shop, "w1", "aarch64", "drain")
+    set_node(shop, "w2", version=2)
+    assert (plan(shop).NodeID, plan(shop).Platforms) == ("w3", ["linux/amd64"])
+
+    set_node(shop, "w3", version=2)
+    assert plan(shop).Problem.startswith("no node can build")
+
+
+def test_platform_that_no_node_has_is_a_problem(shop):
+    assert "but its nodes are linux/amd64" in plan(shop, platforms=["linux/arm64"]).Problem
+
+
+def test_image_is_current_until_the_inputs_change_or_an_architecture_is_added(shop):
+    deploy_built(shop)
+
+    assert plan(shop).Deployed["shop_web"].IsCurrent
+    assert plan(shop, name="shop_new").Deployed["shop_new"].Digest == DIGEST
+    assert not plan(shop, is_available=False).Deployed["shop_web"].IsAvailable
+    assert not plan(shop, "2").Deployed["shop_web"].IsCurrent
+    set_node(shop, "w2", "aarch64")
+    assert not plan(shop).Deployed["shop_web"].IsCurrent
+
+
+def test_label_does_not_vouch_for_an_image_that_was_set_by_hand(shop):
+    deploy_built(shop, f"sha256:{'b' * 64}")
+
+    assert plan(shop).Deployed == {}
