@@ -10,6 +10,8 @@ from manager.raft.proposals import NotLeader
 from manager.routing.env import ClusterEnv
 from manager.stacks.core.builds import plan_builds
 from manager.state.queries.node_status import is_live
+from manager.state.queries.scopes import get_image_namespace
+from skep.api.types.assignments import Confinement
 from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
 
 
@@ -29,9 +31,15 @@ async def plan_stack_builds(
         raise NotLeader
     await tracker.wait_for_reports()
     view = await env.store.read_current()
+    # An administrator's build is shared; that of a restricted user is in the stack's namespace.
+    namespaces = {get_image_namespace(view, stack, confinement) for confinement in Confinement}
 
     def is_available(repository: str, digest: str) -> bool:
-        holders = tracker.inventory.find(repository, digest, None)
-        return any(map(is_live, filter(None, (view.nodes.get(held.node_id) for held in holders))))
+        nodes = (
+            view.nodes.get(held.node_id)
+            for visible in (None, namespaces)
+            for held in tracker.inventory.find(repository, digest, visible)
+        )
+        return any(node is not None and is_live(node) for node in nodes)
 
     return plan_builds(view, stack, request, is_available)

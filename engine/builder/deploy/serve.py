@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, NoReturn
 
 import structlog
 
@@ -28,7 +28,13 @@ from skep.api.http.hijack import Duplex
 from skep.api.ids import new_id
 from skep.api.references import Reference
 from skep.api.types.cluster_images import get_retention_tag
-from skep.api.types.stack_builds import BuildFailed, BuildStart, BuildSucceeded
+from skep.api.types.stack_builds import (
+    HEARTBEAT_INTERVAL_S,
+    BuildFailed,
+    BuildStart,
+    BuildSucceeded,
+    Heartbeat,
+)
 from skep.process.tasks import cancel, wait_first
 
 log = structlog.get_logger(__name__)
@@ -52,7 +58,9 @@ async def serve_build(
     env = replace(env, images=replace(env.images, is_automatic=True))
     channel = BuildChannel(duplex)
     try:
-        result = await _receive_and_build(env, user, repositories, channel)
+        result = await wait_first(
+            _receive_and_build(env, user, repositories, channel), _send_heartbeats(env, channel)
+        )
     except SkepError as error:
         result = _describe_failure(error)
     log.info(
@@ -63,6 +71,12 @@ async def serve_build(
     await channel.send(result)
     with suppress(TimeoutError):
         await channel.discard_input()
+
+
+async def _send_heartbeats(env: BuildEnv, channel: BuildChannel) -> NoReturn:
+    while True:
+        await env.clock.sleep(HEARTBEAT_INTERVAL_S)
+        await channel.send(Heartbeat())
 
 
 async def _receive_and_build(

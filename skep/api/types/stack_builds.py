@@ -10,7 +10,7 @@ A build runs on a hijacked connection. Each message is MessagePack, after its le
     CredentialsReply ...  ───►
                           ◄───      BuildSucceeded or BuildFailed
 
-The client cancels a build by closing the connection.
+The node also sends a `Heartbeat` at intervals. Closing the connection cancels the build.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from skep.api.types.registry import AuthConfig
 
 BUILD_PATH: Final = "/skep/build"
 MAIN_CONTEXT: Final = "context"
+HEARTBEAT_INTERVAL_S: Final = 10.0
 LENGTH_BYTES: Final = 4
 MAX_MESSAGE_BYTES: Final = 64 << 20
 MAX_CONTEXT_FILES: Final = 300_000
@@ -203,6 +204,10 @@ class BuildWarning(Struct, frozen=True, tag="warning"):
     Message: str
 
 
+class Heartbeat(Struct, frozen=True, tag="heartbeat"):
+    """Shows the client, and any proxy, that a silent build is still running."""
+
+
 class BuildSucceeded(Struct, frozen=True, tag="succeeded"):
     """The last message of a successful build, with the digest by which services pin its image."""
 
@@ -228,6 +233,7 @@ NodeMessage = (
     | StepState
     | StepOutput
     | BuildWarning
+    | Heartbeat
     | BuildSucceeded
     | BuildFailed
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import math
 import queue
 import threading
 import time
@@ -111,15 +112,18 @@ class _Display:
         if isinstance(event, Exception):
             raise event
         if isinstance(event, BuildFailed):
-            lines = log.describe_failure(event, build.source.definition.settings.Dockerfile)
+            name = build.source.definition.settings.Dockerfile
+            lines = log.describe_failure(event, name, build.source.dockerfile or b"")
             headline = f"the build of {build.name} on {build.plan.Node} failed, so nothing changed:"
             raise SkepError("\n  ".join([headline, *lines]))
         if isinstance(event, BuildSucceeded):
             self.digests[number] = event.Digest
             elapsed_s = time.monotonic() - self._started_s
+            self.refresh()
             self._progress.log(f"Built {build.name} in {elapsed_s:.1f} s: {log.summarize()}.")
         elif isinstance(event, Upload):
-            self._progress.log(f"{build.name}: {_describe_upload(event)}")
+            if event.file_count:
+                self._progress.log(f"{build.name}: {_describe_upload(event)}")
         elif isinstance(event, BuildWarning):
             self._warnings[f"build of {build.name}: {event.Message}"] = None
         else:
@@ -148,6 +152,6 @@ class _Display:
 
 def _describe_upload(upload: Upload) -> str:
     size = upload.size_bytes
-    amount = f"{size / 1e6:.1f} MB" if size >= 10**5 else f"{size / 1e3:.1f} kB"
+    amount = f"{size / 1e6:.1f} MB" if size >= 10**6 else f"{math.ceil(size / 1e3)} kB"
     origin = "" if upload.context == MAIN_CONTEXT else f" of {upload.context}"
     return f"sending {upload.file_count} of {upload.total_count} files{origin} ({amount})"

@@ -14,6 +14,7 @@ from skep.api.errors import InvalidArgument, SkepError, Unavailable
 from skep.api.types.registry import AuthConfig
 from skep.api.types.stack_builds import (
     BUILD_PATH,
+    HEARTBEAT_INTERVAL_S,
     LENGTH_BYTES,
     MAX_MESSAGE_BYTES,
     BuildFailed,
@@ -24,6 +25,7 @@ from skep.api.types.stack_builds import (
     CredentialsReply,
     CredentialsRequest,
     FileChunk,
+    Heartbeat,
     MissingFiles,
     NodeMessage,
     StepOutput,
@@ -34,6 +36,7 @@ from skep.client.connection.api_client import ApiClient
 from skep.client.connection.stream import DaemonStream
 
 _CHUNK_BYTES: Final = 256 << 10
+_SILENCE_TIMEOUT_S: Final = 12 * HEARTBEAT_INTERVAL_S
 _DECODER: Final = msgspec.msgpack.Decoder(NodeMessage)
 
 
@@ -77,7 +80,8 @@ class BuildSession:
             self._stream = stream
             if self._is_cancelled:
                 return BuildFailed(Message="cancelled")
-            stream.sendall(pack_message(start))
+            stream.set_timeout(_SILENCE_TIMEOUT_S)
+            _send_start(stream, start)
             contexts = zip(start.Contexts, roots, strict=True)
             for message in _receive(stream):
                 if isinstance(message, BuildSucceeded | BuildFailed):
@@ -92,7 +96,7 @@ class BuildSession:
                     size_bytes = sum(entry.Size for entry in files)
                     self._on_event(Upload(context.Name, len(files), total_count, size_bytes))
                     _send_files(stream, root, files)
-                else:
+                elif not isinstance(message, Heartbeat):
                     self._on_event(message)
         raise Unavailable("the connection to the node was lost")
 
@@ -123,6 +127,13 @@ def _receive(stream: DaemonStream) -> Iterator[NodeMessage]:
             except msgspec.MsgspecError as error:
                 raise SkepError(f"unexpected message from the node: {error}") from error
             del buffer[:end]
+
+
+def _send_start(stream: DaemonStream, start: BuildStart) -> None:
+    """Send the first message in parts, each with its own time-out, since it may be large."""
+    message = pack_message(start)
+    for offset in range(0, len(message), _CHUNK_BYTES):
+        stream.sendall(message[offset : offset + _CHUNK_BYTES])
 
 
 def _send_files(stream: DaemonStream, root: str, files: Sequence[ContextEntry]) -> None:

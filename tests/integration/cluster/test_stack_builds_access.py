@@ -67,7 +67,8 @@ def test_foreign_name_and_host_network_are_refused(users, tmp_path):
         ("build: ., image: blog-web, pull_policy: build", "the image name blog-web"),
         ("build: {network: host}", "host-namespaces"),
     ):
-        deploy = ("stack", "deploy", "--replace", "-c", write(tmp_path, service), "shop")
+        file = write(tmp_path, f"{service}, deploy: {{mode: global}}")
+        deploy = ("stack", "deploy", "--replace", "-c", file, "shop")
         result = users["shop"].skep(*deploy, check=False)
 
         assert (result.returncode, "sending" in result.stdout) == (1, False)
@@ -100,13 +101,13 @@ def test_image_of_a_registry_wins_unless_a_build_is_demanded(swarm, registry, tm
 def test_older_level_ignores_the_build_of_a_named_image(swarm, tmp_path):
     file = write(tmp_path, "build: ., image: old, deploy: {replicas: 0}")
     deploy = f"skep stack deploy --resolve-image never -c {file} old"
-    swarm[0].skep("cluster", "compatibility", "0.3.0")
+    swarm[0].skep("compatibility", "set", "0.3.0")
     try:
         assert "build: ignored: a deploy builds nothing" in shell.run(swarm[0], deploy)
         assert "Built old" in shell.run(swarm[0], f"{deploy} --build")
         assert "has no changes" in shell.run(swarm[0], f"{deploy} --build")
     finally:
-        swarm[0].skep("cluster", "compatibility", "0.4.0")
+        swarm[0].skep("compatibility", "set", "0.4.0")
 
 
 def test_git_context_is_built_again_after_a_commit(swarm, tmp_path):

@@ -59,13 +59,16 @@ class BuildLog:
         cached_count = sum(state.IsCached for state in states)
         return f"{len(states)} step{'' if len(states) == 1 else 's'}, {cached_count} cached"
 
-    def describe_failure(self, failure: BuildFailed, dockerfile: str) -> list[str]:
-        """Return the failed step, the end of its output, and the error."""
+    def describe_failure(self, failure: BuildFailed, dockerfile: str, source: bytes) -> list[str]:
+        """Return the failed step with the end of its output, or else its line, and the error."""
         lines = []
         for step in self._steps.values():
             if step.state.HasFailed:
                 output = step.list_lines()
                 lines += [step.name, *(["| ..."] if len(output) > _TAIL_LINES else [])]
                 lines += [f"| {line}" for line in output[-_TAIL_LINES:]]
+        if failure.Line and not lines:
+            quoted = source.split(b"\n")[failure.Line - 1 : failure.Line]
+            lines = [line.decode(errors="replace").strip()[:_MAX_NAME_LENGTH] for line in quoted]
         place = f"{dockerfile}:{failure.Line}: " if failure.Line else ""
         return [*lines, *f"{place}{failure.Message}".split("\n")]

@@ -121,6 +121,7 @@ def create_build_reader(read_hosts: r.Reader, read_ulimits: r.Reader) -> r.Reade
         value.report.join(report, value.location)
         build.update(
             directory=str(value.scope.directory),
+            is_empty=not value.node.content,
             errors=[*report.errors],
             warnings=[*report.warnings],
         )

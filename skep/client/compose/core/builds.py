@@ -62,8 +62,7 @@ def ignore_unused_builds(model: Section, builds_named_images: Callable[[], bool]
     """
     for service in model.get("services", {}).values():
         if "build" in service and service.get("image") and not builds_named_images():
-            is_empty = service["build"].keys() <= {"directory", "errors", "warnings"}
-            service["build"] = Unsupported("" if is_empty else _BUILD_IGNORED)
+            service["build"] = Unsupported("" if service["build"]["is_empty"] else _BUILD_IGNORED)
         policy = service.get("pull_policy")
         if policy is not None and not isinstance(service.get("build"), Section):
             is_default = str(policy).lower() in ("", "always")
@@ -159,13 +158,15 @@ def _convert_build(
         NoCache=build.get("no_cache", False),
         Pull=build.get("pull", False),
     )
-    platform = service.get("platform", "").lower()
+    platform, platforms = service.get("platform", "").lower(), build.get("platforms", ())
+    if "/" in platform and platforms and not any(p.startswith(platform) for p in platforms):
+        errors.append(build.locate("platforms").describe("must include the service's platform"))
     return BuildDefinition(
         settings=settings,
         directories=directories,
         dockerfile=build.get("dockerfile", ""),
         inline=build.get("dockerfile_inline"),
-        platforms=(platform,) if "/" in platform else tuple(sorted(build.get("platforms", ()))),
+        platforms=(platform,) if "/" in platform else tuple(sorted(platforms)),
         secrets=values,
         secret_files=tuple(secret_files),
     )

@@ -9,7 +9,6 @@ services:
     build:
       context: app
       dockerfile: Containerfile
-      dockerfile_inline: FROM a
       additional_contexts: {a: b}
       args: [A=1]
       cache_from: [a]
@@ -17,7 +16,6 @@ services:
       labels: [a=1]
       network: none
       no_cache: true
-      platforms: [linux/amd64]
       pull: true
       secrets: [{source: a, target: b}]
       shm_size: 1m
@@ -82,6 +80,8 @@ services:
       - {type: image, source: app, target: /e, image: {subpath: a}}
       - b1:/f
     working_dir: /a
+  built:
+    build: {dockerfile_inline: FROM a, platforms: [linux/amd64]}
   b:
     image: app
     user: a

@@ -11,7 +11,7 @@ def test_failure_shows_the_end_of_the_failed_step_alone():
         log.apply(StepOutput(name, b"line\n" * 100 + b"10%\r\x1b[31mbroken\x1b[0m\r\n"))
     log.apply(StepState(ID="make", Name="RUN make", IsDone=True, HasFailed=True))
 
-    lines = log.describe_failure(BuildFailed(Message="exit code: 2", Line=3), "Dockerfile")
+    lines = log.describe_failure(BuildFailed(Message="exit code: 2", Line=3), "Dockerfile", b"")
 
     assert lines == [
         "RUN make",
@@ -30,3 +30,11 @@ def test_only_a_terminal_gets_internal_steps_and_output():
 
     assert log.list_running(is_live=False) == ["RUN make"]
     assert log.list_running(is_live=True) == ["load metadata", "RUN make", "  | last"]
+
+
+def test_failure_before_a_step_quotes_the_line():
+    failure = BuildFailed(Message="not found", Line=2)
+
+    lines = BuildLog().describe_failure(failure, "Dockerfile", b"FROM a\r\nCOPY b /\r\n")
+
+    assert lines == ["COPY b /", "Dockerfile:2: not found"]
