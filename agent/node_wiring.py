@@ -60,6 +60,7 @@ from agent.volumes.node_volumes import NodeVolumes
 from engine.containers.connect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
+from engine.images.retention import stop_keeping
 from engine.overlay.gateway import close_gateway
 from engine.paths.report import probe_paths
 from engine.ports.cluster import NoAttachments
@@ -268,6 +269,7 @@ async def remove_tasks(engine: Engine, node_id: str) -> None:
                 operation = remove(engine.containers, container.id, force=True, volumes=True)
                 group.create_task(_log_failure(operation, container=container.id))
     await unmount_volumes(engine)
+    await _log_failure(stop_keeping(engine.containers.images))
     await engine.containers.trust.set_swarm_policy(b"")
     engine.overlay.state.attachments = NoAttachments()
     engine.containers.networks.store.avoided_subnets.clear()

@@ -77,6 +77,7 @@ def create_grpc_services(
         "skep.v1.Images": ImagesService(
             leader.create_getter(lambda term: term.images),
             leader.create_getter(lambda term: term.image_judge),
+            leader.create_getter(lambda term: term.image_copies),
         ),
         "skep.v1.Logs": LogsService(
             leader.create_getter(lambda term: term.log_broker),

@@ -51,9 +51,11 @@ from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
 from skep.api.swarm_errors import NoLeader
 from skep.api.types.cluster_images import (
+    FailedCopy,
     ImageGrant,
     ImageQuery,
     ImageReport,
+    KeepOrders,
     ReportedImage,
     SourceQuery,
     SourceReply,
@@ -395,6 +397,18 @@ class _GrpcDispatcher:
         """Announce that this node no longer downloads an image."""
         with _translate_unary_errors():
             await self._images.EndPull(to_wire(grant), timeout=_UPDATE_TIMEOUT_S)
+
+    async def watch_images(self, session_id: str) -> AsyncIterator[KeepOrders]:
+        """Yield the images that this node must keep."""
+        request = images_pb2.ImagesWatchRequest(session_id=session_id)
+        with _streaming(self._images.Watch(request)) as call:
+            async for value in call:
+                yield msgspec.msgpack.decode(value.msgpack, type=KeepOrders)
+
+    async def report_failed_copy(self, failed: FailedCopy) -> None:
+        """Report that this node could not fetch an image that it must keep."""
+        with _translate_unary_errors():
+            await self._images.ReportFailedCopy(to_wire(failed), timeout=_UPDATE_TIMEOUT_S)
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:
         """Request a JWT for a task."""

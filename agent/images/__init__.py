@@ -3,6 +3,7 @@
     sharing.py          connects the parts below, for the node's wiring
     reporter.py         reports this node's images to the leader
     tracker_client.py   asks the leader for a peer, across changes of session
+    keeper.py           keeps and fetches the local images that the leader orders
     pull.py             pulls a task's image; sources.py tries peers and the registry in turn
     client.py           fetches from one peer
     server.py           serves peers: stored images, and the pulls in progress (shared_pulls.py)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from agent.images.client import PeerClient
+from agent.images.keeper import ImageKeeper
 from agent.images.pull import PeerPuller
 from agent.images.reporter import ImageReporter
 from agent.images.server import PeerServer
@@ -16,6 +19,7 @@ from engine.containers.env import ContainersEnv
 from engine.images.env import ImagesEnv
 from skep.api.types.cluster_images import ImageGrant
 from skep.process.clock import Clock
+from skep.process.tasks import wait_first
 
 
 class ImageSharing:
@@ -42,11 +46,14 @@ class ImageSharing:
             unreachable=UnreachablePeers(clock),
         )
         self._reporter = ImageReporter(containers.images.store, lambda: self.server.endpoint, clock)
+        self._keeper = ImageKeeper(containers.images, self.puller, clock)
 
     async def run(self) -> None:
-        """Serve the peers until cancelled. Start this before the first session."""
-        if port := self._containers.settings.current.image_peer_port:
-            await self.server.run(self._listen_host, port)
+        """Serve the peers and keep images until cancelled. Start this before the first session."""
+        async with asyncio.TaskGroup() as group:
+            if port := self._containers.settings.current.image_peer_port:
+                group.create_task(self.server.run(self._listen_host, port))
+            group.create_task(self._keeper.run())
 
     async def run_session(self, dispatcher: DispatcherClient, session_id: str) -> None:
         """Report the node's images, and let pulls ask the leader, until the session ends."""
@@ -54,7 +61,10 @@ class ImageSharing:
         store.observer = self._reporter
         try:
             with self._tracker.connect(dispatcher):
-                await self._reporter.run(dispatcher, session_id)
+                await wait_first(
+                    self._reporter.run(dispatcher, session_id),
+                    self._keeper.run_session(dispatcher, session_id),
+                )
         finally:
             store.observer = None
 

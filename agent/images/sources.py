@@ -76,7 +76,7 @@ class SourceSearch(Generic[T]):
         for result in await self._try_peers(skipped, _PEERS_BEFORE_REGISTRY):
             return result
         registry_error = None
-        if from_registry is not None:
+        if from_registry is not None and not (self._reply and self._reply.IsImageID):
             try:
                 return await from_registry()
             except NoSpaceLeft:

@@ -13,9 +13,11 @@ from agent.core.assignments import AssignmentsMessage
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Unavailable
 from skep.api.types.cluster_images import (
+    FailedCopy,
     ImageGrant,
     ImageQuery,
     ImageReport,
+    KeepOrders,
     ReportedImage,
     SourceQuery,
     SourceReply,
@@ -283,6 +285,14 @@ class DispatcherClient(Protocol):
 
     async def end_pull(self, grant: ImageGrant) -> None:
         """Announce that this node no longer downloads an image."""
+        ...
+
+    def watch_images(self, session_id: str) -> AsyncIterator[KeepOrders]:
+        """Yield the images that this node must keep, at first and after each change."""
+        ...
+
+    async def report_failed_copy(self, failed: FailedCopy) -> None:
+        """Report that this node could not fetch an image that it must keep."""
         ...
 
     async def issue_token(self, task_id: str, audience: str, lifetime_s: int) -> IdentityToken:

@@ -7,10 +7,12 @@ but trust policies and scopes take it as proof that a registry has the image.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from engine.images.env import ImagesEnv
 from engine.images.record import IndexRecord
 from skep.api.references import Reference
-from skep.api.types.cluster_images import get_retention_tag
+from skep.api.types.cluster_images import get_retention_tag, is_retention_tag
 
 
 def get_cluster_digest(image_id: str, index: IndexRecord | None) -> str:
@@ -36,3 +38,31 @@ async def retain(env: ImagesEnv, reference: Reference) -> None:
     name = get_retention_name(reference)
     if env.store.get_image_id(name) != image.id:
         await env.store.tag(name, image, index, is_automatic=True)
+
+
+async def release_retention_tags(env: ImagesEnv, names: Iterable[str]) -> None:
+    """Remove the retention tags among these stored names, unless one is an image's last name.
+
+    A last name is left to garbage collection, since the image would otherwise be dangling.
+    """
+    store = env.store
+    released = [
+        name
+        for name in names
+        if _is_retention_name(name)
+        and (image_id := store.get_image_id(name))
+        and image_id not in store.usage.awaited_ids  # a deploy has just built it
+        and not all(map(_is_retention_name, store.references(image_id)))
+    ]
+    if released:
+        await store.untag(released)
+
+
+async def stop_keeping(env: ImagesEnv) -> None:
+    """Release all kept images, after the node has left its swarm."""
+    await env.store.kept.replace(())
+    await release_retention_tags(env, [*env.store.by_reference()])
+
+
+def _is_retention_name(name: str) -> bool:
+    return is_retention_tag(name.rpartition(":")[2])

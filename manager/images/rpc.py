@@ -9,26 +9,36 @@ import msgspec
 
 from manager.caller import caller
 from manager.images.cleanup.judge import ImageJudge
+from manager.images.copy_loop import CopyLoop
 from manager.images.tracker import ImageTracker
 from manager.raft.proposals import NotLeader
 from protos.skep.v1.dispatcher_pb2 import ApiValue
-from protos.skep.v1.images_pb2 import ImagesResponse
+from protos.skep.v1.images_pb2 import ImagesResponse, ImagesWatchRequest
 from skep.api.errors import InvalidArgument
-from skep.api.types.cluster_images import ImageGrant, ImageQuery, ImageReport, SourceQuery
+from skep.api.types.cluster_images import (
+    FailedCopy,
+    ImageGrant,
+    ImageQuery,
+    ImageReport,
+    KeepOrders,
+    SourceQuery,
+)
 from skep.api.types.image_cleanup import NeedQuery
-from skep.transport.server import ServerCall
+from skep.transport.server import FeedResponse, ServerCall
 
 T = TypeVar("T")
 
 
 class ImagesService:
-    """The Images service. Only the leader serves it; `get_tracker` returns None on a follower."""
+    """The Images service. Only the leader serves it; the getters return None on a follower."""
 
     def __init__(
         self,
         get_tracker: Callable[[], ImageTracker | None],
         get_judge: Callable[[], ImageJudge | None],
+        get_copies: Callable[[], CopyLoop | None],
     ) -> None:
+        self._get_copies = get_copies
         self._get_judge = get_judge
         self._get_tracker = get_tracker
 
@@ -56,6 +66,21 @@ class ImagesService:
         """Record the end of the caller's pull. Errors: NotLeader, InvalidArgument."""
         self._require_tracker().end_pull(caller().node_id, _decode(request, ImageGrant))
         return ImagesResponse()
+
+    def Watch(self, request: ImagesWatchRequest, context: ServerCall) -> FeedResponse[KeepOrders]:
+        """Stream the images that the caller must keep. Errors: NoSession, NotLeader."""
+        feed = self._require_copies().feeds.open(caller().node_id, request.session_id)
+        return FeedResponse(feed, lambda orders: [_encode(orders)])
+
+    async def ReportFailedCopy(self, request: ApiValue, context: ServerCall) -> ImagesResponse:
+        """Record that the caller could not fetch an image. Errors: NotLeader, InvalidArgument."""
+        self._require_copies().record_failure(caller().node_id, _decode(request, FailedCopy))
+        return ImagesResponse()
+
+    def _require_copies(self) -> CopyLoop:
+        if (copies := self._get_copies()) is None:
+            raise NotLeader
+        return copies
 
     def _require_tracker(self) -> ImageTracker:
         if (tracker := self._get_tracker()) is None:

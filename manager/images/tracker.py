@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final
 
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.images.cleanup.core.leases import CopyLeases
+from manager.images.core.copy_table import CopyTable
 from manager.images.core.grants import is_needed_by_task
 from manager.images.core.inventory import ImageInventory, NodeImage
+from manager.images.core.recall import choose_image
 from manager.images.core.sources import REGISTRY, DownloadGraph, PullKey
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
-from manager.state.objects.node import Node
+from manager.state.queries.local_images import explain_absence, shares_images
 from manager.state.queries.node_status import get_node_name, is_live, is_unreachable
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.replicated_store import ReplicatedStore
@@ -30,32 +32,29 @@ from skep.api.types.cluster_images import (
     SourceReply,
     sign_ticket,
 )
-from skep.api.types.nodes import NodeRole, has_engine
-from skep.api.wire_version import supported_version
+from skep.api.types.nodes import NodeRole
 from skep.process.clock import Clock
 from skep.process.notifier import Notifier
 
 # How long after an election a lookup waits for the reports of nodes that are still reconnecting.
 _FIRST_REPORTS_TIMEOUT_S: Final = 5.0
-_SHARING_SINCE_VERSION: Final = 3
 
-
-def shares_images(node: Node) -> bool:
-    """Return whether a node runs a release that exchanges images with its peers."""
-    description = node.description
-    return has_engine(description) and supported_version(description) >= _SHARING_SINCE_VERSION
+OnReport = Callable[[str, ImageReport, set[ReportedImage]], None]
+"""Gets a node's id, its report, and the names that have come or gone."""
 
 
 class ImageTracker:
     """Tracks the nodes' images and downloads during one leadership term.
 
-    `changed` is notified after each report.
+    `changed` is notified after each report. The copy loop fills `copies`, and sets `on_report`.
     """
 
     def __init__(self, store: ReplicatedStore, clock: Clock, sessions: AgentSessions) -> None:
         self.inventory = ImageInventory(self._is_manager)
         self.leases = CopyLeases()
         self.changed = Notifier()
+        self.copies = CopyTable()
+        self.on_report: OnReport = lambda _node_id, _report, _changed: None
         self._store = store
         self._clock = clock
         self._sessions = sessions
@@ -74,7 +73,7 @@ class ImageTracker:
         self._sessions.attach(
             node_id, report.SessionID, on_session_end if report.IsComplete else None
         )
-        self.inventory.apply(node_id, report)
+        self.on_report(node_id, report, self.inventory.apply(node_id, report))
         self._awaited_ids.discard(node_id)
         self.changed.notify()
 
@@ -96,15 +95,20 @@ class ImageTracker:
                 with suppress(TimeoutError):  # the node may be removing the image
                     await asyncio.wait_for(self.changed.wait(), wait_s)
             else:
-                return held.image
-        return None
+                break
+        images = self.copies.list_by_repository(reference.name)
+        return choose_image(
+            self._store.view(), self.inventory, held, images, name, query.Namespaces
+        )
 
     async def locate(self, node_id: str, query: SourceQuery) -> SourceReply:
         """Choose the source of one part of an image for a node. Errors: Forbidden."""
         grant = query.Grant
-        if not is_needed_by_task(self._store.view(), node_id, grant):
-            raise Forbidden(f"this node has no task with the image {grant.reference}")
         pull = _get_pull_key(self._store.view(), grant)
+        known = self.copies.find(*pull)
+        is_keeper = known is not None and node_id in known.keeper_ids
+        if not is_keeper and not is_needed_by_task(self._store.view(), node_id, grant):
+            raise Forbidden(f"this node has no task with the image {grant.reference}")
         if not any(self._find_holders(pull)):
             await self.wait_for_reports()
         view = self._store.view()
@@ -121,9 +125,16 @@ class ImageTracker:
         is_local = any(self._find_holders(pull)) and all(
             held.image.is_local for held in self._find_holders(pull)
         )
+        known = self.copies.find(*pull)
+        is_image_id = known is not None and known.is_image_id
+        if known is not None and source == REGISTRY and not any(self._find_holders(pull)):
+            problem = explain_absence(view, known) or "its nodes have not reported to the leader"
+            return SourceReply(IsLocal=True, Problem=problem, IsImageID=is_image_id)
         if source != REGISTRY:
             return SourceReply(
-                Peer=self._build_peer(view, source, node_id, grant), IsLocal=is_local
+                Peer=self._build_peer(view, source, node_id, grant),
+                IsLocal=is_local,
+                IsImageID=is_image_id,
             )
         problems = {
             self._describe_problem(view, held.node_id)
@@ -131,7 +142,9 @@ class ImageTracker:
             else f"{get_node_name(view, held.node_id)} does not have it for {query.Platform}"
             for held in (self._find_holders(pull) if is_local else ())
         }
-        return SourceReply(IsLocal=is_local, Problem=join_names([*problems - {""}]))
+        return SourceReply(
+            IsLocal=is_local, Problem=join_names([*problems - {""}]), IsImageID=is_image_id
+        )
 
     def end_pull(self, node_id: str, grant: ImageGrant) -> None:
         """Stop sending other nodes to a node's unfinished downloads of an image."""

@@ -55,6 +55,7 @@ def create_service_loops(
     collector: RolloutCollector,
     open_stream: OpenStream,
     health: HealthReports,
+    is_local_digest: Callable[[str], bool] = lambda _: False,
 ) -> Mapping[str, Loop]:
     """Return the loops of one term, by name."""
 
@@ -75,7 +76,9 @@ def create_service_loops(
             store, clock, now_ns, get_partitioned_nodes=lambda: tracker.suspected
         ).run,
         "allocate": AllocateLoop(store, clock).run,
-        "schedule": ScheduleLoop(store, clock, now_ns, CLAIM_HOOKS, lambda: tracker.confirmed).run,
+        "schedule": ScheduleLoop(
+            store, clock, now_ns, CLAIM_HOOKS, lambda: tracker.confirmed, is_local_digest
+        ).run,
         "reap": ReapLoop(store, clock).run,
         "enforce": ConstraintEnforcerLoop(store, clock).run,
         "drains": on_demand(NODES, DrainLoop(store, clock, now_ns).run, is_draining),

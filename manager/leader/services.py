@@ -23,6 +23,7 @@ from manager.gateway.certificate_loop import CertificateLoop
 from manager.identity.loop import SigningKeyLoop
 from manager.identity.vault import check_key
 from manager.images.cleanup.judge import ImageJudge
+from manager.images.copy_loop import CopyLoop
 from manager.images.tracker import ImageTracker
 from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
@@ -97,6 +98,7 @@ class LeaderServices:
     one_offs: OneOffLoop
     images: ImageTracker
     image_judge: ImageJudge
+    image_copies: CopyLoop
     secret_clients: Mapping[str, SourceClient]
     loops: Mapping[str, Loop]
 
@@ -145,6 +147,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     secret_clients = create_source_clients(store, clock)
     one_offs = OneOffLoop(store, clock)
     images = ImageTracker(store, clock, sessions)
+    image_copies = CopyLoop(store, clock, sessions, images)
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
@@ -158,6 +161,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         one_offs=one_offs,
         images=images,
         image_judge=ImageJudge(store, clock, images),
+        image_copies=image_copies,
         secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,
@@ -171,9 +175,17 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "autoscale": autoscaling.run,
             "one-off tasks": one_offs.run,
             "certificates": certificates.run,
+            "needed images": image_copies.needed_loop.run,
+            "image copies": image_copies.run,
             **create_source_loops(SourceLoopEnv(store, clock, dispatch, secret_clients)),
             **create_service_loops(
-                store, clock, env.metrics_provider, collector, env.open_stream, sessions.health
+                store,
+                clock,
+                env.metrics_provider,
+                collector,
+                env.open_stream,
+                sessions.health,
+                images.copies.has_digest,
             ),
         },
     )

@@ -21,7 +21,7 @@ from manager.scheduler.core.place import (
     Decision,
     Unschedulable,
 )
-from manager.scheduler.core.pull_retries import find_image_nodes
+from manager.scheduler.core.pull_retries import find_image_nodes, find_imageless_nodes
 from manager.scheduler.core.recheck import DecisionValidator
 from manager.scheduler.core.scheduler import Scheduler, holds_same_resources
 from manager.scheduler.core.scopes import get_task_constraints
@@ -88,7 +88,9 @@ class ScheduleLoop:
         now_ns: Callable[[], int],
         claims: ClaimHooks,
         get_partitioned_nodes: Callable[[], PartitionedNodes] = PartitionedNodes,
+        is_local_digest: Callable[[str], bool] = lambda _: False,
     ) -> None:
+        self._is_local_digest = is_local_digest
         self._claims = claims
         self._get_partitioned_nodes = get_partitioned_nodes
         self._store = store
@@ -111,7 +113,7 @@ class ScheduleLoop:
 
     def resync(self, view: View) -> None:
         """Reset the scheduler. `reconcile` reads all nodes and tasks before it schedules."""
-        self._scheduler = create_scheduler(self._store.view)
+        self._scheduler = create_scheduler(self._store.view, self._is_local_digest)
         self._decision_batches = iter(())
         self._objects_to_load = chain(view.nodes, view.tasks.scan())
 
@@ -274,7 +276,9 @@ def _affects_serving_down_node(view: View, event: StoreEvent) -> bool:
     return isinstance(old, Node) and isinstance(new, Node) and old.is_serving != new.is_serving
 
 
-def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
+def create_scheduler(
+    get_view: Callable[[], View], is_local_digest: Callable[[str], bool] = lambda _: False
+) -> Scheduler:
     """Return an empty scheduler that looks up slots, scopes and volumes through `get_view`."""
 
     def list_slot_tasks(task: Task) -> list[Task]:
@@ -290,6 +294,7 @@ def create_scheduler(get_view: Callable[[], View]) -> Scheduler:
         lambda task, node: volume_placement.explain_unfit(get_view(), task, node),
         lambda task: list_data_nodes(get_view(), task),
         find_image_nodes=lambda task: find_image_nodes(get_view(), task),
+        find_imageless_nodes=lambda task: find_imageless_nodes(get_view(), task, is_local_digest),
     )
 
 

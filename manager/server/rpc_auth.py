@@ -52,6 +52,8 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Images/Locate": _NODES,
     "/skep.v1.Images/ListNeeds": _NODES,
     "/skep.v1.Images/EndPull": _NODES,
+    "/skep.v1.Images/Watch": _NODES,
+    "/skep.v1.Images/ReportFailedCopy": _NODES,
     "/skep.v1.Logs/Read": _MANAGERS,
     "/skep.v1.Logs/Listen": _NODES,
     "/skep.v1.Logs/Publish": _NODES,

@@ -10,6 +10,7 @@ from manager.access.admission.core import references
 from manager.access.core.findings import check_socket_grant
 from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
+from manager.reporting.search import get_image
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
 from manager.secrets.core.reload_admission import check_variable_templates
@@ -23,13 +24,14 @@ from manager.state.objects.config import Config
 from manager.state.objects.secret import Secret
 from manager.state.objects.service import Service
 from manager.state.queries.cluster_network import find_network
+from manager.state.queries.local_images import describe_missing_image
 from manager.state.queries.mounts import list_mounts
 from manager.state.queries.secret_versions import get_original_name
 from manager.state.queries.specs_in_use import find_services_by_endpoint, specs_in_use
 from manager.state.refs import resolve
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.cluster_errors import IngressAttachment, PublishedPortTaken, ReferencesMissing
-from skep.api.errors import Forbidden
+from skep.api.errors import Conflict, Forbidden
 from skep.api.labels.ingress import health_ports
 from skep.api.node_networks import find_predefined_network
 from skep.api.types.cluster_networks import NetworkAttachmentConfig, PortConfig, PublishMode
@@ -200,3 +202,10 @@ def _resolve_network_id(tx: View | Transaction, ref: str) -> str:
     if driver is not None and driver.Name in NODE_LOCAL_DRIVERS and network.spec.Scope == "local":
         raise LocalNetwork(network.spec.Name)
     return network.id
+
+
+def check_image_exists(tx: Transaction, service: Service, spec: ServiceSpec) -> None:
+    """Reject a rollback to a local image that is on no node that is up. Errors: Conflict."""
+    is_new = get_image(spec.TaskTemplate) != get_image(service.spec.TaskTemplate)
+    if is_new and (problem := describe_missing_image(tx, service, spec.TaskTemplate)):
+        raise Conflict(problem)

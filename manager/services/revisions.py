@@ -18,7 +18,7 @@ from manager.rollouts.env import RolloutsEnv
 from manager.rollouts.operations import StaleRollout, inspect_rollout, resolve_rollout
 from manager.services.core.spec_diff import diff_revisions
 from manager.services.preauthorization import admit_image
-from manager.services.references import check_ports, check_references
+from manager.services.references import check_image_exists, check_ports, check_references
 from manager.services.update import (
     build_rollback_response,
     find_current_service,
@@ -172,6 +172,7 @@ def with_revision_spec(
     )
     if keep_current_secrets:
         spec = with_current_secrets(tx, service, spec)
+    check_image_exists(tx, service, spec)
     check_references(tx, spec)
     check_ports(tx, spec, service.id)
     check_certificate(tx, spec, service)

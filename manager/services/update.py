@@ -47,6 +47,7 @@ from manager.services.core.services import check_service_spec
 from manager.services.preauthorization import admit_image, authorize_redacted_update
 from manager.services.references import (
     authorize_secret_use,
+    check_image_exists,
     check_ports,
     check_references,
     list_mount_type_warnings,
@@ -259,6 +260,7 @@ async def roll_back_service(
         if service.previous_spec is None:
             raise NoPreviousSpec(service.id)
         previous = find_rollback_spec(tx, service)
+        check_image_exists(tx, service, previous)
         check_references(tx, previous)
         check_ports(tx, previous, service.id)
         check_certificate(tx, previous, service)

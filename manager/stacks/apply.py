@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
+from manager.services.references import check_image_exists
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
 from manager.stacks.core.admission import check_project, iter_unsatisfiable_dependencies
@@ -27,6 +28,7 @@ from manager.state.core.secret_references import replace_version_ids
 from manager.state.objects.config import Config
 from manager.state.objects.network import Network
 from manager.state.objects.secret import Secret
+from manager.state.objects.service import Service
 from manager.state.objects.stack import SavedService, StackSnapshot
 from manager.state.queries.compatibility import get_level
 from manager.state.queries.secret_versions import get_original_name, is_older_version
@@ -119,6 +121,7 @@ def apply_snapshot(changeset: Changeset, snapshot: StackSnapshot) -> None:
     def write(changeset: Changeset, saved: SavedService) -> None:
         spec = with_current_secrets_and_configs(changeset.tx, saved.spec)
         current = changeset.tx.services.find(name=spec.Name)
+        check_image_exists(changeset.tx, current or Service(id="", owner=changeset.stack), spec)
         if current is not None and changeset.defaults is not StackDefaults.V0_3:
             # Keep the current ForceUpdate: restoring it would needlessly restart tasks.
             force_update = current.spec.TaskTemplate.ForceUpdate

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from manager.loops.controller import wait_for_object
 from manager.raft.proposals import NotDone
@@ -69,9 +70,10 @@ class ImageVerifier(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class TrustEnv(ClusterEnv):
-    """A `ClusterEnv` with the verifier of image signatures."""
+    """A `ClusterEnv` with the verifier of image signatures, and a hook for other warnings."""
 
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
+    list_image_warnings: Callable[[TrustEnv, ImageChange], list[str]] = lambda _env, _change: []
 
 
 class PolicyChanged(NotDone):
@@ -104,6 +106,7 @@ class ImageAdmission(Struct, frozen=True):
     check:      the verification result; its image is pinned by digest if a signature was accepted.
     unchanged_image:    the image that was not checked, because the service already uses it.
     unchanged_warning:  set if that image has failed a check, or its signature has expired.
+    other_warnings:     from `TrustEnv.list_image_warnings`.
     """
 
     policy: TrustPolicy | None
@@ -112,6 +115,7 @@ class ImageAdmission(Struct, frozen=True):
     check: ImageCheck | None = None
     unchanged_image: str = ""
     unchanged_warning: str = ""
+    other_warnings: Sequence[str] = ()
 
     @property
     def violation(self) -> str:
@@ -143,11 +147,19 @@ class ImageAdmission(Struct, frozen=True):
             raise PolicyChanged
         if self.check is not None:
             record_check(tx, service_id, self.check)
-        return [*filter(None, (self.violation, self.unchanged_warning))]
+        return [*filter(None, (self.violation, self.unchanged_warning)), *self.other_warnings]
 
 
 async def check_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
     """Return the decision for each change. Unchanged images are not verified again."""
+    admissions = await _verify_changes(env, changes)
+    return [
+        replace(admission, other_warnings=env.list_image_warnings(env, change))
+        for admission, change in zip(admissions, changes, strict=True)
+    ]
+
+
+async def _verify_changes(env: TrustEnv, changes: Sequence[ImageChange]) -> list[ImageAdmission]:
     policy = get_policy(env.store.view())
     if policy is None:
         return [ImageAdmission(None)] * len(changes)

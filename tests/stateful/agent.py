@@ -74,6 +74,7 @@ class Agent:
 
     def __init__(self, node_id: str, crashes: Callable[[str], bool]) -> None:
         self.node_id = node_id
+        self.session_id = ""
         self.containers: dict[str, Container] = {}
         self.overlays = NodeView()
         self.errors: list[str] = []
@@ -135,6 +136,7 @@ class Agent:
                 description=description, address=f"10.9.0.{self.node_id[1:]}"
             )
             session_id = await leader.sessions.register(self.node_id, registration)
+            self.session_id = session_id
             parts = (
                 self._send_heartbeats,
                 self._receive_assignments,

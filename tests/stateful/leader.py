@@ -53,6 +53,7 @@ class Leader(SmallCluster):
         self.env = replace(self.env, store=self.store)
         self.metrics = FakeMetricsProvider(backlog=20)
         self.vault = FakeVault()
+        self.is_local_digest: Callable[[str], bool] = lambda _: False
         self.tunnels = FakeTunnels()
         self._snapshot: tuple[list[bytes], int] | None = None
         self._tasks: list[asyncio.Task[None]] = []
@@ -74,6 +75,7 @@ class Leader(SmallCluster):
             collector,
             self.tunnels.open,
             self.sessions.health,
+            lambda digest: self.is_local_digest(digest),  # noqa: PLW0108 - tests replace it later
         )
         autoscaling = AutoscaleLoop(store, clock, self.sessions.stats, self.reports, self.metrics)
         self.env = replace(self.env, scaling_evaluations=lambda: autoscaling.evaluations)

@@ -20,6 +20,7 @@ from manager.state.core.tables import (
     CLAIMS,
     CLUSTERS,
     CONFIGS,
+    LOCAL_IMAGES,
     NETWORKS,
     NODE_VOLUMES,
     NODES,
@@ -50,7 +51,16 @@ _COMMON_KINDS: Final = frozenset(
 """Kinds that are always visible: no stack owns them, and every stack's status depends on them."""
 _OWNED_KINDS: Final = frozenset(
     table.kind
-    for table in (SERVICES, NETWORKS, SECRETS, CONFIGS, CLAIMS, SYNC_PROBLEMS, NODE_VOLUMES)
+    for table in (
+        SERVICES,
+        NETWORKS,
+        SECRETS,
+        CONFIGS,
+        CLAIMS,
+        SYNC_PROBLEMS,
+        NODE_VOLUMES,
+        LOCAL_IMAGES,
+    )
 )
 _SERVICE_CHILD_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})
 _FILTERED_KINDS: Final = _OWNED_KINDS | _SERVICE_CHILD_KINDS | {ROLLOUTS.kind, STACK_REVISIONS.kind}

@@ -81,7 +81,9 @@ def build_grant(image: str, owner: str, confinement: Confinement) -> ImageGrant 
         reference = parse_normalized(image) if "@" in image else None
     except InvalidReference:
         return None
-    return reference and ImageGrant(
+    if reference is None:
+        return None
+    return ImageGrant(
         Repository=reference.name, Digest=reference.digest, Owner=owner, Confinement=confinement
     )
 

@@ -9,13 +9,15 @@ import structlog
 from msgspec.structs import replace
 
 from manager.loops.controller import NEVER, run_controller
+from manager.orchestrator.drain.core.images import list_awaited_images
 from manager.orchestrator.drain.core.lifecycle import advance_drain
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
-from manager.state.core.tables import NODES, TASKS, VOLUMES
+from manager.state.core.tables import LOCAL_IMAGES, NODES, TASKS, VOLUMES
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
+from manager.state.objects.image import LocalImage
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
@@ -39,7 +41,12 @@ class DrainLoop:
 
     async def run(self) -> None:
         """Advance drains until cancelled."""
-        filters = WatchFilter(NODES), WatchFilter(TASKS), WatchFilter(VOLUMES)
+        filters = (
+            WatchFilter(NODES),
+            WatchFilter(TASKS),
+            WatchFilter(VOLUMES),
+            WatchFilter(LOCAL_IMAGES),
+        )
         await run_controller(self, self._store, self._clock, *filters)
 
     def resync(self, view: View) -> None:
@@ -49,7 +56,7 @@ class DrainLoop:
             self._track(node)
 
     def on_event(self, event: StoreEvent) -> None:
-        """Enqueue a draining node when the node, one of its tasks or any volume changes."""
+        """Enqueue a draining node when it, one of its tasks, or any volume or image changes."""
         match event.object:
             case Node(id=node_id) if event.action is Action.REMOVE:
                 self._draining.pop(node_id, None)
@@ -57,7 +64,7 @@ class DrainLoop:
                 self._track(node)
             case Task(node_id=node_id) if node_id in self._draining:
                 self._changed_ids.add(node_id)
-            case Volume():
+            case Volume() | LocalImage():
                 self._changed_ids.update(self._draining)
 
     async def reconcile(self) -> float:
@@ -96,5 +103,6 @@ def _advance(tx: Transaction, node_id: str, now_ns: int) -> Node | None:
     node = tx.nodes.get(node_id)
     if node is None:
         return None
-    drain = advance_drain(node, tx.tasks.by(node=node_id), tx.volumes.by(node=node_id), now_ns)
+    tasks, volumes = tx.tasks.by(node=node_id), tx.volumes.by(node=node_id)
+    drain = advance_drain(node, tasks, volumes, now_ns, list_awaited_images(tx, node))
     return None if drain == node.drain else tx.nodes.update(replace(node, drain=drain))

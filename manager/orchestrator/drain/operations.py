@@ -13,6 +13,7 @@ from manager.orchestrator.data_loss.core.hazards import (
     predict_idle_service_hazards,
     predict_move_hazards,
 )
+from manager.orchestrator.drain.core.images import predict_copies
 from manager.orchestrator.drain.core.lifecycle import request_drain
 from manager.orchestrator.drain.core.status import describe_drain
 from manager.orchestrator.drain.simulation import SimulationResult, simulate_drain
@@ -92,13 +93,16 @@ def build_plan(
         for task in leaving
     ]
     placed = [task for task in successors.values() if task is not None and task.node_id]
+    copies, image_hazards = predict_copies(view, node_ids)
     return DrainPlan(
         Hazards=[
             *predict_move_hazards(view, placed),
             *predict_idle_service_hazards(simulation.view, tasks),
             *_iter_downtime_hazards(leaving, moves),
+            *image_hazards,
         ],
         Moves=moves,
+        Copies=copies,
     )
 
 

@@ -1,18 +1,19 @@
-"""Choose the nodes for a task whose predecessor could not reach its registry.
+"""Choose the nodes for a task whose image is in no registry, or in one that does not answer.
 
-Managers do not track images, so a node is assumed to have an image if it has run a task with it.
+A node is assumed to have a registry's image if it has run a task with it.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from manager.reporting.search import get_image
 from manager.scheduler.core.filters import Filter
 from manager.state.core.query import View
 from manager.state.objects.task import Task
+from manager.state.queries.local_images import list_older_node_ids
 from skep.api.types.tasks import TaskState
 
 # Tasks report errors only as text, so detect an outage by its message.
@@ -59,3 +60,11 @@ def find_image_nodes(view: View, task: Task) -> set[str]:
         and other.status.ContainerStatus is not None
         and other.status.ContainerStatus.ContainerID
     }
+
+
+def find_imageless_nodes(
+    view: View, task: Task, is_local_digest: Callable[[str], bool]
+) -> set[str]:
+    """Return the nodes of older releases if the task's image is in no registry."""
+    digest = get_image(task.spec).partition("@")[2]
+    return set(list_older_node_ids(view)) if is_local_digest(digest) else set()

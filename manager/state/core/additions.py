@@ -93,6 +93,7 @@ KINDS: Final[dict[str, int]] = {
     "used_id_token": 3,
     "node_volume": 4,
     "volume_inventory": 4,
+    "local_image": 4,
 }
 """The schema version that added each object kind."""
 

@@ -18,6 +18,7 @@ from manager.state.core.tables import (
     CREDENTIALS,
     EXTENSIONS,
     ID_BUCKET_CHARACTERS,
+    LOCAL_IMAGES,
     NETWORKS,
     NODE_VOLUMES,
     NODES,
@@ -188,6 +189,7 @@ class View:
     claims = _RowsAttribute(CLAIMS)
     node_volumes = _RowsAttribute(NODE_VOLUMES)
     volume_inventories = _RowsAttribute(VOLUME_INVENTORIES)
+    local_images = _RowsAttribute(LOCAL_IMAGES)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)
     revisions = _RowsAttribute(REVISIONS)

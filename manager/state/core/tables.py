@@ -24,6 +24,7 @@ from manager.state.objects.certificate import AcmeAccount, Certificate
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster
 from manager.state.objects.config import Config
+from manager.state.objects.image import LocalImage
 from manager.state.objects.meta import StoredObject
 from manager.state.objects.network import Network
 from manager.state.objects.node import Node, NodeVolume, VolumeInventory, intern_description
@@ -401,6 +402,15 @@ NODE_VOLUMES: Table[NodeVolume] = Table(
     group=attrgetter("node_id"),
 )
 VOLUME_INVENTORIES: Table[VolumeInventory] = Table("volume_inventory", VolumeInventory, {})
+LOCAL_IMAGES: Table[LocalImage] = Table(
+    "local_image",
+    LocalImage,
+    {
+        "digest": _attribute_index("digest"),
+        "node": TableIndex(lambda image: image.holder_ids, ("holder_ids",)),
+        "owner": _attribute_index("owner"),
+    },
+)
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -462,6 +472,6 @@ TABLES: Mapping[str, Table[Any]] = {
         SECRETS, CONFIGS, VOLUMES, EXTENSIONS, RESOURCES, REVISIONS, ROLLOUTS,
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
-        NODE_VOLUMES, VOLUME_INVENTORIES,
+        NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
     )
 }  # fmt: skip

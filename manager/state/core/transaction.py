@@ -26,6 +26,7 @@ from manager.state.core.tables import (
     CONFIGS,
     CREDENTIALS,
     EXTENSIONS,
+    LOCAL_IMAGES,
     NETWORKS,
     NODE_VOLUMES,
     NODES,
@@ -176,6 +177,7 @@ class Transaction:
     claims = _EditableRowsAttribute(CLAIMS)
     node_volumes = _EditableRowsAttribute(NODE_VOLUMES)
     volume_inventories = _EditableRowsAttribute(VOLUME_INVENTORIES)
+    local_images = _EditableRowsAttribute(LOCAL_IMAGES)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)
     revisions = _EditableRowsAttribute(REVISIONS)

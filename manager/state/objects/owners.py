@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from manager.state.objects.claim import Claim
 from manager.state.objects.config import Config
+from manager.state.objects.image import LocalImage
 from manager.state.objects.network import Network
 from manager.state.objects.node import NodeVolume
 from manager.state.objects.secret import Secret, SyncProblem
@@ -21,7 +22,7 @@ def get_owner(item: object) -> str:
     match item:
         case Service() | Secret() | Config() | Network():
             return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
-        case Claim() | NodeVolume():
+        case Claim() | NodeVolume() | LocalImage():
             return item.owner
         case StackRevision() | SyncProblem():
             return item.stack

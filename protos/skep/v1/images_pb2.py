@@ -25,15 +25,17 @@ _sym_db = _symbol_database.Default()
 from protos.skep.v1 import dispatcher_pb2 as protos_dot_skep_dot_v1_dot_dispatcher__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bprotos/skep/v1/images.proto\x12\x07skep.v1\x1a\x1fprotos/skep/v1/dispatcher.proto\"\x10\n\x0eImagesResponse2\x89\x02\n\x06Images\x12\x34\n\x06Report\x12\x11.skep.v1.ApiValue\x1a\x17.skep.v1.ImagesResponse\x12/\n\x07Resolve\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValue\x12.\n\x06Locate\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValue\x12\x31\n\tListNeeds\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValue\x12\x35\n\x07\x45ndPull\x12\x11.skep.v1.ApiValue\x1a\x17.skep.v1.ImagesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bprotos/skep/v1/images.proto\x12\x07skep.v1\x1a\x1fprotos/skep/v1/dispatcher.proto\"(\n\x12ImagesWatchRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\"\x10\n\x0eImagesResponse2\x84\x03\n\x06Images\x12\x34\n\x06Report\x12\x11.skep.v1.ApiValue\x1a\x17.skep.v1.ImagesResponse\x12/\n\x07Resolve\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValue\x12.\n\x06Locate\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValue\x12\x31\n\tListNeeds\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValue\x12\x35\n\x07\x45ndPull\x12\x11.skep.v1.ApiValue\x1a\x17.skep.v1.ImagesResponse\x12\x39\n\x05Watch\x12\x1b.skep.v1.ImagesWatchRequest\x1a\x11.skep.v1.ApiValue0\x01\x12>\n\x10ReportFailedCopy\x12\x11.skep.v1.ApiValue\x1a\x17.skep.v1.ImagesResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'protos.skep.v1.images_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_IMAGESRESPONSE']._serialized_start=73
-  _globals['_IMAGESRESPONSE']._serialized_end=89
-  _globals['_IMAGES']._serialized_start=92
-  _globals['_IMAGES']._serialized_end=357
+  _globals['_IMAGESWATCHREQUEST']._serialized_start=73
+  _globals['_IMAGESWATCHREQUEST']._serialized_end=113
+  _globals['_IMAGESRESPONSE']._serialized_start=115
+  _globals['_IMAGESRESPONSE']._serialized_end=131
+  _globals['_IMAGES']._serialized_start=134
+  _globals['_IMAGES']._serialized_end=522
 # @@protoc_insertion_point(module_scope)

@@ -18,6 +18,7 @@ MAX_REPORTED_IMAGES: Final = 2000
 """The maximum number of image names that a node reports."""
 
 MAX_PLATFORMS: Final = 32
+MAX_COPY_ERROR_LENGTH: Final = 1000
 
 _RETENTION_TAG_PREFIX: Final = "skep-"
 _RETENTION_TAG_DIGITS: Final = 12
@@ -129,12 +130,38 @@ class ImagePeer(Struct, frozen=True, kw_only=True):
 class SourceReply(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The peer to ask; None if there is none left, so that only the registry remains.
 
-    Problem:  for a local image without a peer, why its nodes cannot serve it.
+    Problem:    for a local image without a peer, why its nodes cannot serve it.
+    IsImageID:  the digest is a local image's ID, so there is no point in asking a registry.
     """
 
     Peer: ImagePeer | None = None
     IsLocal: bool = False
     Problem: str = ""
+    IsImageID: bool = False
+
+
+class KeepOrder(Struct, frozen=True, kw_only=True):
+    """A local image that a node must keep, and the platforms that it must have."""
+
+    Grant: ImageGrant
+    Platforms: tuple[str, ...] = ()
+
+
+class KeepOrders(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """All of a node's orders, which replace its earlier ones.
+
+    Release:  the node's retention tags of images that nothing needs.
+    """
+
+    Keep: list[KeepOrder] = field(default_factory=list)
+    Release: list[ReportedImage] = field(default_factory=list)
+
+
+class FailedCopy(Struct, frozen=True, kw_only=True):
+    """A node's report that it could not fetch an image that it must keep."""
+
+    Grant: ImageGrant
+    Error: Annotated[str, Meta(max_length=MAX_COPY_ERROR_LENGTH)]
 
 
 def sign_ticket(key: bytes, node_id: str, grant: ImageGrant) -> bytes:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from skep.api.types.hazards import Hazard
 
@@ -44,8 +44,16 @@ class DrainMove(Struct, frozen=True, kw_only=True):
     IsForced: bool = False
 
 
+class DrainCopy(Struct, frozen=True, kw_only=True):
+    """An image that is in no registry, and that the drain waits for another node to receive."""
+
+    Image: str
+    From: str
+
+
 class DrainPlan(Struct, frozen=True, kw_only=True):
     """A drain's risks and ordered task moves, assuming that all replacement tasks start."""
 
     Hazards: list[Hazard]
     Moves: list[DrainMove]
+    Copies: list[DrainCopy] = field(default_factory=list)

@@ -149,7 +149,7 @@ class DrainRequest(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class DrainTask(Struct, frozen=True, kw_only=True):
-    """A task that a drain is waiting for, and the reason for the delay."""
+    """A task or an image that a drain is waiting for, and the reason for the delay."""
 
     ID: str
     Name: str
@@ -163,6 +163,7 @@ class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     PendingTasks: replacement tasks that cannot be scheduled, although the originals have stopped.
     ForcedTasks: the names of up to 100 tasks that were stopped at the deadline.
     WaitingServices: services that are down until the node returns, since it holds their volumes.
+    Images: the node's images that are in no registry, and are being copied or cannot be.
     """
 
     State: str = ""
@@ -174,6 +175,7 @@ class DrainStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     PendingTasks: list[DrainTask] = field(default_factory=list)
     ForcedTasks: list[str] = field(default_factory=list)
     WaitingServices: list[str] = field(default_factory=list)
+    Images: list[DrainTask] = field(default_factory=list)
 
 
 class Node(ClusterObject, frozen=True, kw_only=True, omit_defaults=True):

@@ -109,6 +109,10 @@ def _show_plan(plan: DrainPlan | None, *, is_quiet: bool) -> int:
     if not is_quiet:
         rows = [("STEP", "TASK", "FROM", "TO", "HOW"), *map(_format_move, plan.Moves)]
         print_lines(format_table(rows) if plan.Moves else ["No task has to move."])
+        print_lines(
+            f"The image {copy.Image} is in no registry: it is copied from {copy.From} first."
+            for copy in plan.Copies
+        )
     return ExitCode.OK
 
 
@@ -148,7 +152,7 @@ def _format_status(name: str, status: DrainStatus) -> Iterator[str]:
     has_ended = status.State in (DrainState.COMPLETE, DrainState.FORCED)
     has_message = has_ended or (status.State == DrainState.STOPPING and not status.Tasks)
     yield f"{name}: {summary}; {status.Message}" if has_message else f"{name}: {summary}"
-    yield from (f"  {task.Name}: {task.Reason}" for task in status.Tasks)
+    yield from (f"  {task.Name}: {task.Reason}" for task in (*status.Tasks, *status.Images))
     yield from (f"  {task_name}: stopped at the deadline" for task_name in status.ForcedTasks)
     yield from (f"  {task.Name} is not running: {task.Reason}" for task in status.PendingTasks)
     if has_ended and status.WaitingServices:

@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from skep.api.errors import SkepError
+from skep.api.types.cluster_images import is_retention_tag
 from tests.integration.cluster.access import add_tls_ports
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
@@ -78,6 +79,9 @@ class SharedSwarm:
         for host in self._hosts:
             host.remove_volumes()
         wait_until(self._prune_networks, "the networks to be free", 10)
+        wait_until(
+            lambda: not any(map(_has_retention_tag, self._hosts)), "images to be released", 10
+        )
         return _list_objects(self._hosts) == self._new_objects
 
     def _prune_networks(self) -> bool:
@@ -106,8 +110,20 @@ def _read_host_settings(host: Host) -> list[Any]:
         host.command,
         (host.root / "daemon.json").read_text(),
         host.get("/plugins"),
-        sorted((image["Id"], image["RepoTags"]) for image in host.get("/images/json")),
+        sorted(
+            (image["Id"], [name for name in image["RepoTags"] if not _is_retention_name(name)])
+            for image in host.get("/images/json")
+        ),
     ]
+
+
+def _is_retention_name(name: str) -> bool:
+    return is_retention_tag(name.rpartition(":")[2])
+
+
+def _has_retention_tag(host: Host) -> bool:
+    images = host.get("/images/json")
+    return any(_is_retention_name(name) for image in images for name in image["RepoTags"])
 
 
 def _list_objects(hosts: Cluster) -> list[Any]:

@@ -16,6 +16,7 @@ from manager.access.oidc.core.providers import check_providers
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.findings import check_node_problems, check_paths
 from manager.identity.core.keyring import check_signing_keys
+from manager.images.core.findings import check_local_images
 from manager.monitoring.overview.core.cluster import (
     ManagerLink,
     Voter,
@@ -145,6 +146,7 @@ def _iter_checks(
     yield "subnets", partial(check_subnets, view)
     yield "stacks", partial(check_stacks, view, now_ns)
     yield "signed images", partial(check_trust, view, observed.registry_mirrors, now_ns)
+    yield "local images", partial(check_local_images, view, now_ns)
     summaries = TaskSummaries(view)
     for service in view.services.scan():
         if not service.is_removed:

@@ -7,16 +7,18 @@
 In `moving`, replicated tasks leave the node. In `stopping`, all remaining tasks stop. Tasks of
 global services therefore stop last: they often serve the other tasks, as proxies or log collectors.
 The drain ends only once the node has also unmounted its cluster volumes, because they would stay
-attached if the node were powered off before that.
+attached if the node were powered off before that. For the same reason, `moving` lasts until other
+nodes have the node's local images (`images.py`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
+from manager.state.objects.image import LocalImage
 from manager.state.objects.node import Node, NodeDrain
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
@@ -64,11 +66,16 @@ def apply_availability_change(node: Node, availability: str, now_ns: int) -> Nod
 
 
 def advance_drain(
-    node: Node, tasks: Iterable[Task], volumes: Iterable[Volume], now_ns: int
+    node: Node,
+    tasks: Iterable[Task],
+    volumes: Iterable[Volume],
+    now_ns: int,
+    images: Sequence[LocalImage] = (),
 ) -> NodeDrain | None:
     """Return a node's drain, advanced according to its tasks, its volumes and the deadline.
 
     The drain of a down node ends at once, since the node cannot report that its tasks have stopped.
+    `images` are the node's local images that are still being copied.
     """
     drain = node.drain
     if drain is None or not drain.state.is_active:
@@ -80,9 +87,10 @@ def advance_drain(
             for task in remaining
             if task.slot or task.one_off or task.job_iteration is not None
         ]
-        if awaited and now_ns < drain.deadline_ns:
+        if (awaited or images) and now_ns < drain.deadline_ns:
             return drain
         forced = sorted(task.name for task in awaited if task.desired_state <= TaskState.COMPLETE)
+        forced += [f"the wait for a copy of {image.display_name}" for image in images]
         drain = replace(drain, state=DrainState.STOPPING, forced=forced[:_MAX_FORCED_NAMES])
     if remaining or list_mounted_volumes(node, volumes):
         return drain

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from manager.orchestrator.claims.core.labels import is_stateful_task
 from manager.orchestrator.claims.core.placement import pin_to_claim
 from manager.orchestrator.core.overlap import explain_stop_first
+from manager.orchestrator.drain.core.images import describe_images, list_awaited_images
 from manager.orchestrator.drain.core.lifecycle import (
     is_moving_tasks,
     list_mounted_volumes,
@@ -55,6 +56,7 @@ def describe_drain(view: View, node: Node) -> DrainStatus:
         status,
         Message=_summarize(view, node, waiting),
         Tasks=waiting,
+        Images=[*describe_images(view, node)],
         WaitingServices=_list_waiting_services(view, node, tasks),
         PendingTasks=[
             _to_drain_task(task, task.status.Err) for task in _list_unschedulable(view, node, tasks)
@@ -75,6 +77,8 @@ def _summarize(view: View, node: Node, remaining: list[DrainTask]) -> str:
         if volumes := list_mounted_volumes(node, view.volumes.by(node=node.id)):
             error = volumes[0].publications[node.id].node_error
             return f"unmounting the volume {volumes[0].name}" + (f": {error}" if error else "")
+        if is_moving_tasks(node) and (images := list_awaited_images(view, node)):
+            return f"draining; waits for a copy of the image {images[0].display_name}"
         return "the node has no tasks"
     others = f" ({len(remaining)} tasks remain)" if len(remaining) > 1 else ""
     return f"draining{others}; {remaining[0].Name}: {remaining[0].Reason}"

@@ -1,14 +1,12 @@
 """The simulated cluster for the tests of images."""
 
-from __future__ import annotations
-
 import pytest
 
-from tests.stateful.cluster import Cluster
+from tests.unit.manager.images.keepers import ImageCluster
 
 
 @pytest.fixture
 def cluster():
-    cluster = Cluster()
+    cluster = ImageCluster()
     yield cluster
     cluster.close()

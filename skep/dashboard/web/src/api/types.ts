@@ -157,6 +157,11 @@ export interface DiscreteGenericResource {
   Value?: number;
 }
 
+export interface DrainCopy {
+  Image: string;
+  From: string;
+}
+
 export interface DrainMove {
   Step: number;
   ID: string;
@@ -171,6 +176,7 @@ export interface DrainMove {
 export interface DrainPlan {
   Hazards: Array<Hazard>;
   Moves: Array<DrainMove>;
+  Copies: Array<DrainCopy>;
 }
 
 export interface DrainStatus {
@@ -183,6 +189,7 @@ export interface DrainStatus {
   PendingTasks?: Array<DrainTask>;
   ForcedTasks?: Array<string>;
   WaitingServices?: Array<string>;
+  Images?: Array<DrainTask>;
 }
 
 export interface DrainTask {

@@ -27,6 +27,7 @@ from manager.state.objects.certificate import (
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster, RootCA, RootRotation
 from manager.state.objects.config import Config
+from manager.state.objects.image import LocalImage, LocalTag
 from manager.state.objects.network import Network
 from manager.state.objects.node import (
     IssuanceState,
@@ -135,6 +136,8 @@ def _create(tx: Transaction, schema: int) -> None:
     if schema >= 4:
         tx.node_volumes.create(NodeVolume(id="nv1", node_id="n1", name="data", owner="shop"))
         tx.volume_inventories.create(VolumeInventory(id="n1", digest="d", is_complete=True))
+        tags = [LocalTag("1", "n1", 5)]
+        tx.local_images.create(LocalImage(id="li1", digest="d", holder_ids=["n1"], tags=tags))
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )

@@ -1,0 +1,83 @@
+"""Warn when a spec's image may not be the one that the user means, or cannot reach some nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from manager.images.core.inventory import ImageInventory, NodeImage
+from manager.orchestrator.core.slots import list_eligible_node_ids
+from manager.reporting.finding import join_names
+from manager.reporting.search import get_image
+from manager.state.core.query import View
+from manager.state.objects.image import local_image_id
+from manager.state.objects.service import Service
+from manager.state.queries.local_images import describe_missing_image, list_older_node_ids
+from manager.state.queries.node_status import get_node_name
+from skep.api.references import InvalidReference, Reference, parse_normalized
+
+_MAX_EXAMINED_NAMES: Final = 1000
+
+
+def iter_image_warnings(
+    view: View, inventory: ImageInventory, service: Service, namespace: str, *, is_new: bool
+) -> Iterator[str]:
+    """Yield the warnings about a service's pinned image, from what `namespace` may see.
+
+    is_new:  the service does not run this image yet.
+    """
+    try:
+        reference = parse_normalized(get_image(service.spec.TaskTemplate))
+    except InvalidReference:
+        return
+    if not reference.digest:
+        return
+    namespaces = [namespace] if namespace else None
+
+    def find(name: str) -> list[NodeImage]:
+        return [*islice(inventory.find(reference.name, name, namespaces), _MAX_EXAMINED_NAMES)]
+
+    holders, named = find(reference.digest), find(reference.tag)
+    is_local = all(held.image.is_local for held in holders) and bool(
+        holders
+        or local_image_id(reference.name, reference.digest, namespace) in view.local_images
+        or inventory.list_untagged_ids(reference.name, reference.digest, namespaces)
+    )
+    taken = [held for held in named if reference.digest in (held.image.Digest, held.image.Alias)]
+    digests = {held.image.Digest for held in taken}
+    others = [held for held in named if held.image.Digest not in digests]
+    if others and not is_local:
+        yield _describe_choice(view, reference, "the registry's image", others)
+    elif others and taken and is_new:
+        yield _describe_choice(view, reference, f"the image on {_name(view, taken)}", others)
+    if is_local and is_new:
+        if not holders and (
+            missing := describe_missing_image(view, service, service.spec.TaskTemplate)
+        ):
+            yield missing
+        yield from _iter_older_node_warnings(view, service, reference)
+
+
+def _describe_choice(view: View, reference: Reference, taken: str, others: list[NodeImage]) -> str:
+    digest = max(others, key=lambda held: held.image.TaggedNs).image.Digest
+    nodes = _name(view, [held for held in others if held.image.Digest == digest])
+    name = f"{reference.familiar_name}:{reference.tag}"
+    return (
+        f"{name} means {taken}, and not the image of that name that was built or loaded on "
+        f"{nodes}: to run that one, name it {name}@{digest}"
+    )
+
+
+def _iter_older_node_warnings(view: View, service: Service, reference: Reference) -> Iterator[str]:
+    older_ids = set(list_older_node_ids(view))
+    if older_ids and (node_ids := older_ids.intersection(list_eligible_node_ids(view, service))):
+        names = join_names([get_node_name(view, node_id) for node_id in node_ids])
+        yield (
+            f"the image {reference.familiar_name} is in no registry, and a release before 0.4.0 "
+            f"cannot fetch it from other nodes: upgrade {names}, or `docker load` the image there"
+        )
+
+
+def _name(view: View, images: list[NodeImage]) -> str:
+    return join_names([*{get_node_name(view, held.node_id) for held in images}])

@@ -1,0 +1,205 @@
+"""Status, rollbacks and drains tell the truth about an image that is in no registry."""
+
+import pytest
+
+from manager.access.core.view import ScopedView
+from manager.nodes.operations import remove_node
+from manager.orchestrator.drain.operations import drain_node, inspect_drain, plan_drain
+from manager.services.revisions import roll_back_to_revision
+from manager.services.update import roll_back_service
+from manager.stacks.deploy import StackRefused
+from manager.stacks.rollback import plan_rollback
+from skep.api.access.principal import SYSTEM
+from skep.api.errors import Conflict
+from skep.api.types.drain_plans import DrainCopy
+from skep.api.types.nodes import DrainRequest, DrainState
+from skep.api.types.stacks import StackRollbackRequest
+from tests.unit.manager.images.keepers import AMD64, ARM64
+from tests.unit.manager.images.world import create, on_node, pin, short_name, update, web
+from tests.unit.manager.inventory.world import change_node
+from tests.unit.manager.stacks.harness import service, stack
+
+ONE_COPY = f"its image {short_name(1)} is in no registry, and has only one copy: "
+GONE = f"{short_name(1)} is in no registry, and no node has it any more"
+
+
+def start_on_two_nodes(cluster):
+    cluster.build("w1", 1)
+    create(cluster, on_node(web(), "w2"))
+
+
+def remove_everywhere(cluster, number):
+    for keeper in cluster.keepers.values():
+        keeper.error = "no node has it"
+        keeper.dangling.clear()
+    for node_id in cluster.keepers:
+        cluster.remove(node_id, number)
+    cluster.wait(1)
+
+
+def drain(cluster, node_id):
+    cluster.call(drain_node(cluster.env, node_id, DrainRequest()))
+    cluster.wait(10)
+    return inspect_drain(cluster.env, node_id)
+
+
+def test_image_with_two_copies_has_no_finding(cluster):
+    start_on_two_nodes(cluster)
+    cluster.wait(700)
+
+    assert cluster.list_findings() == []
+
+
+def test_failed_copy_is_reported_after_a_minute_with_its_reason(cluster):
+    cluster.keepers["w2"].error = cluster.keepers["w3"].error = "no space left on device"
+    start_on_two_nodes(cluster)
+    assert cluster.list_findings() == []
+
+    cluster.wait(60)
+
+    message = f"{ONE_COPY}the copy failed on host-w2: no space left on device"
+    assert cluster.list_findings() == [("warning", "web", message)]
+    assert cluster.list_findings(ScopedView(cluster.view.state, ["other"])) == []
+
+
+def test_slow_copy_is_reported_after_ten_minutes(cluster):
+    cluster.keepers["w2"].is_slow = True
+    start_on_two_nodes(cluster)
+    cluster.wait(500)
+    assert cluster.list_findings() == []
+
+    cluster.wait(100)
+
+    assert cluster.list_findings() == [
+        ("warning", "web", f"{ONE_COPY}the copy is still not complete")
+    ]
+
+
+def test_cluster_of_one_node_needs_one_copy(cluster):
+    cluster.lose("w2", "w3")
+    for node_id in ("w2", "w3"):
+        cluster.call(remove_node(cluster.env, node_id, force=True))
+    cluster.call(cluster.leader.store.update(lambda tx: tx.nodes.remove("m1")))
+    cluster.build("w1", 1)
+
+    create(cluster, web())
+    cluster.wait(700)
+
+    assert (cluster.list_findings(), cluster.list_keepers(1)) == ([], ["w1"])
+
+
+def test_lost_platform_is_reported(cluster):
+    cluster.build("w1", 1, platforms=(AMD64, ARM64))
+    cluster.build("w2", 1, platforms=(AMD64, ARM64))
+    cluster.build("w3", 1)
+    create(cluster, web())
+
+    for node_id in ("w1", "w2"):
+        cluster.keepers[node_id].is_slow = True
+        cluster.remove(node_id, 1)
+    cluster.build("w2", 1)
+    cluster.wait(60)
+
+    ((_, _, message),) = cluster.list_findings()
+    assert message.endswith("is incomplete: no node that is up has it for linux/arm64")
+
+
+def test_image_on_no_node_that_is_up_is_an_error_until_one_returns(cluster):
+    start_on_two_nodes(cluster)
+
+    cluster.lose("w1", "w2")
+
+    message = "it is only on host-w1, host-w2, which are down"
+    start = f"its image {short_name(1)} is in no registry, and"
+    assert cluster.list_findings() == [("error", "web", f"{start} {message}")]
+    cluster.bring_back("w1")
+    assert (cluster.list_findings(), cluster.list_keepers(1)) == ([], ["w1", "w3"])
+
+
+def test_removal_of_the_last_holder_is_an_error(cluster):
+    start_on_two_nodes(cluster)
+    cluster.lose("w1", "w2")
+
+    for node_id in ("w1", "w2"):
+        cluster.call(remove_node(cluster.env, node_id, force=True))
+        cluster.wait(1)
+
+    assert cluster.list_findings() == [
+        ("error", "web", f"its image {GONE} (it was last on host-w2)")
+    ]
+
+
+def test_rollback_of_a_service_to_a_lost_image_is_refused(cluster):
+    start_on_two_nodes(cluster)
+    cluster.build("w1", 2)
+    update(cluster, web(2))
+    remove_everywhere(cluster, 1)
+    (stored,) = cluster.services
+
+    with pytest.raises(Conflict, match=GONE):
+        cluster.call(roll_back_service(cluster.env, "web", stored.meta.version_index))
+    with pytest.raises(Conflict, match=GONE):
+        cluster.call(roll_back_to_revision(cluster.env, "web", 1, SYSTEM))
+
+    ((level, _, message),) = cluster.list_findings()
+    assert (level, message.startswith(f"its rollback image {GONE}")) == ("warning", True)
+    assert cluster.services == [stored]
+
+
+def test_rollback_of_a_stack_to_a_lost_image_is_refused_by_its_plan(cluster):
+    for number in (1, 2):
+        cluster.build("w1", number)
+        cluster.deploy(stack(service("web", pin(number))))
+    remove_everywhere(cluster, 1)
+
+    plan = cluster.call(plan_rollback(cluster.env, "shop", StackRollbackRequest()))
+
+    (error,) = plan.Errors
+    assert error.startswith(f"service shop_web: the image {GONE}")
+    with pytest.raises(StackRefused):
+        cluster.roll_back()
+    assert cluster.images == {"web": [pin(2)] * 2}
+
+
+def test_drain_ends_once_another_node_has_the_image(cluster):
+    start_on_two_nodes(cluster)
+    cluster.keepers["w3"].is_slow = True
+    plan = cluster.call(plan_drain(cluster.env, ["w1"], DrainRequest()))
+
+    status = drain(cluster, "w1")
+
+    assert plan.Copies == [DrainCopy(Image=short_name(1), From="host-w1")]
+    assert status.State == DrainState.MOVING
+    assert [image.Reason for image in status.Images] == ["is being copied to host-w3"]
+    cluster.build("w3", 1)
+    cluster.wait(1)
+    assert inspect_drain(cluster.env, "w1").State == DrainState.COMPLETE
+    assert cluster.list_keepers(1) == ["w2", "w3"]
+
+
+def test_drain_whose_copy_fails_is_forced_at_its_deadline(cluster):
+    start_on_two_nodes(cluster)
+    cluster.keepers["w3"].error = "no space left on device"
+
+    drain(cluster, "w1")
+    cluster.wait(300)
+
+    status = inspect_drain(cluster.env, "w1")
+    assert status.State == DrainState.FORCED
+    assert status.ForcedTasks == [f"the wait for a copy of {short_name(1)}"]
+
+
+def test_drain_of_the_last_node_ends_and_names_the_last_copy(cluster):
+    for node_id in ("w2", "w3"):
+        change_node(cluster, node_id, Availability="drain")
+    cluster.build("w1", 1)
+    create(cluster, web())
+    plan = cluster.call(plan_drain(cluster.env, ["w1"], DrainRequest()))
+
+    cluster.call(drain_node(cluster.env, "w1", DrainRequest(Deadline=0)))
+    cluster.wait(10)
+
+    status = inspect_drain(cluster.env, "w1")
+    assert f"image {short_name(1)}" in [hazard.Object for hazard in plan.Hazards]
+    assert not DrainState(status.State).is_active
+    assert "this node has the last copy" in status.Images[0].Reason

@@ -1,0 +1,106 @@
+"""Warnings about the image that a spec pins."""
+
+from dataclasses import replace as replace_env
+
+import pytest
+from msgspec.structs import replace
+
+from manager.services.create import create_service
+from manager.services.update import update_service
+from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
+from manager.trust.admission import ImageChange
+from skep.api.access.grants import GrantIndex
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.stacks import NAMESPACE_LABEL
+from tests.stateful.invariants import live_tasks
+from tests.unit.manager.images.world import create, digest, on_node, pin, web
+from tests.unit.manager.stacks.harness import service, stack
+
+
+def list_warnings(cluster, spec):
+    return cluster.call(create_service(cluster.env, spec)).Warnings or []
+
+
+def describe_other(taken, node, number):
+    return (
+        f"web:1 means {taken}, and not the image of that name that was built or loaded on "
+        f"{node}: to run that one, name it web:1@{digest(number)}"
+    )
+
+
+def downgrade(cluster, node_id):
+    cluster.keepers[node_id].task.cancel()
+    cluster.agents[node_id].wire_version = 2
+    cluster.agents[node_id].connect(cluster.leader)
+    cluster.wait(1)
+
+
+def test_ordinary_images_have_no_warning(cluster):
+    cluster.build("w1", 1)
+    cluster.build("w2", 1)
+
+    assert list_warnings(cluster, web(1)) == []
+    assert list_warnings(cluster, web(name="other", image=f"other:1@{digest(5)}")) == []
+
+
+def test_image_of_the_registry_that_hides_a_local_one_is_named(cluster):
+    cluster.build("w1", 1)
+    warning = describe_other("the registry's image", "host-w1", 1)
+
+    assert list_warnings(cluster, web(9)) == [warning]
+    assert cluster.plan(stack(service("web", pin(9)))).Warnings == [f"service shop_web: {warning}"]
+
+
+def test_scaling_repeats_no_warning(cluster):
+    cluster.build("w1", 1)
+    create(cluster, web(9))
+    (stored,) = cluster.services
+
+    update = update_service(cluster.env, "web", stored.meta.version_index, web(9, count=2))
+
+    assert cluster.call(update).Warnings is None
+
+
+def test_different_local_images_are_named(cluster):
+    cluster.build("w1", 1)
+    cluster.build("w2", 2)
+
+    assert list_warnings(cluster, web(2)) == [describe_other("the image on host-w2", "host-w1", 1)]
+
+
+def test_older_node_is_named_if_it_is_eligible_and_gets_no_task(cluster):
+    downgrade(cluster, "w3")
+    cluster.build("w1", 1)
+
+    (warning,) = list_warnings(cluster, web(count=6))
+    cluster.wait(5)
+
+    assert "upgrade host-w3" in warning
+    assert {task.node_id for task in live_tasks(cluster.view, cluster.services[0])} == {"w1", "w2"}
+    assert list_warnings(cluster, on_node(web(name="pinned"), "w2")) == []
+
+
+def test_task_that_fits_only_on_an_older_node_is_placed_there(cluster):
+    downgrade(cluster, "w3")
+    cluster.build("w1", 1)
+
+    create(cluster, on_node(web(), "w3"))
+
+    assert [task.node_id for task in live_tasks(cluster.view, cluster.services[0])] == ["w3"]
+
+
+@pytest.mark.parametrize(("stack_name", "count"), [("shop", 1), ("blog", 0), ("", 0)])
+def test_scope_learns_only_of_its_own_images(cluster, stack_name, count):
+    policy = AccessPolicy(Scopes=[AccessScope(Name="shop"), AccessScope(Name="blog")])
+    settings = AccessSettings(id=ACCESS_SETTINGS_ID, policy=policy)
+    cluster.call(cluster.leader.store.update(lambda tx: tx.access_settings.create(settings)))
+    cluster.build("w1", 1, Namespace="shop", IsPrivate=True)
+    cluster.build("w2", 2, Namespace="blog", IsPrivate=True)
+    cluster.build("w3", 3, IsPrivate=True)
+    rights = GrantIndex(policy).merge_grants("ann", [Grant(Role="deployer", Scope="shop")])
+    env = replace_env(cluster.env, rights=rights)
+    spec = replace(web(9), Labels={NAMESPACE_LABEL: stack_name})
+
+    warnings = env.list_image_warnings(env, ImageChange(spec, ""))
+
+    assert warnings == [describe_other("the registry's image", "host-w1", 1)] * count
