@@ -1,0 +1,68 @@
+"""A request to all nodes names each node that gives no usable response."""
+
+import asyncio
+from types import SimpleNamespace
+
+from manager.images.cleanup.nodes import call_nodes
+from manager.state.objects.node import Node
+from protos.skep.v1.tunnel_pb2 import RequestHead
+from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
+from skep.api.wire_version import VERSION_PLUGINS
+
+
+class Stream:
+    """A node's response. Without a status, it never arrives."""
+
+    def __init__(self, status, body=b""):
+        self._status, self._chunks = status, [b"", body]
+
+    async def read_response(self):
+        if not self._status:
+            await asyncio.Event().wait()
+        return SimpleNamespace(status=self._status)
+
+    async def read(self):
+        return self._chunks.pop()
+
+    def close(self):
+        pass
+
+
+def create_node(name, state=NodeState.READY, plugins=VERSION_PLUGINS):
+    description = NodeDescription(Hostname=name, Engine=EngineDescription(Plugins=[*plugins]))
+    return Node(id=name, description=description, status=NodeStatus(State=state))
+
+
+async def call(nodes, streams, timeout_s):
+    responses = {}
+
+    async def open_stream(node_id, _head):
+        return streams[node_id]
+
+    def on_response(node, response):
+        responses[node.id] = response
+
+    failures = await call_nodes(open_stream, nodes, RequestHead(), int, on_response, timeout_s)
+    return responses, {failure.Node: failure.Error for failure in failures}
+
+
+async def test_each_failure_has_its_reason_and_stops_no_other_node():
+    streams = {
+        "broken": Stream(200, b"{"),
+        "refusing": Stream(403, b'{"message": "no\\nright"}'),
+        **{f"n{number}": Stream(200, b"7") for number in range(1000)},
+    }
+    silent = [create_node("down", NodeState.DOWN), create_node("old", plugins=())]
+
+    responses, errors = await call([*silent, *map(create_node, streams)], streams, 60)
+
+    assert [*responses.values()] == [7] * 1000
+    assert errors.pop("old").startswith("it runs a release before 0.4.0")
+    assert errors.pop("refusing").isprintable()
+    assert errors == {"broken": "its response is malformed", "down": "it is down"}
+
+
+async def test_slow_node_is_named():
+    result = await call([create_node("slow")], {"slow": Stream(0)}, 0.01)
+
+    assert result == ({}, {"slow": "it did not answer within 0.01 s"})
