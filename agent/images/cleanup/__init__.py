@@ -1,6 +1,7 @@
 """Remove the automatic images that the node no longer needs.
 
-    collector.py     the loop; asks the leader, and removes images
+    collector.py     decides when to remove: the loop, a full disk, a prune
+    remover.py       asks the leader, and removes images
     inventory.py     describes the stored images, and finds the candidates for removal
     core/policy.py   the thresholds of free space, and the space that a removal frees
 

@@ -7,7 +7,7 @@ from manager.images.cleanup.nodes import call_nodes
 from manager.state.objects.node import Node
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
-from skep.api.wire_version import VERSION_PLUGINS
+from skep.api.wire_version import VERSION, build_version_plugins
 
 
 class Stream:
@@ -28,8 +28,10 @@ class Stream:
         pass
 
 
-def create_node(name, state=NodeState.READY, plugins=VERSION_PLUGINS):
-    description = NodeDescription(Hostname=name, Engine=EngineDescription(Plugins=[*plugins]))
+def create_node(name, state=NodeState.READY, version=VERSION):
+    description = NodeDescription(
+        Hostname=name, Engine=EngineDescription(Plugins=build_version_plugins(version))
+    )
     return Node(id=name, description=description, status=NodeStatus(State=state))
 
 
@@ -52,7 +54,7 @@ async def test_each_failure_has_its_reason_and_stops_no_other_node():
         "refusing": Stream(403, b'{"message": "no\\nright"}'),
         **{f"n{number}": Stream(200, b"7") for number in range(1000)},
     }
-    silent = [create_node("down", NodeState.DOWN), create_node("old", plugins=())]
+    silent = [create_node("down", NodeState.DOWN), create_node("old", version=2)]
 
     responses, errors = await call([*silent, *map(create_node, streams)], streams, 60)
 
