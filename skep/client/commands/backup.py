@@ -161,7 +161,8 @@ def _restore(args: argparse.Namespace) -> None:
 
 BACKUP = Command(
     description="Write the cluster's whole state to an encrypted file on this machine, while the "
-    "cluster runs. Without --key-file, the key is printed once.",
+    "cluster runs. Without --key-file, the key is printed once. Images are not included: "
+    "`docker save` those that are in no registry.",
     examples=(
         "skep cluster backup cluster.bak --key-file backup.key",
         "skep backup /var/backups/skep --key-file /etc/skep/backup.key --keep 14",
