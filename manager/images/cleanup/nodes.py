@@ -10,9 +10,9 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from manager.images.tracker import shares_images
 from manager.state.core.query import View
 from manager.state.objects.node import Node
+from manager.state.queries.local_images import shares_images
 from manager.state.queries.node_status import is_unreachable
 from manager.tunnel.tunnels import OpenStream
 from protos.skep.v1.tunnel_pb2 import RequestHead
