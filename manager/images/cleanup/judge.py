@@ -15,14 +15,12 @@ from manager.images.cleanup.core.needs import (
 )
 from manager.images.tracker import ImageTracker
 from manager.state.core.query import View
-from manager.state.queries.node_status import is_live, is_unreachable
 from manager.state.replicated_store import ReplicatedStore
-from skep.api.types.image_cleanup import ImageNeed, NeedQuery, StoredImage
+from skep.api.types.image_cleanup import ImageNeed, NeedQuery
 from skep.process.clock import Clock
 
 # A new leader lacks its predecessor's leases, so it first lets those clients write their specs.
 _SETTLE_S: Final = 8.0
-_MIN_OTHER_COPIES: Final = 2
 
 
 class ImageJudge:
@@ -46,7 +44,7 @@ class ImageJudge:
         tasks = index_tasks(view, node_id)
         needs = []
         for image in query.Images:
-            need = judge_need(image, tasks, cluster, partial(self._is_surplus, node_id, image))
+            need = judge_need(image, tasks, cluster, partial(self._is_surplus, node_id))
             if need is not ImageNeed.REQUIRED and any(
                 leases.is_leased(node_id, digest, now_s) for digest in image.Digests
             ):
@@ -63,17 +61,7 @@ class ImageJudge:
                 self._indexed = view, await asyncio.to_thread(index_cluster, view)
             return self._indexed[1]
 
-    def _is_surplus(self, node_id: str, image: StoredImage, spec: NeedingSpec) -> bool:
-        del image
-        view, tracker, now_s = self._store.view(), self._tracker, self._clock.now_s()
-        namespaces = [spec.namespace] if spec.namespace else None
-        others = {
-            held.node_id
-            for held in tracker.inventory.find(spec.repository, spec.digest, namespaces)
-            if held.node_id != node_id
-            and (node := view.nodes.get(held.node_id))
-            and is_live(node)
-            and not is_unreachable(node)
-            and not tracker.leases.is_released(held.node_id, spec.digest, now_s)
-        }
-        return len(others) >= _MIN_OTHER_COPIES
+    def _is_surplus(self, node_id: str, spec: NeedingSpec) -> bool:
+        """Return whether a local image has all its kept copies, and this node's is not one."""
+        image = self._tracker.copies.find(spec.repository, spec.digest, spec.namespace)
+        return image is not None and not image.short_since_ns and node_id not in image.keeper_ids

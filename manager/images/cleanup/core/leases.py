@@ -13,7 +13,6 @@ from typing import Final
 _LEASE_S: Final = 300.0
 REMOVAL_S: Final = 6.0
 """The time within which a node starts and reports a removal, or else asks again."""
-_RELEASE_S: Final = 60.0  # for the count of copies, which must allow for a slow report
 
 
 class CopyLeases:
@@ -33,15 +32,11 @@ class CopyLeases:
     def release(self, node_id: str, digests: Iterable[str], now_s: float) -> None:
         """Record that a node may remove its copy."""
         for digest in digests:
-            _record(self._released_s, (node_id, digest), now_s, _RELEASE_S)
+            _record(self._released_s, (node_id, digest), now_s, REMOVAL_S)
 
     def is_leased(self, node_id: str, digest: str, now_s: float) -> bool:
         """Return whether a client may be about to pin a copy."""
         return now_s < self._leased_s.get((node_id, digest), float("-inf")) + _LEASE_S
-
-    def is_released(self, node_id: str, digest: str, now_s: float) -> bool:
-        """Return whether a node may have removed a copy that it still reports."""
-        return now_s < self._released_s.get((node_id, digest), float("-inf")) + _RELEASE_S
 
 
 def _record(
