@@ -193,11 +193,14 @@ def test_copies_of_a_loaded_image_go_and_the_original_stays(swarm):
     (row,) = list_rows(manager, "--filter=reference=mine")
     remove_services(swarm)
 
-    prune(manager)
+    def are_copies_gone():  # the leader releases the kept copies a moment after the service
+        prune(manager)
+        return all(image_id not in list_ids(host) for host in swarm if host is not worker)
+
+    wait_until(are_copies_gone, "the copies to go", 60)
 
     assert (row["Name"], row["Digest"], row["Source"]) == ("mine:1", image_id, "local")
     assert (len(row["Nodes"]), row["UserNodes"]) == (3, [worker.hostname])
-    assert [image_id in list_ids(host) for host in swarm] == [False, True, False]
     assert "mine:1" in worker.get("/images/mine:1/json")["RepoTags"]
 
 
