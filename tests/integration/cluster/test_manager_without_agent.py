@@ -94,6 +94,11 @@ def test_tasks_run_only_on_joined_nodes_and_are_reached_through_the_manager(
     events = shell.run(manager_host, f"skep events -H {_API} --no-follow -f service=web")
     assert f"{node.hostname} container start {name}" in events
 
+    service = "{build: {dockerfile_inline: FROM busybox}, deploy: {replicas: 0}}"
+    deploy = f"echo 'services: {{a: {service}}}' | skep stack deploy -H {_API} -c - app"
+    assert f"Building app-a for linux/amd64 on {node.hostname}" in shell.run(manager_host, deploy)
+    assert "Building" not in shell.run(manager_host, deploy)
+
 
 def _activate(manager: ManagerProcess) -> ManagerResponse:
     """Ask the manager to let its own node run tasks."""
