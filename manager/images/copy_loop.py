@@ -152,12 +152,12 @@ class CopyLoop:
         while True:
             await self._wakeup.wait_for(lambda: self.needed_loop.is_complete)
             woken = self._wakeup.subscribe()
-            if self._plan_due():
+            if is_finished := self._plan_due():
                 self._is_ready = True
                 node_ids, self._waiting_node_ids = self._waiting_node_ids, set()
                 self.feeds.wake(node_ids)
             await self._save()
-            delay_s = self._queue.delay_s(self._clock.now_s())
+            delay_s = self._queue.delay_s(self._clock.now_s()) if is_finished else 0.0
             delay_s = min(delay_s, _SCHEMA_POLL_S) if self._unsaved_digests else delay_s
             if delay_s == NEVER:
                 await woken

@@ -10,6 +10,7 @@ from skep.api.errors import Forbidden
 from skep.api.types.access import AccessPolicy, AccessScope
 from skep.api.types.cluster_images import ImageQuery, SourceQuery, get_retention_tag
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.process.time_slice import TimeSlice
 from tests.unit.manager.images.keepers import AMD64, ARM64
 from tests.unit.manager.images.world import create, digest, grant, on_node, update, web
 from tests.unit.manager.inventory.world import change_node
@@ -207,5 +208,19 @@ def test_drained_node_keeps_a_copy_that_no_other_node_can_take(cluster):
     change_node(cluster, "w3", Availability="drain")
     change_node(cluster, "w1", Availability="drain")
     cluster.wait(5)
+
+    assert cluster.list_keepers(1) == ["w1", "w2"]
+
+
+def test_orders_are_sent_if_a_time_slice_ends_with_the_last_image(cluster, monkeypatch):
+    class ExpiredSlice(TimeSlice):
+        def is_over(self):
+            return True
+
+    monkeypatch.setattr("manager.images.copy_loop.TimeSlice", ExpiredSlice)
+    cluster.build("w1", 1)
+    cluster.build("w2", 1)
+
+    create(cluster, web())
 
     assert cluster.list_keepers(1) == ["w1", "w2"]
