@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -14,7 +15,7 @@ from engine.containers.stop import terminate
 from engine.core.containers.container_filters import check_prune_filters
 from engine.core.containers.container_state import LifecycleEvent, apply_event, transition_error
 from engine.core.timestamps import parse_until
-from skep.api.errors import Conflict, SkepError
+from skep.api.errors import Conflict, NoSuchContainer, SkepError
 from skep.api.filters import passes_label_filters
 from skep.api.signals import KILL
 
@@ -43,13 +44,17 @@ async def remove(
         await terminate(env, record, KILL, _KILL_TIMEOUT_S)
     tracked = env.tracker.get_or_create(record.id)
     async with tracked.lock:
-        # AutoRemove may have removed the container already.
-        if current := env.store.find(record.id):
+        current = env.store.find(record.id)  # AutoRemove may have removed it already
+        has_started = force and current and current.state.is_running and not record.state.is_running
+        if current and not has_started:
             try:
                 unregistered = await unregister(env, current, volumes=volumes)
             except Conflict as error:
                 raise CannotRemove(current.name, error.message) from error
             await _delete_or_mark_dead(env, unregistered)
+    if has_started:  # a start held the lock
+        with suppress(NoSuchContainer):
+            await remove(env, record.id, force=True, volumes=volumes)
     await env.networks.drivers.wait_for_release(record.id, tracked.teardown)
 
 

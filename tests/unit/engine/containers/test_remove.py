@@ -2,14 +2,29 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from engine.containers.remove import CannotRemove, remove
+from engine.containers.start import start
 from engine.core.containers.container_state import Status
 from skep.api.errors import Internal, NoSuchContainer
 from tests.fakes.node import Daemon
 from tests.support.waiting import run_ready_tasks
 from tests.unit.engine.containers.lifecycle import create_container, run_container
+
+
+async def test_forced_removal_kills_a_container_that_is_just_starting(daemon: Daemon) -> None:
+    container_id = await create_container(daemon)
+
+    async with daemon.env.tracker.get_or_create(container_id).lock:
+        starting = asyncio.create_task(start(daemon.env, container_id))
+        removing = asyncio.create_task(remove(daemon.env, container_id, force=True))
+        await run_ready_tasks()
+    await asyncio.gather(starting, removing)
+
+    assert daemon.store.find(container_id) is None
 
 
 async def test_removing_a_running_container_needs_force(daemon: Daemon) -> None:
