@@ -157,6 +157,10 @@ def test_example_of_the_manual_runs_on_all_nodes(swarm):
 
     assert "could not be accessed" not in output
     wait_for_version(swarm, "app", "one")
+    worker = swarm[1]
+    shell.run(worker, example("cluster-images.md", "save", {"'app:": "'manual:"}))
+    loaded = shell.run(worker, "docker load -i app.tar")
+    assert "Loaded image: manual:skep-" in loaded
     swarm[0].docker("service", "rm", "app")
     for host in swarm:
         host.remove_containers()  # `sleep` ignores SIGTERM

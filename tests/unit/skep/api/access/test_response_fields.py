@@ -20,6 +20,7 @@ from skep.api.types.tasks import TaskStatus
 
 MODULES_WITHOUT_RESPONSES = {
     "assignments",
+    "cluster_images",
     "connections",
     "gateway",
     "node_health",
