@@ -27,6 +27,7 @@ from engine.core.containers.health import (
 )
 from engine.core.containers.secret_env import mask_values
 from engine.ports.runtime import MonitoredProcess, MonitorStream
+from skep.api.compatibility import EARLY_PROBES
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest
@@ -42,12 +43,28 @@ def watch_health(env: ContainersEnv, record: ContainerRecord) -> None:
     """Start probing a running container, if it has a health check."""
     probe = build_probe(record.config)
     if probe is not None:
+        probe = replace(probe, starts_early=_may_probe_early(env, record))
         tracked = env.tracker.get_or_create(record.id)
         if tracked.health_task is not None:
             tracked.health_task.cancel()
         tracked.health_task = env.tracker.spawn(
             _probe_loop(env, record.id, record.state.started_ns, probe), f"health:{record.id}"
         )
+
+
+def _may_probe_early(env: ContainersEnv, record: ContainerRecord) -> bool:
+    """Return whether a container is a task that should take traffic as soon as it is ready.
+
+    Tasks with data are excluded: a database that initializes its volume runs a temporary server,
+    which passes the usual checks, such as `pg_isready`.
+    """
+    check = record.config.Healthcheck
+    has_own_pace = bool(check and check.StartInterval and check.StartInterval != check.Interval)
+    has_data = any(
+        mount.kind in ("volume", "bind") and not mount.read_only for mount in record.mounts
+    )
+    is_disabled = EARLY_PROBES.is_disabled_at(env.settings.compatibility_level)
+    return record.is_task and not (has_own_pace or has_data or is_disabled)
 
 
 async def _probe_loop(env: ContainersEnv, container_id: str, started_ns: int, probe: Probe) -> None:

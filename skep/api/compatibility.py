@@ -176,6 +176,12 @@ IMAGE_CLEANUP: Final = BehaviorChange(
     "is removed once nothing needs it, after a week or when the disk is low",
     level=CompatibilityLevel.V0_4,
 )
+EARLY_PROBES: Final = BehaviorChange(
+    "a task with a start period, without writable mounts and without its own `start_interval`",
+    "is first probed after 5 seconds",
+    "is first probed after 0.1 seconds, and then at growing intervals",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

@@ -18,6 +18,7 @@ NO_EXIT_CODE = -1
 _DEFAULT_INTERVAL_NS = 30 * SECOND_NS
 _DEFAULT_TIMEOUT_NS = 30 * SECOND_NS
 _DEFAULT_START_INTERVAL_NS = 5 * SECOND_NS
+_FIRST_EARLY_PROBE_NS = SECOND_NS // 10
 _DEFAULT_RETRIES = 3
 _MAX_RESULTS = 5
 _MAX_OUTPUT_BYTES = 4096
@@ -33,7 +34,10 @@ class HealthStatus(StrEnum):
 
 
 class Probe(Struct, frozen=True, kw_only=True):
-    """A container's health check, with defaults applied; durations are in nanoseconds."""
+    """A container's health check, with defaults applied; durations are in nanoseconds.
+
+    starts_early:  in the start period, the pauses grow from 0.1 s to the start interval.
+    """
 
     command: list[str]
     interval_ns: int = _DEFAULT_INTERVAL_NS
@@ -41,6 +45,7 @@ class Probe(Struct, frozen=True, kw_only=True):
     start_period_ns: int = 0
     start_interval_ns: int = _DEFAULT_START_INTERVAL_NS
     retries: int = _DEFAULT_RETRIES
+    starts_early: bool = False
 
 
 class ProbeResult(Struct, frozen=True, kw_only=True):
@@ -89,7 +94,12 @@ def _parse_test_command(test: Sequence[str], shell: Sequence[str]) -> list[str]:
 def next_probe_delay_ns(state: HealthState, probe: Probe, uptime_ns: int) -> int:
     """Return the time until the next probe of a container that has run for `uptime_ns`."""
     if state.status is HealthStatus.STARTING and uptime_ns < probe.start_period_ns:
-        return probe.start_interval_ns
+        early_ns = max(_FIRST_EARLY_PROBE_NS, uptime_ns // 2)
+        return (
+            min(early_ns, probe.start_interval_ns)
+            if probe.starts_early
+            else probe.start_interval_ns
+        )
     return probe.interval_ns
 
 

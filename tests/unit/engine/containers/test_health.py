@@ -11,7 +11,9 @@ from msgspec.structs import replace
 from engine.containers.health import watch_health
 from engine.core.containers.container_state import Status
 from engine.core.containers.health import HealthState, HealthStatus
+from engine.core.runtime.mount_record import MountRecord
 from engine.core.runtime.runtime_errors import RuntimeFailed
+from skep.api.compatibility import CompatibilityLevel
 from skep.api.types.containers import ContainerConfig, HealthConfig
 from tests.fakes.container_io import CONTAINER_ID, ContainerHarness
 
@@ -154,3 +156,28 @@ async def test_probing_continues_on_a_full_disk(harness: ContainerHarness) -> No
         await end_probe(harness, exit_code)
 
         assert status is health(harness).status
+
+
+@pytest.mark.parametrize(
+    ("case", "probe_count"),
+    [("task", 1), ("container", 0), ("data", 0), ("start interval", 0), ("old level", 0)],
+)
+async def test_only_a_task_without_data_is_probed_early(tmp_path, case, probe_count) -> None:
+    harness = ContainerHarness(tmp_path)
+    if case == "old level":
+        harness.env.settings.compatibility_level = CompatibilityLevel.V0_3
+    pace_ns = 3_000_000_000 if case == "start interval" else 0
+    config = ContainerConfig(
+        Healthcheck=replace(CHECK, StartPeriod=60_000_000_000, StartInterval=pace_ns),
+        Labels={} if case == "container" else {"com.docker.swarm.task": ""},
+    )
+    record = harness.add(config=config)
+    mount = MountRecord(kind="volume", destination="/data", read_only=case != "data")
+    state = replace(record.state, started_ns=harness.clock.now_ns())
+    harness.store.set(replace(record, state=state, mounts=[mount], health=HealthState()))
+    watch_health(harness.env, harness.store.get(CONTAINER_ID))
+    await _settle()
+
+    await pass_time(harness, 0.2)
+
+    assert len(harness.monitor.execs) == probe_count

@@ -138,3 +138,11 @@ def test_durations_are_formatted_as_in_go(span_ns: int, text: str) -> None:
     assert text == format_duration(span_ns)
     message = timeout_message(Probe(command=["x"], timeout_ns=span_ns), b"")
     assert message == f"Health check exceeded timeout ({text})"
+
+
+def test_early_probes_slow_down_to_the_start_interval() -> None:
+    probe = Probe(command=["x"], start_period_ns=60 * SECOND, starts_early=True)
+
+    delays = [next_probe_delay_ns(HealthState(), probe, s * SECOND) for s in (0, 2, 30, 60)]
+
+    assert delays == [SECOND // 10, SECOND, 5 * SECOND, 30 * SECOND]
