@@ -15,7 +15,9 @@ from manager.state.objects.image import local_image_id
 from manager.state.objects.service import Service
 from manager.state.queries.local_images import describe_missing_image, list_older_node_ids
 from manager.state.queries.node_status import get_node_name
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import InvalidReference, Reference, parse_normalized
+from skep.api.types.stack_builds import format_built_from
 
 _MAX_EXAMINED_NAMES: Final = 1000
 
@@ -38,18 +40,23 @@ def iter_image_warnings(
     def find(name: str) -> list[NodeImage]:
         return [*islice(inventory.find(reference.name, name, namespaces), _MAX_EXAMINED_NAMES)]
 
-    holders, named = find(reference.digest), find(reference.tag)
+    # A deploy's build resolves no name, and in a plan no node has its image yet.
+    label = BUILT_FROM.read(service.spec.Labels)
+    is_built = label == format_built_from(label.partition(":")[0], reference.digest)
+    holders, named = find(reference.digest), [] if is_built else find(reference.tag)
     is_local = all(held.image.is_local for held in holders) and bool(
         holders
+        or is_built
         or local_image_id(reference.name, reference.digest, namespace) in view.local_images
         or inventory.list_untagged_ids(reference.name, reference.digest, namespaces)
     )
     taken = [held for held in named if reference.digest in (held.image.Digest, held.image.Alias)]
     digests = {held.image.Digest for held in taken}
     others = [held for held in named if held.image.Digest not in digests]
+    default = inventory.resolve(reference.name, reference.tag, namespaces) if others else None
     if others and not is_local:
         yield _describe_choice(view, reference, "the registry's image", others)
-    elif others and taken and is_new:
+    elif others and is_new and default in taken:  # else a digest or a rollback has chosen it
         yield _describe_choice(view, reference, f"the image on {_name(view, taken)}", others)
     if is_local and is_new:
         if not holders and (

@@ -10,7 +10,9 @@ from manager.services.update import update_service
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.trust.admission import ImageChange
 from skep.api.access.grants import GrantIndex
+from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.stack_builds import format_built_from
 from skep.api.types.stacks import NAMESPACE_LABEL
 from tests.stateful.invariants import live_tasks
 from tests.unit.manager.images.world import create, digest, on_node, pin, web
@@ -66,6 +68,23 @@ def test_different_local_images_are_named(cluster):
     cluster.build("w2", 2)
 
     assert list_warnings(cluster, web(2)) == [describe_other("the image on host-w2", "host-w1", 1)]
+
+
+def test_image_that_was_chosen_by_its_digest_has_no_warning(cluster):
+    cluster.build("w1", 1)
+    cluster.build("w2", 2)
+
+    assert list_warnings(cluster, web(1)) == []
+
+
+def test_plan_of_a_build_names_older_nodes_and_no_registry(cluster):
+    downgrade(cluster, "w3")
+    cluster.build("w1", 1)
+    labels = {BUILT_FROM.name: format_built_from("0" * 32, digest(9))}
+
+    (warning,) = cluster.plan(stack(service("web", pin(9), labels=labels))).Warnings
+
+    assert "upgrade host-w3" in warning
 
 
 def test_older_node_is_named_if_it_is_eligible_and_gets_no_task(cluster):
