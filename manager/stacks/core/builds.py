@@ -24,6 +24,7 @@ from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import InvalidReference, parse_normalized
 from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 from skep.api.types.stack_builds import (
+    UNKNOWN_SOURCE,
     BuildConsumer,
     BuildPlanRequest,
     BuildQuery,
@@ -40,6 +41,7 @@ ImageCheck = Callable[[str, str], bool]
 _MAX_SERVICES: Final = 200
 _MAX_PLATFORMS: Final = 32
 _SOURCE_DIGITS: Final = 32
+_KEY_DIGITS: Final = 8
 _BUILDER_WIRE_VERSION: Final = 3  # release 0.4.0
 _ARM_PLATFORMS: Final = {"armv6l": "arm/v6", "armv7l": "arm/v7"}
 
@@ -113,10 +115,14 @@ def _plan_build(
 
 
 def _compute_source(view: View, stack: str, inputs: str) -> str:
-    """Return a keyed digest, so that readers of the label cannot test guesses of arguments."""
+    """Return a keyed digest, so that readers of the label cannot test guesses of arguments.
+
+    Its first digits depend only on the key.
+    """
     key = "".join(cluster.root.key or cluster.root.manager_token for cluster in view.clusters)
-    content = f"build\0{stack}\0{inputs}".encode()
-    return hmac.new(key.encode(), content, "sha256").hexdigest()[:_SOURCE_DIGITS]
+    key_id = hmac.new(key.encode(), b"build key", "sha256").hexdigest()[:_KEY_DIGITS]
+    digest = hmac.new(key.encode(), f"build\0{stack}\0{inputs}".encode(), "sha256").hexdigest()
+    return (key_id + digest)[:_SOURCE_DIGITS]
 
 
 def _find_deployed(
@@ -145,9 +151,13 @@ def _describe_deployed(
             built = (template.Placement or Placement()).Platforms
             architectures = {normalize_architecture(platform.Architecture) for platform in built}
             is_covered = {*map(_get_architecture, platforms)} <= architectures
-            is_current = built_source == source and is_covered
+            has_other_key = built_source[:_KEY_DIGITS] != source[:_KEY_DIGITS]
             return DeployedBuild(
-                Digest=image.digest, Label=label, Platforms=built, IsCurrent=is_current
+                Digest=image.digest,
+                Label=label,
+                Platforms=built,
+                IsCurrent=built_source == source and is_covered,
+                HasOtherKey=has_other_key and built_source != UNKNOWN_SOURCE,
             )
     return None
 

@@ -24,6 +24,7 @@ from skep.api.types.registry import AuthConfig
 
 BUILD_PATH: Final = "/skep/build"
 MAIN_CONTEXT: Final = "context"
+UNKNOWN_SOURCE: Final = "unknown"  # in `skep.built-from`; it matches no source
 HEARTBEAT_INTERVAL_S: Final = 10.0
 LENGTH_BYTES: Final = 4
 MAX_MESSAGE_BYTES: Final = 64 << 20
@@ -66,6 +67,7 @@ class DeployedBuild(Struct, frozen=True, kw_only=True):
     Label:        the service's label `skep.built-from`.
     IsCurrent:    the image has the same inputs, and covers the platforms that the service needs.
     IsAvailable:  a node that is not down has the image.
+    HasOtherKey:  the label was made with an earlier root key, so the inputs cannot be compared.
     """
 
     Digest: str
@@ -73,6 +75,7 @@ class DeployedBuild(Struct, frozen=True, kw_only=True):
     Platforms: list[Platform]
     IsCurrent: bool = False
     IsAvailable: bool = False
+    HasOtherKey: bool = False
 
 
 class PlannedBuild(Struct, frozen=True, kw_only=True):

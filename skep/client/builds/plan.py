@@ -17,6 +17,7 @@ from skep.api.references import Reference, parse_normalized
 from skep.api.types.nodes import Platform
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stack_builds import (
+    UNKNOWN_SOURCE,
     BuildConsumer,
     BuildPlanRequest,
     BuildQuery,
@@ -87,7 +88,7 @@ class PendingBuild:
 
     def pin(self, digest: str) -> list[ServiceSpec]:
         """Return the services with the built image."""
-        source = self.plan.Source if self.is_source_covered else "unknown"
+        source = self.plan.Source if self.is_source_covered else UNKNOWN_SOURCE
         parts = dict.fromkeys(tuple(text.split("/")[:2]) for text in self.plan.Platforms)
         image = DeployedBuild(
             Digest=digest,
@@ -202,6 +203,8 @@ def explain_build(source: BuildSource, deployed: DeployedBuild | None) -> str:
     settings = source.definition.settings
     if deployed is None:
         return "it has not been built yet"
+    if deployed.HasOtherKey:
+        return "its source cannot be compared after a rotation of the root CA"
     if not deployed.IsCurrent:
         return "its source or platforms have changed"
     if settings.NoCache or settings.Pull:

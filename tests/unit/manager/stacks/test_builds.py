@@ -98,6 +98,20 @@ def test_image_is_current_until_the_inputs_change_or_an_architecture_is_added(sh
     assert not plan(shop).Deployed["shop_web"].IsCurrent
 
 
+def test_new_root_key_is_told_apart_from_changed_inputs(shop):
+    def rotate(tx):
+        (cluster,) = tx.clusters
+        tx.clusters.update(replace(cluster, root=replace(cluster.root, key="new")))
+
+    deploy_built(shop)
+    assert not plan(shop, "2").Deployed["shop_web"].HasOtherKey
+
+    shop.call(shop.env.store.update(rotate))
+
+    deployed = plan(shop).Deployed["shop_web"]
+    assert (deployed.IsCurrent, deployed.HasOtherKey) == (False, True)
+
+
 def test_label_does_not_vouch_for_an_image_that_was_set_by_hand(shop):
     deploy_built(shop, f"sha256:{'b' * 64}")
 
