@@ -7,7 +7,7 @@ import math
 import queue
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
@@ -19,6 +19,7 @@ from skep.api.types.stack_builds import (
     BuildSucceeded,
     BuildWarning,
 )
+from skep.client.builds.base_images import locate_base_image
 from skep.client.builds.core.build_log import BuildLog
 from skep.client.builds.plan import PendingBuild
 from skep.client.builds.session import BuildEvent, BuildSession, Upload
@@ -57,7 +58,7 @@ def run_builds(
     numbers = range(len(builds))
     get_credentials = partial(find_credentials, args)
     sessions = [BuildSession(api, get_credentials, partial(report, n)) for n in numbers]
-    display = _Display(args, builds)
+    display = _Display(args, builds, partial(locate_base_image, api))
     try:
         for number in numbers:
             threading.Thread(target=work, args=(number,), daemon=True).start()
@@ -66,6 +67,9 @@ def run_builds(
                 display.apply(*events.get(timeout=_REDRAW_INTERVAL_S))
             except queue.Empty:
                 display.refresh()
+    except KeyboardInterrupt:
+        display.warn("interrupted; the builds are cancelled, and nothing has changed")
+        raise
     finally:
         for session in sessions:
             session.cancel()
@@ -96,7 +100,13 @@ def _build(session: BuildSession, build: PendingBuild) -> BuildSucceeded | Build
 class _Display:
     """Turns the events of all builds into lines. Only the main thread uses it."""
 
-    def __init__(self, args: argparse.Namespace, builds: Sequence[PendingBuild]) -> None:
+    def __init__(
+        self,
+        args: argparse.Namespace,
+        builds: Sequence[PendingBuild],
+        locate_base: Callable[[str, str], list[str]],
+    ) -> None:
+        self._locate_base = locate_base
         self._builds = builds
         self._logs = [BuildLog() for _ in builds]
         self._progress = Progress(args)
@@ -114,6 +124,8 @@ class _Display:
         if isinstance(event, BuildFailed):
             name = build.source.definition.settings.Dockerfile
             lines = log.describe_failure(event, name, build.source.dockerfile or b"")
+            if base := log.find_failed_base_image():
+                lines += self._locate_base(base, build.plan.Node)
             headline = f"the build of {build.name} on {build.plan.Node} failed, so nothing changed:"
             raise SkepError("\n  ".join([headline, *lines]))
         if isinstance(event, BuildSucceeded):
@@ -142,6 +154,10 @@ class _Display:
             )
         )
         self._progress.show_elapsed(self._drawn_s - self._started_s)
+
+    def warn(self, message: str) -> None:
+        """Print a message to the standard error."""
+        self._progress.warn(message)
 
     def finish(self) -> None:
         """Remove the running steps, and print the warnings."""

@@ -155,7 +155,9 @@ def test_another_node_builds_for_a_drained_manager_and_an_interrupt_stops_it(swa
         wait_until(lambda: is_sleeping(1002), "the step to start", 60)
         process.send_signal(signal.SIGINT)
 
-        assert f" on {builder.hostname}: " in shell.finish(process, exit_code=130)
+        output = shell.finish(process, exit_code=130)
+        assert f" on {builder.hostname}: " in output
+        assert "the builds are cancelled, and nothing has changed" in output
         wait_until(lambda: not is_sleeping(1002), "the step to stop", 30)
     finally:
         manager.docker("node", "update", "--availability=active", manager.hostname)

@@ -85,6 +85,16 @@ def test_base_image_is_pulled_with_the_credentials_of_docker_login(swarm, regist
     assert "Built private-web" in shell.run(swarm[0], f"{login}; {deploy}")
 
 
+def test_failed_build_names_the_node_that_has_its_base_image(swarm, tmp_path):
+    base = "localhost:1/own-base:1"
+    shell.run(swarm[1], f"echo FROM busybox | docker build -t {base} -")
+    file = write(tmp_path, "build: ., deploy: {replicas: 0}", f"FROM {base}")
+
+    output = shell.run(swarm[0], f"skep stack deploy -c {file} based", exit_code=1)
+
+    assert f"{base} is on {swarm[1].hostname}, but" in output
+
+
 def test_image_of_a_registry_wins_unless_a_build_is_demanded(swarm, registry, tmp_path):
     service = f"build: ., image: '{registry.host}/base:${{TAG}}', deploy: {{replicas: 0}}"
     login = f"echo secret | docker login -u ann --password-stdin {registry.host}"

@@ -11,6 +11,7 @@ from skep.api.types.stack_builds import BuildFailed, StepOutput, StepState
 _TAIL_BYTES: Final = 16 << 10
 _TAIL_LINES: Final = 40
 _MAX_NAME_LENGTH: Final = 120
+_METADATA_STEP: Final = "[internal] load metadata for "
 _CONTROL_SEQUENCE: Final = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]")
 
 
@@ -58,6 +59,11 @@ class BuildLog:
         states = [step.state for step in self._steps.values() if not step.state.IsInternal]
         cached_count = sum(state.IsCached for state in states)
         return f"{len(states)} step{'' if len(states) == 1 else 's'}, {cached_count} cached"
+
+    def find_failed_base_image(self) -> str:
+        """Return the base image that the node could not get; "" if there is none."""
+        names = (step.state.Name for step in self._steps.values() if step.state.HasFailed)
+        return next((n[len(_METADATA_STEP) :] for n in names if n.startswith(_METADATA_STEP)), "")
 
     def describe_failure(self, failure: BuildFailed, dockerfile: str, source: bytes) -> list[str]:
         """Return the failed step with the end of its output, or else its line, and the error."""
