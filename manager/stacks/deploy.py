@@ -281,9 +281,13 @@ def _compute_plan_id(changeset: Changeset, request: StackDeployRequest) -> str:
     latest = find_latest(tx, changeset.stack)
     content = msgspec.json.encode([changeset.stack, latest and latest.number, changeset.changes])
     # The change that creates a service lists no fields, so add the source of each built image.
+    # With the newer defaults, add the whole spec.
     content += "".join(BUILT_FROM.read(spec.Labels) for spec in request.Spec.Services).encode()
     if changeset.defaults is StackDefaults.V0_3:
         return hashlib.sha256(content).hexdigest()[:_PLAN_ID_LENGTH]
+    new_names = {c.Name for c in changeset.changes if (c.Kind, c.Action) == ("service", "create")}
+    new_specs = [spec for spec in request.Spec.Services if spec.Name in new_names]
+    content += msgspec.json.encode(new_specs, order="deterministic")
     # Use an HMAC: the id appears in logs, and must not help anyone guess redacted variable values.
     key = "".join(cluster.root.key or cluster.root.manager_token for cluster in tx.clusters)
     return hmac.new(key.encode(), content, "sha256").hexdigest()[:_PLAN_ID_LENGTH]

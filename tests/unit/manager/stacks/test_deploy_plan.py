@@ -235,6 +235,15 @@ def test_deploy_with_a_plan_id_needs_the_same_changes(shop: Shop) -> None:
     assert shop.deploy(wanted, PlanID=shop.plan(wanted).ID) is DeployState.DEPLOYED
 
 
+def test_plan_id_covers_the_spec_of_a_new_service(shop: Shop) -> None:
+    reviewed = shop.plan(stack(service("web", "v1"))).ID
+
+    with pytest.raises(Conflict, match="has changed since plan"):
+        shop.start(stack(service("web", "v2")), PlanID=reviewed)
+
+    assert shop.deploy(stack(service("web", "v1")), PlanID=reviewed) is DeployState.DEPLOYED
+
+
 def test_stack_has_one_deploy_at_a_time(shop: Shop) -> None:
     shop.start(stack(service("web")))
 
