@@ -29,7 +29,7 @@ class _LinkInUsedPath(Exception):
 class ContextScanner:
     """Scans one directory. Links are listed, and never followed.
 
-    secret_files:  the files of the build's secrets, which are left out.
+    secret_files:  the files of secrets, which are left out.
     """
 
     def __init__(self, root: str, ignored: PathPatterns, secret_files: Collection[str]) -> None:
@@ -93,7 +93,7 @@ class ContextScanner:
 
     def _is_sendable(self, full_path: str, path: str, status: os.stat_result) -> bool:
         if full_path in self._secret_paths:
-            reason = "it holds a build's secret"
+            reason = "it holds a secret"
         elif stat.S_ISREG(status.st_mode):
             return True
         elif stat.S_ISSOCK(status.st_mode):  # Docker skips sockets silently

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from skep.api.references import InvalidReference, parse_normalized
@@ -29,7 +29,7 @@ class BuildDefinition:
     directories:  the absolute path of each local context, by its name.
     dockerfile:   the path as written, relative to the main context; "" for the default.
     inline:       the text of `dockerfile_inline`.
-    secret_files: the paths of the files from which `secrets` were read.
+    secret_files: the files of the build's and the stack's secrets, which must not reach the image.
     """
 
     settings: BuildSettings
@@ -86,13 +86,16 @@ def take_builds(
 ) -> dict[str, ServiceBuild]:
     """Return the builds by their service's full name, and give each such service an image."""
     builds = {}
+    stack_secrets = namespace.model.get("secrets", {}).values()
+    stack_files = tuple(secret["file"] for secret in stack_secrets if secret.get("file"))
     for key, service in namespace.model["services"].items():
         if (build := service.pop("build", None)) is None:
             continue
         errors = [*build["errors"]]
         policy = service.pop("pull_policy", "").lower()
+        definition = _convert_build(build, service, secrets, read_file, errors)
         builds[namespace.qualify_service(key)] = ServiceBuild(
-            definition=_convert_build(build, service, secrets, read_file, errors),
+            definition=replace(definition, secret_files=definition.secret_files + stack_files),
             has_image=bool(service.get("image")),
             prefers_registry=bool(service.get("image")) and policy not in _BUILD_POLICIES,
             errors=tuple(errors),

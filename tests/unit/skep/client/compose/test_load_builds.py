@@ -4,6 +4,7 @@ import pytest
 
 from skep.api.errors import InvalidArgument
 from skep.client.builds.plan import group_services
+from skep.client.builds.source import read_source
 from tests.unit.skep.client.compose.conftest import get_container, stack_file
 
 SECRETS = "secrets: {token: {environment: TOKEN}, both: {file: both}}"
@@ -35,6 +36,19 @@ def test_secret_that_only_a_build_uses_is_not_deployed(folder):
 
     assert loaded.builds["shop_web"].definition.secrets == {"token": b"1", "both": b"2"}
     assert [secret.Name for secret in loaded.spec.Secrets] == ["shop_both"]
+
+
+def test_file_of_a_secret_of_the_stack_stays_out_of_the_image(folder):
+    folder.write("both", "2")
+    folder.write("Dockerfile", "FROM busybox\nCOPY . .")
+    loaded = folder.load(
+        "services: {web: {build: ., secrets: [both]}}\nsecrets: {both: {file: both}}"
+    )
+
+    source = read_source(loaded.builds["shop_web"].definition)
+
+    assert b"both" not in [entry.Path for entry in source.contexts[0].Entries]
+    assert "both is left out of the build context" in source.warnings[0]
 
 
 @pytest.mark.parametrize(
