@@ -57,8 +57,7 @@ def _run(args: argparse.Namespace) -> int:
 def _remove_stack(api: ApiClient, stack: str) -> None:
     """Remove a stack's objects. Errors: Conflict if any object stays."""
     services = list_objects(api, "/services", Service, _get_filters(stack))
-    if not services:
-        _check_not_deploying(api, stack)
+    refusal = None if services else _check_not_deploying(api, stack)
     volumes = _find_volumes(api, services)
     errors: list[str] = []
     is_empty = True
@@ -74,6 +73,8 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
                     errors.append(f"{kind} {name}: {strip_rpc_prefix(error.message)}")
         if errors and kind == "service":
             break  # a service that stays keeps its secrets and networks
+    if is_empty and refusal is not None:
+        raise refusal  # lists hide another scope's objects, so the stack may still run
     if is_empty:
         print_error(f"Nothing found in stack: {stack}")
     print_lines(_describe_data(api, services, volumes))
@@ -81,14 +82,23 @@ def _remove_stack(api: ApiClient, stack: str) -> None:
         raise Conflict("\n  ".join([f"stack {stack} was not removed completely:", *errors]))
 
 
-def _check_not_deploying(api: ApiClient, stack: str) -> None:
-    """Reject the removal of a stack whose first deploy would create its services afterwards."""
-    status = fetch_if_allowed(api, api_path("stacks", stack), StackStatus)
-    if status is not None and status.Revision is not None and not status.Revision.State.is_final:
+def _check_not_deploying(api: ApiClient, stack: str) -> ErrorResponse | None:
+    """Reject the removal of a stack whose first deploy would create its services afterwards.
+
+    Returns the refusal if the user may not inspect the stack.
+    """
+    try:
+        status = api.get(api_path("stacks", stack), StackStatus)
+    except ErrorResponse as error:
+        if error.http_status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+            raise
+        return error if error.http_status == HTTPStatus.FORBIDDEN else None
+    if status.Revision is not None and not status.Revision.State.is_final:
         raise Conflict(
             f"stack {stack} has no services yet, but its deploy is in progress: "
             f"end it with `skep stack rollback {stack}`"
         )
+    return None
 
 
 def _get_filters(stack: str) -> dict[str, list[str]]:

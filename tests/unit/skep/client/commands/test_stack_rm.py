@@ -47,3 +47,14 @@ def test_wait_names_a_node_that_is_down(capsys) -> None:
 def test_stack_that_is_deployed_again_fails_the_wait(capsys) -> None:
     assert remove(*REMOVE_WEB, NONE, NONE, NONE, WEB) == 1
     assert "has services again" in capsys.readouterr().err
+
+
+def test_stack_of_another_scope_is_not_reported_as_missing(capsys) -> None:
+    assert remove(NONE, (403, {"message": "permission denied"}), NONE) == 1
+    assert capsys.readouterr().err == "skep stack rm: permission denied\n"
+
+
+def test_networks_are_removed_without_the_right_to_inspect_the_stack() -> None:
+    denied = 403, {"message": "permission denied"}
+
+    assert remove(NONE, denied, NONE, NONE, NONE, NETWORK, (200, {}), NONE) == 0
