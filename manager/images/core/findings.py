@@ -67,8 +67,8 @@ def _report(view: View, name: str, images: list[LocalImage], *, is_current: bool
     start = f"{noun} {image.display_name}{others} is in no registry, and"
     if reason := explain_absence(view, image):
         level = FindingLevel.ERROR if is_current else FindingLevel.WARNING
-        return subject.report(level, "image-missing", f"{start} {reason}", "docker node ls")
+        return subject.report(level, "image-missing", f"{start} {reason}", "skep node ls")
     count = sum(counts_as_copy(view.nodes.get(node_id)) for node_id in image.holder_ids)
     copies = ("has no safe copy", "has only one copy", "is incomplete")[min(count, 2)]
     message = f"{start} {copies}: {image.problem or 'the copy is still not complete'}"
-    return subject.report(FindingLevel.WARNING, "image-copies", message, "docker node ls")
+    return subject.report(FindingLevel.WARNING, "image-copies", message, "skep node ls")

@@ -3,6 +3,7 @@
 import pytest
 
 from manager.access.core.view import ScopedView
+from manager.images.core.findings import check_local_images
 from manager.nodes.operations import remove_node
 from manager.orchestrator.drain.operations import drain_node, inspect_drain, plan_drain
 from manager.services.revisions import roll_back_to_revision
@@ -41,6 +42,15 @@ def drain(cluster, node_id):
     cluster.call(drain_node(cluster.env, node_id, DrainRequest()))
     cluster.wait(10)
     return inspect_drain(cluster.env, node_id)
+
+
+def test_finding_suggests_a_command_of_skep(cluster):
+    start_on_two_nodes(cluster)
+    remove_everywhere(cluster, 1)
+
+    (finding,) = check_local_images(cluster.view, cluster.leader.store.now_ns())
+
+    assert finding.Command == "skep node ls"
 
 
 def test_image_with_two_copies_has_no_finding(cluster):
