@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from agent.tasks.claimed_volumes import ClaimedVolumeMissing
 from manager.dispatcher.core.assign import AssignedObject, AssignmentKey
 from manager.state.queries.node_status import Registration
-from skep.api.errors import SkepError
+from skep.api.errors import NoSpaceLeft, SkepError
 from skep.api.types.assignments import AssignedConfig, AssignedSecret, AssignedTask
 from skep.api.types.cluster_networks import ClusterNetwork
 from skep.api.types.nodes import EngineDescription, NodeCSIInfo, NodeDescription
@@ -83,6 +83,7 @@ class Agent:
         self.wire_version = VERSION
         self.is_cut_off = False
         self.rejects_tasks = False
+        self.has_full_disk = False
         self.missing_images: set[str] = set()
         self.slow_images: set[str] = set()
         self.disk = Disk()
@@ -192,6 +193,9 @@ class Agent:
             self._enter(task.ID, max(state, S.ACCEPTED), then=(_STOP_S, S.SHUTDOWN))
         elif task.Spec.ContainerSpec.Image in self.slow_images:
             self._enter(task.ID, S.PREPARING)
+        elif self.has_full_disk:
+            self.containers[task.ID].error = NoSpaceLeft("the data root is full").message
+            self._enter(task.ID, S.REJECTED)
         elif (
             self.rejects_tasks
             or task.Spec.ContainerSpec.Image in self.missing_images

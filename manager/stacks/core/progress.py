@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from manager.dispatcher.core.member_names import get_container_id
 from manager.orchestrator.core.crash_loops import MAX_CRASHES
 from manager.orchestrator.core.defaults import update_policy
 from manager.orchestrator.core.dependencies import find_wait
@@ -28,7 +29,7 @@ from manager.state.objects.rollout import Rollout, RolloutState
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision, WatchedService
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_up
+from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import active_rollout, describe, is_halted
 from manager.state.queries.targets import is_target
@@ -150,7 +151,7 @@ def _assess_service(
         )
     is_changed = service.spec_version != watched.spec_version
     if is_changed and (verdict := _assess_later_change(view, revision, service)):
-        errors = _describe_errors(list_failures(view, revision, service))
+        errors = _describe_errors(view, list_failures(view, revision, service))
         return replace(progress, state=verdict[0], message=verdict[1], errors=errors)
     if watched.id in revision.ready_ids:
         return progress
@@ -189,7 +190,7 @@ def _check_crash_loop(
         progress,
         state=ServiceState.FAILED,
         message=f"its tasks keep failing: {crashes.error}",
-        errors=_describe_errors(list_failures(view, revision, service)),
+        errors=_describe_errors(view, list_failures(view, revision, service)),
     )
 
 
@@ -261,7 +262,7 @@ def _assess_tasks(
             [progress.progress_ns, *(time_ns + grace_ns for time_ns in progress_times_ns)]
         ),
         wake_ns=min((time_ns for time_ns in wake_times_ns if time_ns > now_ns), default=0),
-        errors=_describe_errors(failures),
+        errors=_describe_errors(view, failures),
     )
 
 
@@ -379,11 +380,23 @@ def _iter_stopping_services(
             yield ServiceProgress(service.id, service.spec.Name, ServiceState.STOPPING)
 
 
-def _describe_errors(failures: list[Task]) -> tuple[str, ...]:
+def _describe_errors(view: View | Transaction, failures: list[Task]) -> tuple[str, ...]:
     """Return one line for each distinct error."""
     by_error = {get_error(task): task for task in reversed(failures)}
-    lines = [sanitize_line(f"{task.name}: {error}") for error, task in by_error.items()]
+    lines = [
+        sanitize_line(f"{_describe_task(view, task)}: {error}") for error, task in by_error.items()
+    ]
     return tuple(lines[-_MAX_ERRORS:])
+
+
+def _describe_task(view: View | Transaction, task: Task) -> str:
+    """Return a task's name, and its node if a full disk has left it without a container.
+
+    The revision's `failed_tasks` name the node of a task that has a container.
+    """
+    if "no space left on device" in task.status.Err and not get_container_id(task):
+        return f"{task.name} on {get_node_name(view, task.node_id)}"
+    return task.name
 
 
 def get_error(task: Task) -> str:

@@ -138,3 +138,12 @@ def test_crashes_for_lack_of_another_service_do_not_fail_the_deploy(shop: Shop) 
     state = shop.deploy(stack(service("worker", SLOW, ONE), service("setup", mode=job(1, 30))))
 
     assert (state, get_worker(shop).attempt > 3) == (DeployState.DEPLOYED, True)
+
+
+def test_failed_deploy_names_the_node_with_the_full_disk(shop: Shop) -> None:
+    shop.agents["w2"].has_full_disk = True
+
+    assert shop.deploy(stack(service("web", mode=GLOBAL))) is DeployState.ROLLED_BACK
+
+    (line,) = shop.revision.Errors
+    assert line.endswith(" on host-w2: no space left on device: the data root is full")
