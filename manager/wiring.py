@@ -20,7 +20,7 @@ from manager.ca.issuer import Issuer
 from manager.ca.local_issuer import LocalIssuer
 from manager.dispatcher.host_probe import is_host_up
 from manager.gateway.acme_client import AcmeClient
-from manager.images.warnings import list_image_warnings
+from manager.images.warnings import has_local_image, list_image_warnings
 from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
@@ -334,6 +334,7 @@ def _create_app_env(
         list_image_warnings=partial(
             list_image_warnings, leader.create_getter(lambda term: term.images)
         ),
+        has_local_image=partial(has_local_image, leader.create_getter(lambda term: term.images)),
         health=leader.create_getter(lambda term: term.sessions.health),
         image_tracker=leader.create_getter(lambda term: term.images),
         rollout_collector=leader.create_getter(lambda term: term.collector),

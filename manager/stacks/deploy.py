@@ -25,7 +25,7 @@ from manager.stacks.core.hotfix import find_in_progress, list_running_jobs
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.credentials import keep_deployed_secrets
 from manager.stacks.forecast import forecast_changes
-from manager.stacks.images import StackImages, check_request_images
+from manager.stacks.images import StackImages, check_request_images, warn_of_older_nodes
 from manager.stacks.phases import divide_into_steps, simulate_steps
 from manager.stacks.transitions import start_revision
 from manager.state.core.errors import ChangeTooLarge
@@ -33,6 +33,7 @@ from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.owners import get_owner
 from manager.state.objects.stack import StackRevision, StackSnapshot
+from manager.state.queries.local_images import list_older_node_ids
 from manager.state.queries.secret_versions import list_versions
 from manager.state.queries.stacks import find_latest
 from manager.trust.core.checks import get_policy
@@ -164,9 +165,10 @@ def _complete_for_dry_run(spec: SecretSpec) -> SecretSpec:
 
 
 async def _plan(env: RolloutsEnv, request: StackDeployRequest, images: StackImages) -> StackPlan:
+    older_ids = set(list_older_node_ids(env.store.view().unfiltered))
     try:
         return await env.store.dry_run(
-            lambda tx: _simulate_deploy(tx, request, images, env.rollout_collector())
+            lambda tx: _simulate_deploy(tx, request, images, env.rollout_collector(), older_ids)
         )
     except ChangeTooLarge as error:
         raise InvalidArgument(
@@ -223,6 +225,7 @@ def _simulate_deploy(
     request: StackDeployRequest,
     images: StackImages,
     collector: RolloutCollector | None,
+    older_ids: set[str],
 ) -> StackPlan:
     stack = request.Spec.Name
     changeset = Changeset(tx, stack, "", collector)
@@ -230,6 +233,7 @@ def _simulate_deploy(
     with tx.savepoint():
         applied_request = apply_spec(changeset, images.pin_request(request))
         images.record(changeset)
+        warn_of_older_nodes(changeset, older_ids)
         changes = forecast_changes(changeset)
         phases = divide_into_steps(changeset, applied_request, baseline)
     plan_id = _compute_plan_id(changeset, request)

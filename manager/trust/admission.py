@@ -70,10 +70,11 @@ class ImageVerifier(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class TrustEnv(ClusterEnv):
-    """A `ClusterEnv` with the verifier of image signatures, and a hook for other warnings."""
+    """A `ClusterEnv` with the verifier of image signatures, and hooks for local images."""
 
     open_image_verifier: Callable[[], Awaitable[ImageVerifier]]
     list_image_warnings: Callable[[TrustEnv, ImageChange], list[str]] = lambda _env, _change: []
+    has_local_image: Callable[[TrustEnv, ImageChange], bool] = lambda _env, _change: False
 
 
 class PolicyChanged(NotDone):
@@ -218,8 +219,14 @@ async def check_images(
         key = reference, change.auth
         if key not in verifications:
             verifications[key] = group.create_task(verify(*key, rule))
-        result = _build_image_check(image, reference, rule, await verifications[key])
-        return ImageAdmission(policy, image, rule, result)
+        result = await verifications[key]
+        if isinstance(result, str) and env.has_local_image(env, change):
+            result = (
+                "it is in no registry, so it has no signature: push and sign it, or have an "
+                f"administrator add an `allow-local` rule for {reference.familiar_name}"
+            )
+        outcome = _build_image_check(image, reference, rule, result)
+        return ImageAdmission(policy, image, rule, outcome)
 
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(check(change)) for change in changes]

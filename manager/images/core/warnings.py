@@ -17,7 +17,7 @@ from manager.state.queries.local_images import describe_missing_image, list_olde
 from manager.state.queries.node_status import get_node_name
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.references import InvalidReference, Reference, parse_normalized
-from skep.api.types.stack_builds import format_built_from
+from skep.api.types.stack_builds import is_built_from
 
 _MAX_EXAMINED_NAMES: Final = 1000
 
@@ -40,16 +40,10 @@ def iter_image_warnings(
     def find(name: str) -> list[NodeImage]:
         return [*islice(inventory.find(reference.name, name, namespaces), _MAX_EXAMINED_NAMES)]
 
-    # A deploy's build resolves no name, and in a plan no node has its image yet.
-    label = BUILT_FROM.read(service.spec.Labels)
-    is_built = label == format_built_from(label.partition(":")[0], reference.digest)
+    # A deploy's build resolves no name.
+    is_built = is_built_from(BUILT_FROM.read(service.spec.Labels), reference.digest)
     holders, named = find(reference.digest), [] if is_built else find(reference.tag)
-    is_local = all(held.image.is_local for held in holders) and bool(
-        holders
-        or is_built
-        or local_image_id(reference.name, reference.digest, namespace) in view.local_images
-        or inventory.list_untagged_ids(reference.name, reference.digest, namespaces)
-    )
+    is_local = is_local_image(view, inventory, service, namespace)
     taken = [held for held in named if reference.digest in (held.image.Digest, held.image.Alias)]
     digests = {held.image.Digest for held in taken}
     others = [held for held in named if held.image.Digest not in digests]
@@ -64,6 +58,25 @@ def iter_image_warnings(
         ):
             yield missing
         yield from _iter_older_node_warnings(view, service, reference)
+
+
+def is_local_image(view: View, inventory: ImageInventory, service: Service, namespace: str) -> bool:
+    """Return whether a service's pinned image is in no registry, or is yet to be built."""
+    try:
+        reference = parse_normalized(get_image(service.spec.TaskTemplate))
+    except InvalidReference:
+        return False
+    if not reference.digest:
+        return False
+    name, digest = reference.name, reference.digest
+    namespaces = [namespace] if namespace else None
+    holders = [*islice(inventory.find(name, digest, namespaces), _MAX_EXAMINED_NAMES)]
+    return all(held.image.is_local for held in holders) and bool(
+        holders
+        or is_built_from(BUILT_FROM.read(service.spec.Labels), digest)
+        or local_image_id(name, digest, namespace) in view.local_images
+        or inventory.list_untagged_ids(name, digest, namespaces)
+    )
 
 
 def _describe_choice(view: View, reference: Reference, taken: str, others: list[NodeImage]) -> str:

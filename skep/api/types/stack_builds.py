@@ -99,6 +99,11 @@ def format_built_from(source: str, image_digest: str) -> str:
     return f"{source}:{image_digest.partition(':')[2][:_IMAGE_DIGITS]}"
 
 
+def is_built_from(label: str, image_digest: str) -> bool:
+    """Return whether a value of `skep.built-from` describes the image with this digest."""
+    return label == format_built_from(label.partition(":")[0], image_digest)
+
+
 class ContextEntry(Struct, frozen=True, array_like=True, gc=False):
     """A file, directory or symbolic link. A directory precedes its entries, which are sorted.
 

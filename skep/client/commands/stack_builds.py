@@ -65,7 +65,14 @@ class StackBuilds:
         ]
         phases = [replace(phase, Images=[*map(reword, phase.Images)]) for phase in plan.Phases]
         summaries = [build.summarize() for build in self.pending]
-        return replace(plan, Changes=changes, Phases=phases, Builds=summaries)
+        return replace(
+            plan,
+            Changes=changes,
+            Phases=phases,
+            Builds=summaries,
+            Warnings=[*map(reword, plan.Warnings)],
+            Errors=[*map(reword, plan.Errors)],
+        )
 
 
 def plan_builds(
@@ -102,7 +109,7 @@ def build_images(
     """
     from skep.client.builds.run import run_builds  # noqa: PLC0415 - only builds need threads
 
-    _check_plan(api, args, request)
+    _check_plan(api, args, request, builds)
     digests = run_builds(api, args, builds.pending)
     services = (s for b, d in zip(builds.pending, digests, strict=True) for s in b.pin(d))
     built = replace(request, Spec=with_services(request.Spec, services))
@@ -111,12 +118,15 @@ def build_images(
     # The user's plan has placeholders. If that plan still holds after the one with real digests
     # was made, both describe the same change, and the managers can check the latter.
     built = replace(built, PlanID=_fetch_plan(api, built).ID)
-    _check_plan(api, args, request)
+    _check_plan(api, args, request, builds)
     return built
 
 
-def _check_plan(api: ApiClient, args: argparse.Namespace, request: StackDeployRequest) -> None:
-    plan, stack = downgrade_busy_error(_fetch_plan(api, request), args), request.Spec.Name
+def _check_plan(
+    api: ApiClient, args: argparse.Namespace, request: StackDeployRequest, builds: StackBuilds
+) -> None:
+    plan = builds.describe(downgrade_busy_error(_fetch_plan(api, request), args))
+    stack = request.Spec.Name
     if plan.Errors:
         raise SkepError("\n  ".join([f"stack {stack} was not changed:", *plan.Errors]))
     if request.PlanID not in ("", plan.ID):

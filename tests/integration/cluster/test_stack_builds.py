@@ -9,9 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.cluster.access import call_as_root
 from tests.integration.cluster.services import running_tasks
 from tests.manual import shell
 from tests.manual.pages import example
+from tests.support.trust_policies import policy
 from tests.support.waiting import wait_until
 
 AT_ONCE = "{parallelism: 0, monitor: 100ms}"
@@ -251,3 +253,23 @@ RUN false"""
     assert result.split() == ["code", "logo", "3", "777", "192.0.2.7", "size=7168k"]
     image_id = get_image(manager, "options_a").partition("@")[2]
     assert manager.get(f"/images/{image_id}/json")["Config"]["Labels"] == {"team": "shop"}
+
+
+def test_trust_policy_refuses_a_build_until_the_rule_that_it_names_is_added(manager):
+    compose = f"name: signed\nservices: {{web: {{build: ., {IDLE}}}}}"
+    write(manager, {"compose.yaml": compose, "Dockerfile": "FROM busybox\nENV a=b\n"})
+    rules = {"*": "refuse release", "busybox": "allow-local"}
+    call_as_root(manager, "POST", "/cluster/trust", policy(rules))
+    try:
+        refusal = shell.run(manager, "skep stack deploy 2>&1", exit_code=1)
+        call_as_root(
+            manager, "POST", "/cluster/trust", policy({**rules, "signed-web": "allow-local"})
+        )
+        output = shell.run(manager, "skep stack deploy 2>&1")
+    finally:
+        manager.skep("trust", "rm")
+
+    assert "refuses image signed-web:latest (to be built): it is in no registry" in refusal
+    assert "add an `allow-local` rule for signed-web" in refusal
+    assert "Building" not in refusal
+    assert "Revision 1 of stack signed is deployed" in output

@@ -8,7 +8,7 @@ from functools import partial
 from manager.images.copy_loop import CopyLoop
 from manager.images.core.findings import check_local_images
 from manager.images.tracker import ImageTracker
-from manager.images.warnings import list_image_warnings
+from manager.images.warnings import has_local_image, list_image_warnings
 from skep.api.errors import SkepError
 from skep.api.types.cluster_images import (
     FailedCopy,
@@ -105,8 +105,11 @@ class ImageCluster(Shop):
         leader._spawn(self.copy_loop.needed_loop.run())
         leader._spawn(self.copy_loop.run())
         leader.is_local_digest = self.tracker.copies.has_digest
-        hook = partial(list_image_warnings, lambda: self.tracker)
-        leader.env = replace(leader.env, list_image_warnings=hook)
+        leader.env = replace(
+            leader.env,
+            list_image_warnings=partial(list_image_warnings, lambda: self.tracker),
+            has_local_image=partial(has_local_image, lambda: self.tracker),
+        )
         for node_id, agent in self.agents.items():
             if not agent.is_cut_off:
                 self._start_keeper(node_id)

@@ -9,12 +9,15 @@ from manager.services.create import create_service
 from manager.services.update import update_service
 from manager.state.objects.access import ACCESS_SETTINGS_ID, AccessSettings
 from manager.trust.admission import ImageChange
+from manager.trust.policy import apply_policy
 from skep.api.access.grants import GrantIndex
 from skep.api.labels.table.services import BUILT_FROM
 from skep.api.types.access import AccessPolicy, AccessScope, Grant
 from skep.api.types.stack_builds import format_built_from
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.signatures.core.rules import UntrustedImage
 from tests.stateful.invariants import live_tasks
+from tests.support.trust_policies import policy as trust_policy
 from tests.unit.manager.images.world import create, digest, on_node, pin, web
 from tests.unit.manager.stacks.harness import service, stack
 
@@ -28,6 +31,11 @@ def describe_other(taken, node, number):
         f"web:1 means {taken}, and not the image of that name that was built or loaded on "
         f"{node}: to run that one, name it web:1@{digest(number)}"
     )
+
+
+def to_be_built(number, built_number=0):
+    label = format_built_from("source", digest(built_number or number))
+    return stack(service("web", pin(number), labels={"skep.built-from": label}))
 
 
 def downgrade(cluster, node_id):
@@ -97,6 +105,45 @@ def test_older_node_is_named_if_it_is_eligible_and_gets_no_task(cluster):
     assert "upgrade host-w3" in warning
     assert {task.node_id for task in live_tasks(cluster.view, cluster.services[0])} == {"w1", "w2"}
     assert list_warnings(cluster, on_node(web(name="pinned"), "w2")) == []
+
+
+def test_plan_does_not_take_an_image_to_be_built_for_the_registrys(cluster):
+    cluster.build("w1", 1)
+
+    assert cluster.plan(to_be_built(9)).Warnings == []
+    assert "the registry's image" in cluster.plan(to_be_built(9, built_number=8)).Warnings[0]
+
+
+def test_plan_names_the_older_node_before_the_image_is_built(cluster):
+    downgrade(cluster, "w3")
+
+    (warning,) = cluster.plan(to_be_built(9)).Warnings
+
+    assert "upgrade host-w3" in warning
+
+
+def test_plan_says_that_an_older_node_pulls_from_the_registry(cluster):
+    downgrade(cluster, "w3")
+    spec = stack(service("web", pin(9)), service("api", pin(8)))
+
+    assert cluster.plan(spec).Warnings == [
+        "stack shop: a release before 0.4.0 runs on host-w3, and pulls images from their "
+        "registries instead of other nodes"
+    ]
+    assert cluster.plan(stack(on_node(service("web", pin(9)), "w2"))).Warnings == []
+    cluster.deploy(spec)
+    assert cluster.plan(spec).Warnings == []
+
+
+def test_trust_policy_names_the_rule_that_a_local_image_needs(cluster):
+    cluster.build("w1", 1)
+    cluster.call(apply_policy(cluster.env, trust_policy({"*": "refuse release"})))
+    advice = "it is in no registry, so it has no signature: .* `allow-local` rule for web;"
+
+    with pytest.raises(UntrustedImage, match=advice):
+        create(cluster, web(1))
+    assert "`allow-local` rule for web;" in cluster.plan(to_be_built(9)).Errors[0]
+    assert "allow-local" not in cluster.plan(stack(service("web", pin(9)))).Errors[0]
 
 
 def test_task_that_fits_only_on_an_older_node_is_placed_there(cluster):
