@@ -234,7 +234,7 @@ def add_registry_auth_hazards(changeset: Changeset, request: StackDeployRequest)
         hazard = Hazard(
             Kind=HazardKind.REGISTRY,
             Object=f"service {name}",
-            Message=f"{problem}, so only a node that has the image can run it",
+            Message=f"{problem}, so it runs only while some node has it",
             Remedy=f"run `docker login {registry}`, and deploy with --with-registry-auth",
         )
         changeset.hazards.append(hazard)
