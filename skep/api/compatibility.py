@@ -512,5 +512,10 @@ CORRECTIONS: Final = (
         "gets 404, as with Docker",
         needs_swarm=False,
     ),
+    _ungated(
+        "a task's image that is pinned by digest",
+        "comes from its registry",
+        "comes from other nodes where it can, so TCP port 2378 should be open between all nodes",
+    ),
 )
 """Fixes for 0.3.0 bugs that can affect scripts."""
