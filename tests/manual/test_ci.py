@@ -11,7 +11,7 @@ import pytest
 
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, hosts_on_a_lan
-from tests.integration.cluster.services import running_tasks
+from tests.integration.cluster.services import pin_local_image, running_tasks
 from tests.integration.cluster.swarm import create_swarm
 from tests.integration.node.images import (
     ImageFile,
@@ -82,7 +82,8 @@ def test_script_with_only_a_context_releases_debugs_drains_and_recovers() -> Non
             name: [task["Spec"]["ContainerSpec"]["Image"] for task in running_tasks(manager, name)]
             for name in ("site_web", "site_queue")
         }
-        assert images == {"site_web": ["site:2", "site:2"], "site_queue": ["site:2"]}
+        image = pin_local_image(manager, "site:2")
+        assert images == {"site_web": [image, image], "site_queue": [image]}
         assert {task["NodeID"] for task in running_tasks(manager, "site_web")} == {
             nodes[1].info()["NodeID"]
         }

@@ -45,6 +45,11 @@ def create_service(manager: Host, name: str, *args: str) -> None:
     manager.docker("service", "create", "-d", "--name", name, "--stop-grace-period", "0s", *args)
 
 
+def pin_local_image(host: Host, name: str) -> str:
+    """Return a local image's name as a service has it: pinned by the image's ID."""
+    return f"{name}@{host.get(f'/images/{name}/json')['Id']}"
+
+
 def tasks(manager: Host, name: str) -> list[dict[str, Any]]:
     """Return a service's tasks from the API, newest first."""
     filters = quote(json.dumps({"service": [name]}))

@@ -35,7 +35,7 @@ from tests.integration.cluster.gateway import (
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster, start_all
 from tests.integration.cluster.leftovers import find_swarm_leftovers
-from tests.integration.cluster.services import running_tasks, tasks, wait_for_tasks
+from tests.integration.cluster.services import pin_local_image, running_tasks, tasks, wait_for_tasks
 from tests.manual import shell
 from tests.manual.pages import example
 from tests.support.waiting import wait_until
@@ -136,7 +136,8 @@ def wait_for_only_version(manager: Host, version: str) -> None:
         )
         return [task["Spec"]["ContainerSpec"]["Image"] for task in live]
 
-    wait_until(lambda: versions() == [f"web:{version}"] * 2, f"only version {version}", 60)
+    image = pin_local_image(manager, f"web:{version}")
+    wait_until(lambda: versions() == [image] * 2, f"only version {version}", 60)
     wait_for_tasks(manager, "web", 2)
 
 

@@ -23,7 +23,7 @@ from tests.integration.cluster.gateway import (
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.hosts import Cluster
 from tests.integration.cluster.pebble import Pebble, needs_pebble, pebble_on, use_pebble
-from tests.integration.cluster.services import remove_services, running_tasks
+from tests.integration.cluster.services import pin_local_image, remove_services, running_tasks
 from tests.integration.cluster.swarm import leader_of, wait_for_managers, wait_for_node_state
 from tests.manual import shell
 from tests.manual.pages import example
@@ -119,7 +119,8 @@ def test_analysis_aborts_a_bad_canary_and_a_follower_reports_its_metrics(swarm, 
 
     assert "rollout aborted: errors: " in output
     bad, replaced = json.loads(follower.skep("rollout", "history", "--json", "web"))
-    assert (bad["NewImage"], bad["Checks"][0]["State"]) == ("web:bad", "failing")
+    assert bad["NewImage"] == pin_local_image(follower, "web:bad")
+    assert bad["Checks"][0]["State"] == "failing"
     assert bad["Sides"][1]["Errors"] == bad["Sides"][1]["Requests"] >= 5
     series = follower.get("/services/web/rollout/series")
     assert (series["Unit"], series["WantedShare"][-1]) == ("requests", 20)
@@ -141,7 +142,8 @@ def test_opening_example_catches_a_bad_canary_behind_https(swarm, manager, pebbl
 
     assert '"version":"1"' in output
     assert "aborted" in output
-    assert manager.get("/services/web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] == "web:1"
+    container = manager.get("/services/web")["Spec"]["TaskTemplate"]["ContainerSpec"]
+    assert container["Image"] == pin_local_image(manager, "web:1")
     wait_for_https(swarm, HOST, pebble.root)
 
 
