@@ -120,6 +120,16 @@ class DiskReserve:
         return True
 
 
+def _only_adds_images(changes: Sequence[RecordChange]) -> bool:
+    """Return whether changes add an image or a tag. They free nothing, so they get no reserve.
+
+    A swarm's node makes such changes on its own, and would spend the reserve before any removal.
+    """
+    return all(change.document is not None for change in changes) and any(
+        change.kind in ("image", "kept image", "image use") for change in changes
+    )
+
+
 def _create_records(connection: Connection) -> None:
     """Version 1: one table of documents."""
     RECORDS.create(connection, checkfirst=True)
@@ -208,7 +218,8 @@ class DatabaseRecords:
             try:
                 self._commit(changes)
             except OperationalError as error:
-                if not (_is_disk_full(error) and self._reserve.release()):
+                may_retry = _is_disk_full(error) and not _only_adds_images(changes)
+                if not (may_retry and self._reserve.release()):
                     raise
                 log.warning("records.disk_full", path=str(self._path))
                 self._commit(changes)
