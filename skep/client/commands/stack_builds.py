@@ -159,9 +159,12 @@ def _drop_registry_images(
         for service in stack.Services
         if service.Name in builds and builds[service.Name].prefers_registry and not args.build
     ]
-    provided = lookup.select_in_registry(candidates)
+    if args.resolve_image == "never":
+        provided, reason = candidates, "--resolve-image is never"
+    else:
+        provided, reason = lookup.select_in_registry(candidates), "its registry has it"
     for image in dict.fromkeys(get_reference(service).familiar for service in provided):
-        notes.append(f"Not building {image}, since its registry has it: --build builds it.")
+        notes.append(f"Not building {image}, since {reason}: --build builds it.")
     names = {service.Name for service in provided}
     return {name: build for name, build in builds.items() if name not in names}
 
