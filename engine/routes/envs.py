@@ -16,7 +16,7 @@ from engine.builder.access.views import restrict_builds
 from engine.builder.buildkit.server import BuildKitServer
 from engine.builder.env import BuildEnv
 from engine.containers.env import ContainersEnv
-from engine.images.access.views import restrict_images
+from engine.images.access.views import list_scopes, restrict_images, restrict_to_scopes
 from engine.images.env import ImagesEnv
 from engine.system.env import SystemEnv
 from engine.system_views import restrict_system
@@ -56,6 +56,17 @@ async def _get_images(request: Request) -> ImagesEnv:
         return env
     operation = get_operation(request.scope)
     return restrict_images(env, rights, operation.action, operation.resource)
+
+
+async def _get_own_images(request: Request) -> ImagesEnv:
+    """Return the user's images. Only a right in the whole cluster lists the shared images too."""
+    env: ImagesEnv = request.app.state.images_env
+    if (rights := get_rights(request.scope)) is UNRESTRICTED:
+        return env
+    verb = get_operation(request.scope).action
+    scope_names = list_scopes(rights, verb, "image")
+    include_shared = verb == "list" and scope_names is UNRESTRICTED
+    return restrict_to_scopes(env, rights, scope_names, include_shared=include_shared)
 
 
 async def _get_containers(request: Request) -> ContainersEnv:
@@ -123,6 +134,7 @@ async def _get_builds(request: Request) -> BuildEnv:
 Builds = Annotated[BuildEnv, Depends(_get_builds)]
 Containers = Annotated[ContainersEnv, Depends(_get_containers)]
 Images = Annotated[ImagesEnv, Depends(_get_images)]
+OwnImages = Annotated[ImagesEnv, Depends(_get_own_images)]
 Volumes = Annotated[VolumesEnv, Depends(_get_volumes)]
 System = Annotated[SystemEnv, Depends(_get_system)]
 Trust = Annotated[TrustEnforcer, Depends(_get_trust)]

@@ -130,7 +130,7 @@ async def test_follow_waits_until_task_runs() -> None:
         harness.manager.subscriptions.put_nowait(
             LogSubscriptionMessage("r1", LogOptions(follow=True), ("t1",))
         )
-        await until(lambda: "r1" in harness.manager.published)
+        await harness.sent("r1", 1)  # the empty backlog has ended
         assert not harness.logs.reads
 
         harness.add("t1", "c1", TaskState.RUNNING)
