@@ -239,6 +239,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackLogLine": classify("Time Service Task TaskID Node Stream", Text=LOGS, Error=MESSAGE),
     },
     "skep.api.types.drain_plans": {
+        "DrainCopy": classify("Image From"),
         "DrainMove": classify("ID Name From To Action", Reason=MESSAGE),
     },
     "skep.api.types.networks": {
