@@ -16,8 +16,8 @@ from manager.images.core.recall import choose_image
 from manager.images.core.sources import REGISTRY, DownloadGraph, PullKey
 from manager.reporting.finding import join_names
 from manager.state.core.query import View
-from manager.state.queries.local_images import explain_absence, shares_images
-from manager.state.queries.node_status import get_node_name, is_live, is_unreachable
+from manager.state.queries.local_images import explain_absence, is_reachable, shares_images
+from manager.state.queries.node_status import get_node_name, is_live
 from manager.state.queries.scopes import get_image_namespace
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import Forbidden
@@ -162,7 +162,7 @@ class ImageTracker:
     def _describe_problem(self, view: View, node_id: str) -> str:
         """Return why a node cannot serve its peers; "" if it can."""
         node = view.nodes.get(node_id)
-        if node is None or not is_live(node) or is_unreachable(node):
+        if node is None or not is_reachable(node):
             return f"{get_node_name(view, node_id)} is down"
         if node_id not in self.inventory.endpoints:
             return f"{node.display_name} has its image-peer-port turned off"

@@ -40,8 +40,7 @@ def find_scope(state: View | Transaction, item: object) -> AccessScope | None:
 
 def get_image_namespace(state: View | Transaction, stack: str, confinement: Confinement) -> str:
     """Return the namespace of the images that a stack's tasks pull; "" if they are unrestricted."""
-    scopes = _find_scopes(state)
-    scope = None if scopes is None else scopes.by_stack.get(stack)
+    scope = find_stack_scope(state, stack)
     if scope is None and confinement is Confinement.STACK:
         scope = build_implied_scope(stack)
     if scope is None:
