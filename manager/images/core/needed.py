@@ -47,11 +47,6 @@ class SpecImage(NamedTuple):
     is_current: bool = False
 
 
-def list_needed_images(view: View) -> set[ImageGrant]:
-    """Return all needed images, from registries too. On the leader, ask `NeededImages` instead."""
-    return {use.grant for source_id in list_source_ids(view) for use in list_uses(view, source_id)}
-
-
 def list_source_ids(view: View) -> list[str]:
     """Return the ids of the objects that may need images: services, and revisions of stacks."""
     return [item.id for rows in (view.services, view.stack_revisions) for item in rows.scan()]
@@ -89,7 +84,7 @@ def build_grant(image: str, owner: str, confinement: Confinement) -> ImageGrant 
 
 
 class NeededImages:
-    """The result of `list_needed_images`, updated for one service or stack revision at a time."""
+    """All needed images, from registries too, updated one service or stack revision at a time."""
 
     def __init__(self) -> None:
         self._by_source: dict[str, set[ImageUse]] = {}

@@ -2,12 +2,16 @@
 
 from msgspec.structs import replace
 
-from manager.images.core.needed import ImageUse, NeededImages, list_needed_images, list_uses
+from manager.images.core.needed import ImageUse, NeededImages, list_source_ids, list_uses
 from manager.services.remove import remove_service
 from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
 from manager.state.queries.revisions import MAX_REVISIONS
 from skep.api.types.assignments import Confinement
 from tests.unit.manager.images.world import create, grant, pin, update, web
+
+
+def list_needed_images(view):
+    return {use.grant for source_id in list_source_ids(view) for use in list_uses(view, source_id)}
 
 
 def test_spec_and_earlier_revisions_are_needed(cluster):
