@@ -96,6 +96,7 @@ async def inspect_for_service(
         with suppress(SkepError):
             return await inspect_distribution(env, name, auth, _TIMEOUT_WITH_LOCAL_IMAGE_S)
     media_type = OCI_INDEX if len(local.Platforms) > 1 else OCI_CONFIG
+    # No registry reports a size of 0, so clients tell a local image by it.
     return DistributionInspect(
         Descriptor(mediaType=media_type, digest=reference.digest or local.Digest, size=0),
         [parse_platform(platform, env.platform) for platform in local.Platforms],
