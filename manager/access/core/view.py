@@ -32,6 +32,7 @@ from manager.state.core.tables import (
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
+    VOLUME_OPERATIONS,
     T,
     Table,
 )
@@ -60,6 +61,7 @@ _OWNED_KINDS: Final = frozenset(
         SYNC_PROBLEMS,
         NODE_VOLUMES,
         LOCAL_IMAGES,
+        VOLUME_OPERATIONS,
     )
 )
 _SERVICE_CHILD_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})

@@ -94,6 +94,7 @@ KINDS: Final[dict[str, int]] = {
     "node_volume": 4,
     "volume_inventory": 4,
     "local_image": 4,
+    "volume_operation": 4,
 }
 """The schema version that added each object kind."""
 

@@ -34,6 +34,7 @@ from manager.state.core.tables import (
     USED_ID_TOKENS,
     USERS,
     VOLUME_INVENTORIES,
+    VOLUME_OPERATIONS,
     VOLUMES,
     T,
     Table,
@@ -189,6 +190,7 @@ class View:
     claims = _RowsAttribute(CLAIMS)
     node_volumes = _RowsAttribute(NODE_VOLUMES)
     volume_inventories = _RowsAttribute(VOLUME_INVENTORIES)
+    volume_operations = _RowsAttribute(VOLUME_OPERATIONS)
     local_images = _RowsAttribute(LOCAL_IMAGES)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)

@@ -37,6 +37,7 @@ from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task, intern_status
 from manager.state.objects.volume import Volume
+from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.cluster_errors import (
     ConfigExists,
     NameConflict,
@@ -411,6 +412,15 @@ LOCAL_IMAGES: Table[LocalImage] = Table(
         "owner": _attribute_index("owner"),
     },
 )
+VOLUME_OPERATIONS: Table[VolumeOperation] = Table(
+    "volume_operation",
+    VolumeOperation,
+    {
+        "volume": TableIndex(lambda operation: operation.volumes, ("volumes",)),
+        "held_claim": TableIndex(attrgetter("held_claim_ids"), ("phase", "claim_ids")),
+        "owner": _attribute_index("owner"),
+    },
+)
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -473,5 +483,6 @@ TABLES: Mapping[str, Table[Any]] = {
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
+        VOLUME_OPERATIONS,
     )
 }  # fmt: skip

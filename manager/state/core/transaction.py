@@ -42,6 +42,7 @@ from manager.state.core.tables import (
     USED_ID_TOKENS,
     USERS,
     VOLUME_INVENTORIES,
+    VOLUME_OPERATIONS,
     VOLUMES,
     T,
     Table,
@@ -177,6 +178,7 @@ class Transaction:
     claims = _EditableRowsAttribute(CLAIMS)
     node_volumes = _EditableRowsAttribute(NODE_VOLUMES)
     volume_inventories = _EditableRowsAttribute(VOLUME_INVENTORIES)
+    volume_operations = _EditableRowsAttribute(VOLUME_OPERATIONS)
     local_images = _EditableRowsAttribute(LOCAL_IMAGES)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)

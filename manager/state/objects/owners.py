@@ -10,6 +10,7 @@ from manager.state.objects.node import NodeVolume
 from manager.state.objects.secret import Secret, SyncProblem
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
+from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.types.stacks import NAMESPACE_LABEL
 
 
@@ -22,7 +23,7 @@ def get_owner(item: object) -> str:
     match item:
         case Service() | Secret() | Config() | Network():
             return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
-        case Claim() | NodeVolume() | LocalImage():
+        case Claim() | NodeVolume() | LocalImage() | VolumeOperation():
             return item.owner
         case StackRevision() | SyncProblem():
             return item.stack

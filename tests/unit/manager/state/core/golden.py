@@ -44,6 +44,7 @@ from manager.state.objects.signing_key import SigningKey
 from manager.state.objects.stack import SavedService, StackRevision, StackSnapshot
 from manager.state.objects.task import TaskNetwork
 from manager.state.objects.volume import Volume
+from manager.state.objects.volume_operation import Cleanup, VolumeOperation
 from skep.api.types.access import (
     AccessPolicy,
     AccessScope,
@@ -138,6 +139,8 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.volume_inventories.create(VolumeInventory(id="n1", digest="d", is_complete=True))
         tags = [LocalTag("1", "n1", 5)]
         tx.local_images.create(LocalImage(id="li1", digest="d", holder_ids=["n1"], tags=tags))
+        cleanups = [Cleanup(node_id="n1", volume="data")]
+        tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
     tx.resources.create(
         Resource(id="r1", annotations=Annotations(Name="one"), kind="things", payload=b"\x01")
     )

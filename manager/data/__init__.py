@@ -1,0 +1,1 @@
+"""The data in volumes: moves, backups and restores."""

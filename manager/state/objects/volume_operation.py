@@ -1,0 +1,58 @@
+"""Volume operations: moves, backups and restores, and the upkeep of their repositories."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from manager.state.objects.meta import StoredObject
+from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+
+
+class Cleanup(Struct, frozen=True, kw_only=True):
+    """Work that an operation leaves on a node, which may be down.
+
+    volume:  the outdated copy to retire; "" to discard the operation's staging volumes.
+    """
+
+    node_id: str
+    volume: str = ""
+
+
+class VolumeOperation(StoredObject, frozen=True, kw_only=True):
+    """A move, a backup or a restore. It is stored before any node takes a step of it.
+
+    owner:           the stack of its volumes; "" for an operation of the whole cluster.
+    volumes:         the volumes that it works on. A volume has one active operation at a time.
+    claim_ids:       the claims whose tasks it stops, and which it gives to the target node.
+    source_node_id:  the node that has the data, if any.
+    target_node_id:  the node that gets the data; "" if the data stays as it is.
+    sequence:        orders the operations, so that a node can recognize an outdated step.
+    is_irreversible: a node may have replaced the data, so the operation can only go forward.
+    message:         what it does or waits for; once it has ended, its result or its error.
+    stopped_ns:      when it began to stop the tasks.
+    """
+
+    kind: VolumeOperationKind = VolumeOperationKind.MOVE
+    phase: VolumeOperationPhase = VolumeOperationPhase.PREPARING
+    owner: str = ""
+    volumes: list[str] = field(default_factory=list)
+    claim_ids: list[str] = field(default_factory=list)
+    source_node_id: str = ""
+    target_node_id: str = ""
+    sequence: int = 0
+    is_irreversible: bool = False
+    message: str = ""
+    notes: list[str] = field(default_factory=list)
+    stopped_ns: int = 0
+    cleanups: list[Cleanup] = field(default_factory=list)
+
+    @property
+    def is_active(self) -> bool:
+        """Whether the operation has yet to end."""
+        return not self.phase.is_final
+
+    @property
+    def held_claim_ids(self) -> list[str]:
+        """The claims whose tasks may not run now."""
+        holds = self.phase in (VolumeOperationPhase.STOPPING, VolumeOperationPhase.FINISHING)
+        return self.claim_ids if holds else []

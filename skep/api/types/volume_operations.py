@@ -1,0 +1,57 @@
+"""Moves, backups and restores of volumes, as clients see them. Not in Docker's API."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+
+class VolumeOperationKind(StrEnum):
+    """What an operation does."""
+
+    MOVE = "move"
+    BACKUP = "backup"
+    RESTORE = "restore"
+    CHECK = "check"
+    """Read a repository's data back."""
+    PRUNE = "prune"
+    """Delete the snapshots that have expired."""
+    CLUSTER_BACKUP = "cluster backup"
+
+
+class VolumeOperationPhase(StrEnum):
+    """How far an operation is. `manager/data/operations/core/machine.py` has the transitions."""
+
+    PREPARING = "preparing"
+    STOPPING = "stopping"
+    FINISHING = "finishing"
+    STARTING = "starting"
+    COMPLETED = "completed"
+    FAILED = "failed"
+
+    @property
+    def is_final(self) -> bool:
+        """Whether the operation has ended."""
+        return self in (VolumeOperationPhase.COMPLETED, VolumeOperationPhase.FAILED)
+
+
+class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
+    """An operation and its progress. Nodes are given by name.
+
+    Message:  what the operation does or waits for; once it has ended, its result or its error.
+    Notes:    what else the user should know, such as the name of a copy that was kept.
+    """
+
+    ID: str
+    Kind: VolumeOperationKind
+    Phase: VolumeOperationPhase
+    Volumes: list[str] = field(default_factory=list)
+    SourceNode: str = ""
+    TargetNode: str = ""
+    Message: str = ""
+    Notes: list[str] = field(default_factory=list)
+    DoneBytes: int = 0
+    TotalBytes: int = 0
+    CreatedAt: str = ""
+    UpdatedAt: str = ""

@@ -1,0 +1,267 @@
+"""The steps of moves, backups and restores, which the leader sends to nodes through tunnels.
+
+A node runs a step for as long as its stream is open. Every step can be repeated after any
+interruption. Not in Docker's API, and not for clients.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeAlias
+
+from msgspec import Raw, Struct, field
+
+STEP_PATH: Final = "/skep/volumes/step"
+STEP_PROGRESS_INTERVAL_S: Final = 1.0
+"""A node sends a `StepEvent` at least this often."""
+
+
+class StepEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A line of a step's response. The last line has either `Result` or `Error`.
+
+    IsRetryable:  the error may pass by itself, as that of a lost connection does.
+    """
+
+    DoneBytes: int = 0
+    TotalBytes: int = 0
+    Result: Raw = Raw()
+    Error: str = ""
+    IsRetryable: bool = False
+
+
+class StepDone(Struct, frozen=True):
+    """The result of a step that returns nothing else."""
+
+
+class VolumeDefinition(Struct, frozen=True, kw_only=True):
+    """What a new volume needs besides its files. `Owner` is its stack."""
+
+    Name: str
+    Owner: str = ""
+    Labels: dict[str, str] = field(default_factory=dict)
+
+
+def build_staging_name(operation_id: str, index: int) -> str:
+    """Return the name of the volume in which an operation prepares the data of its nth volume."""
+    return f"skep-staging-{operation_id}-{index}"
+
+
+# Moves
+
+
+class OfferVolumes(Struct, frozen=True, kw_only=True, tag=True):
+    """Let one peer read volumes. Result: `VolumeOffer`.
+
+    IsFinal:  fail if a container runs with one of the volumes.
+    """
+
+    OperationID: str
+    Volumes: list[str]
+    PeerNodeID: str
+    IsFinal: bool = False
+
+
+class VolumeOffer(Struct, frozen=True, kw_only=True):
+    """Where and how a peer reads the offered volumes. The leader passes it on unchanged."""
+
+    Volumes: list[VolumeDefinition]
+    Port: int
+    Fingerprint: bytes
+    Ticket: bytes
+
+
+class CopyVolumes(Struct, frozen=True, kw_only=True, tag=True):
+    """Make the operation's staging volumes equal to a peer's volumes. Result: `CopyResult`.
+
+    IsFinal:  nothing writes to the source: verify the copy, and sync it to disk.
+    """
+
+    OperationID: str
+    Offer: VolumeOffer
+    PeerHost: str
+    PeerName: str
+    IsFinal: bool = False
+
+
+class CopyResult(Struct, frozen=True, kw_only=True):
+    """The size of the volumes, and how much of it this pass has had to transfer."""
+
+    TotalBytes: int
+    CopiedBytes: int
+
+
+# Switching volumes
+
+
+class InstallVolume(Struct, frozen=True, kw_only=True, tag=True):
+    """Rename the volume `Source`, a staging volume or a kept copy. Result: `KeptCopy`.
+
+    A volume that has the new name is first retired, as by `RetireVolume`. A running container
+    with that volume fails the step.
+    Sequence:  grows with each operation. A step with the sequence of the volume's last install
+               has been done, and one with a lower sequence is outdated.
+    """
+
+    Source: str
+    Volume: VolumeDefinition
+    Sequence: int
+    KeptName: str
+
+
+class RetireVolume(Struct, frozen=True, kw_only=True, tag=True):
+    """Rename a volume to `KeptName`, and mark it as left behind. Result: `KeptCopy`.
+
+    Nothing happens if the volume is missing, or was installed with a higher sequence. A running
+    container with the volume fails the step, as retryable.
+    """
+
+    Name: str
+    Sequence: int
+    KeptName: str
+
+
+class KeptCopy(Struct, frozen=True):
+    """The name of the retired volume; "" if there was none."""
+
+    Name: str = ""
+
+
+class DiscardStaging(Struct, frozen=True, kw_only=True, tag=True):
+    """End an operation's other steps; delete its staging volumes and offers. Result: `StepDone`."""
+
+    OperationID: str
+
+
+# Repositories
+
+
+class RepositoryAccess(Struct, frozen=True, kw_only=True):
+    """A restic repository and its credentials, as `skep.api.backup_repository` has parsed them.
+
+    ID:  the id that the repository must have; "" until it is known.
+    """
+
+    Address: str
+    Password: str
+    Variables: dict[str, str] = field(default_factory=dict)
+    CACertificates: str = ""
+    SSHKey: str = ""
+    KnownHosts: str = ""
+    ID: str = ""
+
+    def __repr__(self) -> str:
+        return "RepositoryAccess(...)"
+
+
+class OpenRepository(Struct, frozen=True, kw_only=True, tag=True):
+    """Read a repository's id; with `MayCreate`, create it if needed. Result: `RepositoryInfo`."""
+
+    Repository: RepositoryAccess
+    MayCreate: bool = False
+
+
+class RepositoryInfo(Struct, frozen=True):
+    """The id that restic has given a repository."""
+
+    ID: str
+
+
+class Snapshot(Struct, frozen=True, kw_only=True):
+    """A complete backup of a volume. `Time` is by the leader's clock, in RFC 3339.
+
+    IsDump:  it holds the output of a dump command, not the volume's files.
+    """
+
+    ID: str
+    Time: str
+    Volume: str
+    Owner: str = ""
+    ClusterID: str = ""
+    IsDump: bool = False
+    SizeBytes: int = 0
+    FileCount: int = 0
+
+
+class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
+    """Write a snapshot, or fail and leave none that `ListSnapshots` returns. Result: `Snapshot`.
+
+    Dump, Before, After:  shell commands that run in the container. `After` runs whenever `Before`
+                          has begun, also if the step is interrupted.
+    IsWarmUp:      only upload the data, so that the next backup of this operation is short.
+    IsStopped:     fail if a container runs with the volume.
+    """
+
+    OperationID: str
+    Repository: RepositoryAccess
+    Volume: str
+    Owner: str
+    ClusterID: str
+    Time: str
+    ContainerID: str = ""
+    Dump: str = ""
+    Before: str = ""
+    After: str = ""
+    IsWarmUp: bool = False
+    IsStopped: bool = False
+
+
+class ListSnapshots(Struct, frozen=True, kw_only=True, tag=True):
+    """List the complete snapshots of one volume, or of all. Result: `list[Snapshot]`, by time."""
+
+    Repository: RepositoryAccess
+    Volume: str = ""
+
+
+DUMP_FILE: Final = "dump"
+
+
+class FetchSnapshot(Struct, frozen=True, kw_only=True, tag=True):
+    """Restore a snapshot into the operation's nth staging volume, verified and synced to disk.
+
+    A dump becomes the file `DUMP_FILE`, which all users can read. Result: `StepDone`.
+    """
+
+    OperationID: str
+    Index: int
+    Owner: str
+    Repository: RepositoryAccess
+    Snapshot: Snapshot
+
+
+class CreateStaging(Struct, frozen=True, kw_only=True, tag=True):
+    """Create the operation's nth staging volume, or empty it. Result: `StepDone`."""
+
+    OperationID: str
+    Index: int
+    Owner: str
+
+
+class ForgetSnapshots(Struct, frozen=True, kw_only=True, tag=True):
+    """Delete snapshots; with `Prune`, also unfinished ones and unused data. Result: `StepDone`."""
+
+    Repository: RepositoryAccess
+    IDs: list[str]
+    Prune: bool = False
+
+
+class CheckRepository(Struct, frozen=True, kw_only=True, tag=True):
+    """Check a repository, and read back part `Part` of `Parts` of its data. Result: `StepDone`."""
+
+    Repository: RepositoryAccess
+    Part: int = 1
+    Parts: int = 1
+
+
+VolumeStep: TypeAlias = (
+    OfferVolumes
+    | CopyVolumes
+    | InstallVolume
+    | RetireVolume
+    | DiscardStaging
+    | CreateStaging
+    | OpenRepository
+    | BackUpVolume
+    | ListSnapshots
+    | FetchSnapshot
+    | ForgetSnapshots
+    | CheckRepository
+)
