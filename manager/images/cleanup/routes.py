@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from manager.images.cleanup.core.listing import ImageListing, compile_filters
 from manager.images.cleanup.core.needs import index_cluster
-from manager.images.cleanup.nodes import call_nodes, select_nodes
 from manager.routing.dependencies import Cluster, Query
+from manager.tunnel.broadcast import call_nodes, select_nodes
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.access.principal import encode_principal
 from skep.api.http.bodies import JsonResponse, cancel_on_disconnect

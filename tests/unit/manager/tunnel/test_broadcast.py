@@ -3,8 +3,8 @@
 import asyncio
 from types import SimpleNamespace
 
-from manager.images.cleanup.nodes import call_nodes
 from manager.state.objects.node import Node
+from manager.tunnel.broadcast import call_nodes
 from protos.skep.v1.tunnel_pb2 import RequestHead
 from skep.api.types.nodes import EngineDescription, NodeDescription, NodeState, NodeStatus
 from skep.api.wire_version import VERSION, build_version_plugins
