@@ -5,5 +5,6 @@
     client ◄► manager ◄═══════ one stream per request ═════► node's engine
 
 Data never passes through the leader, so an open stream outlasts a change of leader. The node's side
-is `agent.tunnel`, and both sides multiplex with `protos.tunnel`.
+is `agent.tunnel`, and both sides multiplex with `protos.tunnel`. broadcast.py sends one request to
+many nodes.
 """

@@ -29,9 +29,10 @@ _MAX_CONCURRENT_NODES: Final = 64
 _MAX_RESPONSE_BYTES: Final = 8 << 20
 
 
-def select_nodes(view: View, names: Collection[str]) -> list[Node]:
+def select_nodes(view: View, names: Collection[str], objects: str) -> list[Node]:
     """Return the nodes with these names or ids, or all that have an engine.
 
+    objects:  the subject of the request, such as "images", for an error message.
     Errors:  NotFound; InvalidArgument for a standalone manager.
     """
     nodes = list(view.nodes)
@@ -42,7 +43,7 @@ def select_nodes(view: View, names: Collection[str]) -> list[Node]:
     selected = [node for node in nodes if node.id in names or node.display_name in names]
     for node in selected:
         if not has_engine(node.description):
-            raise InvalidArgument(f"node {node.display_name} has no engine, and so no images")
+            raise InvalidArgument(f"node {node.display_name} has no engine, and so no {objects}")
     return selected
 
 
@@ -60,26 +61,35 @@ async def call_nodes(
     async def call_remaining() -> None:
         for node in remaining:
             try:
-                async with asyncio.timeout(timeout_s):
-                    body = await _call(open_stream, node, head)
-                response = msgspec.json.decode(body, type=response_type)
-            except SkepError as error:
-                reason = error.message
-            except TimeoutError:
-                reason = f"it did not answer within {timeout_s:g} s"
-            except StreamBroken:
-                reason = "the connection to it was lost"
-            except (msgspec.MsgspecError, UnicodeError, RecursionError):
-                reason = "its response is malformed"
+                response = await call_node(open_stream, node, head, response_type, timeout_s)
+            except Unavailable as error:
+                failures.append(NodeFailure(Node=node.display_name, Error=error.message))
             else:
                 on_response(node, response)
-                continue
-            failures.append(NodeFailure(Node=node.display_name, Error=sanitize_line(reason)))
 
     async with asyncio.TaskGroup() as group:
         for _ in nodes[:_MAX_CONCURRENT_NODES]:
             group.create_task(call_remaining())
     return sorted(failures, key=lambda failure: failure.Node)
+
+
+async def call_node(
+    open_stream: OpenStream, node: Node, head: RequestHead, response_type: type[T], timeout_s: float
+) -> T:
+    """Return one node's response. Errors: Unavailable, which does not name the node."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            body = await _call(open_stream, node, head)
+        return msgspec.json.decode(body, type=response_type)
+    except SkepError as error:
+        reason = error.message
+    except TimeoutError:
+        reason = f"it did not answer within {timeout_s:g} s"
+    except StreamBroken:
+        reason = "the connection to it was lost"
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        reason = "its response is malformed"
+    raise Unavailable(sanitize_line(reason))
 
 
 async def _call(open_stream: OpenStream, node: Node, head: RequestHead) -> bytes:

@@ -35,7 +35,7 @@ _LIST_PARAMETERS: Final = {
 async def get_cluster_images(request: Request, query: Query, cluster: Cluster) -> JsonResponse:
     """List the images of all nodes, and the nodes that have not answered."""
     matches, view = compile_filters(query.filters()), cluster.store.view()
-    nodes = select_nodes(view, query.texts("node"))
+    nodes = select_nodes(view, query.texts("node"), "images")
     listing = ImageListing(await asyncio.to_thread(index_cluster, view))
     calls = call_nodes(
         request.app.state.open_stream,
@@ -63,7 +63,7 @@ async def post_cluster_images_prune(
     reports: list[NodePruneReport] = []
     calls = call_nodes(
         request.app.state.open_stream,
-        select_nodes(cluster.store.view(), query.texts("node")),
+        select_nodes(cluster.store.view(), query.texts("node"), "images"),
         _build_head(request, "/skep/images/prune", node_query),
         NodePruneReport,
         lambda node, report: reports.append(replace(report, Node=node.display_name)),
