@@ -77,7 +77,7 @@ def parse_env_secret(content: bytes) -> dict[str, str]:
     A value can refer only to variables set on earlier lines.
     Errors:  InvalidArgument. Its message does not name the secret.
     """
-    text = _decode(content)
+    text = decode_text(content)
     variables = _parse_object(text) if text.lstrip().startswith("{") else _parse_lines(text)
     if not variables:
         raise InvalidArgument("it has no variables")
@@ -114,7 +114,7 @@ def _parse_assignment(text: str, position: int, line: int) -> tuple[Assignment, 
     return Assignment(line, name, value), end
 
 
-def _decode(content: bytes) -> str:
+def decode_text(content: bytes) -> str:
     """Decode UTF-8, or the UTF-16 that PowerShell writes; strip the BOM and normalize newlines."""
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
