@@ -74,6 +74,14 @@ install_redis() {
     conda_install "$PWD/env" redis-server=8.8.0
 }
 
+install_rclone() { # an S3 server; Debian's rclone is too old to be one
+    conda_install "$PWD/env" rclone=1.73.3
+}
+
+install_restic() { # the newest, beside the distribution's
+    conda_install "$PWD/env" restic=0.18.1
+}
+
 install_cosign() {
     conda_install "$PWD/env" cosign=3.0.4
 }
