@@ -49,7 +49,7 @@ def _format_needs(needs: list[Prerequisite]) -> str:
 def _format_row(label: Label[Any], shared_needs: list[Prerequisite]) -> str:
     facts = describe_label(label)
     meaning = [label.help]
-    if needs := [need for need in label.needs if need not in shared_needs]:
+    if needs := [need for need in label.needs if need not in shared_needs and not need.scope]:
         meaning.append(f"Needs {_format_needs(needs)}.")
     if label.replaces_tasks:
         meaning.append("A change [replaces the tasks](labels.md#task-labels).")

@@ -58,7 +58,7 @@ def describe_label(label: Label[Any]) -> dict[str, str]:
     properties = {
         "Value": label.type.hint,
         "Default": "; ".join(filter(None, default)),
-        "Needs": "; ".join(need.text for need in label.needs),
+        "Needs": "; ".join(need.text for need in label.needs if not need.scope),
         "Goes on": " or ".join(label.scopes),
         "Set by": "Skep itself" if label.is_internal else label.access,
         "A change": "replaces the tasks" if label.replaces_tasks else "",

@@ -17,6 +17,7 @@ from manager.state.core.query import Rows, RowSource, View
 from manager.state.core.state import StoreState
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
+    BACKUP_REPOSITORIES,
     CLAIMS,
     CLUSTERS,
     CONFIGS,
@@ -32,6 +33,7 @@ from manager.state.core.tables import (
     STACK_REVISIONS,
     SYNC_PROBLEMS,
     TASKS,
+    VOLUME_BACKUPS,
     VOLUME_OPERATIONS,
     T,
     Table,
@@ -62,6 +64,8 @@ _OWNED_KINDS: Final = frozenset(
         NODE_VOLUMES,
         LOCAL_IMAGES,
         VOLUME_OPERATIONS,
+        VOLUME_BACKUPS,
+        BACKUP_REPOSITORIES,
     )
 )
 _SERVICE_CHILD_KINDS: Final = frozenset({TASKS.kind, REVISIONS.kind})

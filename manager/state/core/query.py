@@ -11,6 +11,7 @@ from manager.state.core.state import StoreState
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
+    BACKUP_REPOSITORIES,
     CERTIFICATES,
     CLAIMS,
     CLUSTERS,
@@ -33,6 +34,7 @@ from manager.state.core.tables import (
     TASKS,
     USED_ID_TOKENS,
     USERS,
+    VOLUME_BACKUPS,
     VOLUME_INVENTORIES,
     VOLUME_OPERATIONS,
     VOLUMES,
@@ -191,6 +193,8 @@ class View:
     node_volumes = _RowsAttribute(NODE_VOLUMES)
     volume_inventories = _RowsAttribute(VOLUME_INVENTORIES)
     volume_operations = _RowsAttribute(VOLUME_OPERATIONS)
+    volume_backups = _RowsAttribute(VOLUME_BACKUPS)
+    backup_repositories = _RowsAttribute(BACKUP_REPOSITORIES)
     local_images = _RowsAttribute(LOCAL_IMAGES)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)

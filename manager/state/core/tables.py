@@ -20,6 +20,7 @@ from manager.state.core.errors import NoSuchObject
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
+from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.certificate import AcmeAccount, Certificate
 from manager.state.objects.claim import Claim
 from manager.state.objects.cluster import Cluster
@@ -50,6 +51,7 @@ from skep.api.cluster_errors import (
     ServiceExists,
 )
 from skep.api.errors import NoSuchNetwork, NotFound
+from skep.api.labels.backups import list_backup_labels
 from skep.api.labels.certificate import get_certificate_settings, list_host_names
 from skep.api.types.nodes import NodeState
 from skep.api.types.services import ServiceSpec
@@ -291,6 +293,11 @@ def _anonymous_volume_slot_keys(claim: Claim) -> tuple[str, ...]:
     return (f"{claim.service_name}.{claim.slot}",) if is_anonymous else ()
 
 
+def _backup_keys(service: Service) -> tuple[str, ...]:
+    """Index the services that have backup labels, themselves or on a mount."""
+    return ("labelled",) if not service.is_removed and list_backup_labels(service.spec) else ()
+
+
 def _mounted_volume_keys(service: Service) -> list[str]:
     container = service.spec.TaskTemplate.ContainerSpec
     mounts = container.Mounts if container is not None else ()
@@ -324,6 +331,7 @@ SERVICES: Table[Service] = Table(
         "content": TableIndex(_service_content_keys, ("spec", "previous_spec")),
         "endpoint": TableIndex(_endpoint_keys, ("spec", "previous_spec", "endpoint.Ports")),
         "mount": TableIndex(_mounted_volume_keys, ("spec",)),
+        "backup": TableIndex(_backup_keys, ("spec", "is_removed")),
         "host": TableIndex(_host_keys, ("spec", "is_removed")),
         "https_host": TableIndex(_https_host_keys, ("spec", "is_removed")),
     },
@@ -421,6 +429,12 @@ VOLUME_OPERATIONS: Table[VolumeOperation] = Table(
         "owner": _attribute_index("owner"),
     },
 )
+VOLUME_BACKUPS: Table[VolumeBackup] = Table(
+    "volume_backup", VolumeBackup, {"owner": _attribute_index("owner")}
+)
+BACKUP_REPOSITORIES: Table[BackupRepository] = Table(
+    "backup_repository", BackupRepository, {"owner": _attribute_index("owner")}
+)
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -483,6 +497,6 @@ TABLES: Mapping[str, Table[Any]] = {
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
-        VOLUME_OPERATIONS,
+        VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES,
     )
 }  # fmt: skip

@@ -20,6 +20,7 @@ from manager.state.core.query import Rows
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
+    BACKUP_REPOSITORIES,
     CERTIFICATES,
     CLAIMS,
     CLUSTERS,
@@ -41,6 +42,7 @@ from manager.state.core.tables import (
     TASKS,
     USED_ID_TOKENS,
     USERS,
+    VOLUME_BACKUPS,
     VOLUME_INVENTORIES,
     VOLUME_OPERATIONS,
     VOLUMES,
@@ -179,6 +181,8 @@ class Transaction:
     node_volumes = _EditableRowsAttribute(NODE_VOLUMES)
     volume_inventories = _EditableRowsAttribute(VOLUME_INVENTORIES)
     volume_operations = _EditableRowsAttribute(VOLUME_OPERATIONS)
+    volume_backups = _EditableRowsAttribute(VOLUME_BACKUPS)
+    backup_repositories = _EditableRowsAttribute(BACKUP_REPOSITORIES)
     local_images = _EditableRowsAttribute(LOCAL_IMAGES)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)

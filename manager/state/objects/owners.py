@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.config import Config
 from manager.state.objects.image import LocalImage
@@ -24,6 +25,8 @@ def get_owner(item: object) -> str:
         case Service() | Secret() | Config() | Network():
             return item.owner or item.spec.Labels.get(NAMESPACE_LABEL, "")
         case Claim() | NodeVolume() | LocalImage() | VolumeOperation():
+            return item.owner
+        case VolumeBackup() | BackupRepository():
             return item.owner
         case StackRevision() | SyncProblem():
             return item.stack

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
@@ -18,6 +19,22 @@ class Cleanup(Struct, frozen=True, kw_only=True):
     volume: str = ""
 
 
+class BackupParameters(Struct, frozen=True, kw_only=True):
+    """How a backup reads its volume, and its result.
+
+    service_name, slot:  the task that runs the commands; slot 0 stands for any.
+    time_ns:             the time of the snapshot that a node may have written already.
+    """
+
+    service_name: str = ""
+    slot: int = 0
+    dump: str = ""
+    before: str = ""
+    after: str = ""
+    time_ns: int = 0
+    result: GoodBackup | None = None
+
+
 class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     """A move, a backup or a restore. It is stored before any node takes a step of it.
 
@@ -30,6 +47,8 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     is_irreversible: a node may have replaced the data, so the operation can only go forward.
     message:         what it does or waits for; once it has ended, its result or its error.
     stopped_ns:      when it began to stop the tasks.
+    repository:      the name of the secret of the repository that it uses, if any.
+    reads_all_data:  a check reads all of the repository's data, not only the next part.
     """
 
     kind: VolumeOperationKind = VolumeOperationKind.MOVE
@@ -45,6 +64,9 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     notes: list[str] = field(default_factory=list)
     stopped_ns: int = 0
     cleanups: list[Cleanup] = field(default_factory=list)
+    repository: str = ""
+    backup: BackupParameters | None = None
+    reads_all_data: bool = False
 
     @property
     def is_active(self) -> bool:

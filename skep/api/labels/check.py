@@ -180,7 +180,7 @@ def _check_values(
         row = find_label(key) if key.startswith(PREFIX) else None
         if row is not None and _has_effect(key, new.labels[key], scope):
             try:
-                warnings.append(_check_value(row.bind(key), new, stored))
+                warnings.append(_check_value(row.bind(key), new, scope, stored))
             except InvalidSpec as error:
                 if scope in _STRICT_SCOPES:
                     raise
@@ -188,7 +188,9 @@ def _check_values(
     return [*filter(None, warnings)]
 
 
-def _check_value(label: Label[Any], new: _LabelledObject, stored: Sequence[_LabelledObject]) -> str:
+def _check_value(
+    label: Label[Any], new: _LabelledObject, scope: LabelScope, stored: Sequence[_LabelledObject]
+) -> str:
     """Return the warning about one label, or "". Errors: InvalidSpec."""
     if not label.is_set(new.labels):
         return ""
@@ -201,7 +203,7 @@ def _check_value(label: Label[Any], new: _LabelledObject, stored: Sequence[_Labe
             raise
         return error.reason
     for prerequisite in label.needs:
-        if new.meets(prerequisite):
+        if prerequisite.scope not in (None, scope) or new.meets(prerequisite):
             continue
         if prerequisite.is_required:
             unmet_error = label.error(f"it needs {prerequisite.text}")

@@ -8,6 +8,7 @@ from typing import Any, Final
 from skep.api.labels.row import Label, LabelScope, Topic
 from skep.api.labels.table import (
     autoscale,
+    backups,
     cluster,
     http,
     networks,
@@ -31,6 +32,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
         notifications,
         autoscale,
         services,
+        backups,
         networks,
         privileges,
         secrets,

@@ -43,6 +43,7 @@ class Access(StrEnum):
     """Hosts, ports, Vault paths, secrets and services in the value are checked separately."""
     REQUESTS = "users with the entitlement daemon-requests"
     """The label names a URL that the managers call, or a secret that they send to that URL."""
+    EXEC = "users with the right to exec in the service's containers"
     PRIVILEGE = "users with the entitlement or the role that the value asks for"
 
 
@@ -70,6 +71,7 @@ class Prerequisite(Struct, frozen=True):
     is_met_by_service:  tests the rest of a service's spec.
     is_required:        if true, an unmet prerequisite is an error; otherwise it is a warning.
     checked_on_change:  if true, it is enforced only when the label is added or changed.
+    scope:              if set, it applies only to this kind of object, and the help omits it.
     """
 
     text: str
@@ -77,6 +79,7 @@ class Prerequisite(Struct, frozen=True):
     is_met_by_service: Callable[[ServiceSpec], object] = lambda _: True
     is_required: bool = True
     checked_on_change: bool = False
+    scope: LabelScope | None = None
 
 
 class Label(Struct, Generic[T], frozen=True, kw_only=True, eq=False, dict=True):

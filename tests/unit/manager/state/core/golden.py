@@ -16,6 +16,13 @@ from manager.state.core.snapshot import encode_snapshot
 from manager.state.core.state import StoreState
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
+from manager.state.objects.backup import (
+    BackupFailure,
+    BackupRepository,
+    GoodBackup,
+    Upkeep,
+    VolumeBackup,
+)
 from manager.state.objects.certificate import (
     ACCOUNT_ID,
     AcmeAccount,
@@ -139,6 +146,12 @@ def _create(tx: Transaction, schema: int) -> None:
         tx.volume_inventories.create(VolumeInventory(id="n1", digest="d", is_complete=True))
         tags = [LocalTag("1", "n1", 5)]
         tx.local_images.create(LocalImage(id="li1", digest="d", holder_ids=["n1"], tags=tags))
+        good, failure = (
+            GoodBackup(time_ns=5, snapshot_id="s"),
+            BackupFailure(time_ns=6, message="m"),
+        )
+        tx.volume_backups.create(VolumeBackup(id="vb1", last_good=good, failure=failure))
+        tx.backup_repositories.create(BackupRepository(id="br1", check=Upkeep(failure=failure)))
         cleanups = [Cleanup(node_id="n1", volume="data")]
         tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
     tx.resources.create(

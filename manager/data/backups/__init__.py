@@ -1,0 +1,1 @@
+"""Backups of volumes, their schedules, and the prunes and checks of repositories."""

@@ -1,0 +1,1 @@
+"""Decisions about backups: when they are due, and which snapshots are kept."""

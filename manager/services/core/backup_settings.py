@@ -1,0 +1,299 @@
+"""Derive each volume's backup settings from the labels of the services that mount it.
+
+A label on a mount overrides the same label on a service, which overrides the swarm's. A service's
+labels apply to all volumes that it writes to, except caches.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from manager.gateway.core.ca_labels import get_swarm_labels
+from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
+from manager.state.objects.owners import get_owner
+from manager.state.queries.mounts import SourceExpander, list_mounts
+from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.secret_versions import find_secret
+from skep.api.anonymous_volumes import build_anonymous_volume_name
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.backups import (
+    COMMAND_LABELS,
+    get_mount_backup_labels,
+    list_backup_labels,
+    select_backup_labels,
+)
+from skep.api.labels.registry import LABELS
+from skep.api.labels.row import Label, Labels
+from skep.api.labels.table.backups import (
+    BACKUP_AFTER,
+    BACKUP_BEFORE,
+    BACKUP_DUMP,
+    BACKUP_KEEP,
+    BACKUP_LOAD,
+    BACKUP_ON_DEPLOY,
+    BACKUP_REPOSITORY,
+    BACKUP_SCHEDULE,
+    BACKUP_STOP,
+    BACKUP_TIMEZONE,
+    Retention,
+)
+from skep.api.labels.volume_use import get_volume_use
+from skep.api.types.claims import VolumeUse
+from skep.api.types.containers import Mount
+from skep.api.types.services import ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
+
+_MAX_SLOTS: Final = 1000
+_SWARM_DEFAULTS: Final = (BACKUP_KEEP.name, BACKUP_TIMEZONE.name)
+
+
+class LabelledMount(Struct, frozen=True, kw_only=True):
+    """A service's mount of a volume, and the backup labels that it contributes.
+
+    slot:    the replica that has this volume; 0 if all replicas share it.
+    target:  "" for a volume that the image declares.
+    """
+
+    volume: str
+    spec: ServiceSpec
+    owner: str
+    slot: int
+    target: str
+    is_written: bool
+    mount_labels: Labels
+    service_labels: Labels
+
+
+class BackupSettings(Struct, frozen=True, kw_only=True):
+    """How a volume is backed up.
+
+    repository:    the full name of the secret; "" if neither the labels nor the swarm name one.
+    service_name:  the service whose task runs the commands; "" if no service has backup labels.
+    slot, target:  the replica that has the volume (0 for all), and the path at which it mounts it.
+    """
+
+    volume: str
+    owner: str = ""
+    repository: str = ""
+    schedule: CronSchedule | None = None
+    zone: str = "UTC"
+    retention: Retention = BACKUP_KEEP.default_value
+    dump: str = ""
+    load: str = ""
+    before: str = ""
+    after: str = ""
+    stops: bool = False
+    is_on_deploy: bool = False
+    service_name: str = ""
+    slot: int = 0
+    target: str = ""
+
+
+def find_backup_settings(state: State, volume: str) -> BackupSettings:
+    """Return a volume's settings, which are the swarm's defaults if it has no labels."""
+    state = state.unfiltered
+    mounts = [mount for mount in iter_labelled_mounts(state) if mount.volume == volume]
+    return _build_settings(state, volume, select_own_mounts(state, mounts))
+
+
+def list_backup_settings(
+    state: State, planned: Mapping[str, ServiceSpec | None] | None = None
+) -> dict[str, BackupSettings]:
+    """Return the settings of all volumes with backup labels, in all scopes, by volume name.
+
+    planned:  the services that a deploy is about to store, by name; None for a removal.
+    """
+    state = state.unfiltered
+    return {
+        volume: _build_settings(state, volume, own)
+        for volume, mounts in group_by_volume(iter_labelled_mounts(state, planned)).items()
+        if (own := select_own_mounts(state, mounts))
+    }
+
+
+def find_cron_schedule(label: Label[str], labels: Labels) -> CronSchedule | None:
+    """Return the schedule in one of the backup labels; None if it is off or invalid."""
+    if not (cron := label.read(labels)):
+        return None
+    try:
+        return CronSchedule(cron=parse_cron(label.name, cron), zone=read_zone(labels))
+    except InvalidSpec:  # an older release has stored it without validation
+        return None
+
+
+def read_zone(labels: Labels) -> str:
+    """Return the time zone of backups; UTC if this manager does not know the labelled zone."""
+    try:
+        return parse_zone(BACKUP_TIMEZONE.name, BACKUP_TIMEZONE.read(labels))
+    except InvalidSpec:
+        return BACKUP_TIMEZONE.default
+
+
+def iter_labelled_mounts(
+    state: State, planned: Mapping[str, ServiceSpec | None] | None = None
+) -> Iterator[LabelledMount]:
+    """Yield the mounts of all services to which backup labels apply."""
+    planned = planned or {}
+    for service in state.services.by(backup="labelled"):
+        if service.spec.Name not in planned:
+            yield from list_labelled_mounts(state, service.spec, get_owner(service))
+    for name, spec in planned.items():
+        if spec is not None and list_backup_labels(spec):
+            owner = get_owner(state.services.find(name=name))
+            yield from list_labelled_mounts(
+                state, spec, owner or spec.Labels.get(NAMESPACE_LABEL, "")
+            )
+
+
+def list_labelled_mounts(state: State, spec: ServiceSpec, owner: str) -> list[LabelledMount]:
+    """Return the mounts of one service to which backup labels apply."""
+    service_labels = _normalize(select_backup_labels(spec.Labels))
+    mounts = [
+        LabelledMount(
+            volume=volume, spec=spec, owner=owner, slot=slot, target=mount.Target,
+            is_written=not mount.ReadOnly,
+            mount_labels=_normalize(get_mount_backup_labels(mount)),
+            service_labels=service_labels if is_data_volume(mount) else {},
+        )
+        for mount in list_mounts(spec.TaskTemplate)
+        if mount.Type == "volume"
+        for slot, volume in list_volume_names(spec, mount)
+    ]  # fmt: skip
+    # A dump stands for one volume, and the spec's volume is the one that the user cares about.
+    if service_labels and not (
+        BACKUP_DUMP.is_set(service_labels) and any(mount.service_labels for mount in mounts)
+    ):
+        mounts += [
+            LabelledMount(
+                volume=volume, spec=spec, owner=owner, slot=slot, target="", is_written=True,
+                mount_labels={}, service_labels=service_labels,
+            )
+            for slot, volume in _iter_image_volumes(state, spec)
+        ]  # fmt: skip
+    return [mount for mount in mounts if mount.mount_labels or mount.service_labels]
+
+
+def is_data_volume(mount: Mount) -> bool:
+    """Return whether a service's own backup labels apply to a mount."""
+    is_cache = get_volume_use(mount) is VolumeUse.CACHE
+    return mount.Type == "volume" and not mount.ReadOnly and not is_cache
+
+
+def list_volume_names(spec: ServiceSpec, mount: Mount) -> list[tuple[int, str]]:
+    """Return (slot, name) for a mount's volumes; none if the name depends on the task or node."""
+    if not mount.Source:
+        return [(n, build_anonymous_volume_name(spec.Name, n, mount.Target)) for n in _slots(spec)]
+    expander = SourceExpander(spec.Name, spec.Labels)
+    slots = _slots(spec) if expander.is_per_slot(mount.Source) else [0]
+    return [(slot, name) for slot in slots if (name := expander.expand(mount.Source, slot))]
+
+
+def group_by_volume(mounts: Iterable[LabelledMount]) -> dict[str, list[LabelledMount]]:
+    """Return the mounts of each volume."""
+    groups = defaultdict(list)
+    for mount in mounts:
+        groups[mount.volume].append(mount)
+    return groups
+
+
+def select_own_mounts(state: State, mounts: Sequence[LabelledMount]) -> list[LabelledMount]:
+    """Return one volume's mounts by services of its own scope, the one that runs commands first.
+
+    Another scope may be allowed to mount the volume, but not to redirect or delete its backups.
+    """
+    if not mounts:
+        return []
+    scope = find_stack_scope(state, _find_volume_owner(state, mounts[0].volume, mounts[0].owner))
+    return sorted((m for m in mounts if find_stack_scope(state, m.owner) is scope), key=_rank)
+
+
+def merge_labels(mounts: Sequence[LabelledMount]) -> dict[str, str]:
+    """Return the labels in effect. Of conflicting values, the first mount's value applies."""
+    levels = [m.mount_labels for m in mounts] + [m.service_labels for m in mounts]
+    return {key: text for labels in reversed(levels) for key, text in labels.items()}
+
+
+def _rank(mount: LabelledMount) -> tuple[bool, bool, bool, str]:
+    mode = mount.spec.Mode
+    labels = {**mount.service_labels, **mount.mount_labels}
+    return (
+        not any(label.is_set(labels) for label in COMMAND_LABELS),
+        mode.ReplicatedJob is not None or mode.GlobalJob is not None,
+        not mount.is_written,
+        mount.spec.Name,
+    )
+
+
+def _build_settings(state: State, volume: str, mounts: Sequence[LabelledMount]) -> BackupSettings:
+    swarm_labels = get_swarm_labels(state)
+    defaults = {key: swarm_labels[key] for key in _SWARM_DEFAULTS if key in swarm_labels}
+    labels, first = defaults | merge_labels(mounts), next(iter(mounts), None)
+    # Keep everything if an older release has stored a retention that cannot be read.
+    is_readable = not BACKUP_KEEP.is_set(labels) or BACKUP_KEEP.find(labels)
+    return BackupSettings(
+        volume=volume,
+        owner=_find_volume_owner(state, volume, first.owner if first else ""),
+        repository=_find_repository(state, mounts),
+        schedule=find_cron_schedule(BACKUP_SCHEDULE, labels),
+        zone=read_zone(labels),
+        retention=BACKUP_KEEP.read(labels) if is_readable else Retention(keeps_all=True),
+        dump=BACKUP_DUMP.read(labels),
+        load=BACKUP_LOAD.read(labels),
+        before=BACKUP_BEFORE.read(labels),
+        after=BACKUP_AFTER.read(labels),
+        stops=BACKUP_STOP.read(labels),
+        is_on_deploy=BACKUP_ON_DEPLOY.read(labels),
+        service_name=first.spec.Name if first else "",
+        slot=first.slot if first else 0,
+        target=first.target if first else "",
+    )
+
+
+def _find_repository(state: State, mounts: Sequence[LabelledMount]) -> str:
+    """Return the full name of the secret; a label may use the short name of its stack's secret."""
+    sources = [
+        *((mount.mount_labels, mount.spec.Labels) for mount in mounts),
+        *((mount.service_labels, mount.spec.Labels) for mount in mounts),
+        (get_swarm_labels(state), {}),
+    ]
+    for labels, service_labels in sources:
+        if name := BACKUP_REPOSITORY.read(labels):
+            secret = find_secret(state, service_labels, name)
+            return name if secret is None else secret.spec.Name
+    return ""
+
+
+def _find_volume_owner(state: State, volume: str, default: str) -> str:
+    owners = [claim.owner for claim in state.claims.by(source=volume)]
+    owners = owners or [copy.owner for copy in state.node_volumes.by(volume=volume) if copy.owner]
+    return default if default in owners or not owners else owners[0]
+
+
+def _iter_image_volumes(state: State, spec: ServiceSpec) -> Iterator[tuple[int, str]]:
+    """Yield (slot, name) for the volumes that the image declares, which only claims record."""
+    targets = [mount.Target for mount in list_mounts(spec.TaskTemplate)]
+    for slot in _slots(spec):
+        in_spec = {build_anonymous_volume_name(spec.Name, slot, target) for target in targets}
+        claims = state.claims.by(unnamed=f"{spec.Name}.{slot}")
+        yield from ((slot, claim.source) for claim in claims if claim.source not in in_spec)
+
+
+def _slots(spec: ServiceSpec) -> list[int]:
+    replicated = spec.Mode.Replicated
+    if replicated is None:
+        return []
+    return [*range(1, min(replicated.Replicas or 1, _MAX_SLOTS) + 1)]
+
+
+def _normalize(labels: Labels) -> dict[str, str]:
+    """Normalize values, which managers store as written on mounts; drop empty and unknown ones."""
+    return {
+        key: label.normalize(text)
+        for key, text in labels.items()
+        if (label := LABELS.get(key)) and label.is_set(labels)
+    }

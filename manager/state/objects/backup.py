@@ -1,0 +1,92 @@
+"""The record of each volume's backups, and of each repository's upkeep."""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Final
+
+from msgspec import Struct
+
+from manager.state.objects.meta import StoredObject
+
+CLUSTER_STATE: Final = ""
+"""The `volume` of the record of the cluster's own backups."""
+
+
+def backup_record_id(name: str) -> str:
+    """Return the id of the record of a volume, or of the repository in the secret `name`."""
+    return sha256(name.encode()).hexdigest()[:25]
+
+
+class GoodBackup(Struct, frozen=True, kw_only=True):
+    """A complete snapshot. `time_ns` is when it began to read; `repository` names a secret."""
+
+    time_ns: int
+    snapshot_id: str
+    repository: str = ""
+    size_bytes: int = 0
+    file_count: int = 0
+    is_dump: bool = False
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the snapshot holds no data."""
+        return self.size_bytes == 0
+
+
+class BackupFailure(Struct, frozen=True, kw_only=True):
+    """The most recent of `count` failures in a row."""
+
+    time_ns: int
+    message: str
+    count: int = 1
+
+
+class VolumeBackup(StoredObject, frozen=True, kw_only=True):
+    """The backups of a volume. The record exists once the volume is scheduled or backed up.
+
+    schedule, zone:  the cron expression and its time zone; "" if there is no schedule.
+    scheduled_ns:    since when the volume has this schedule.
+    failure:         None once a backup has succeeded.
+    """
+
+    volume: str = ""
+    owner: str = ""
+    schedule: str = ""
+    zone: str = "UTC"
+    scheduled_ns: int = 0
+    last_good: GoodBackup | None = None
+    failure: BackupFailure | None = None
+
+
+class Upkeep(Struct, frozen=True, kw_only=True):
+    """The state of a repository's checks, or of its prunes.
+
+    succeeded_ns:  the end of the last successful run; 0 if there was none.
+    runs:          the number of successful runs.
+    failure:       None once a run has succeeded.
+    """
+
+    succeeded_ns: int = 0
+    runs: int = 0
+    failure: BackupFailure | None = None
+
+
+class BackupRepository(StoredObject, frozen=True, kw_only=True):
+    """A restic repository that the cluster has opened.
+
+    secret:          the name of the secret that describes it; `owner` is the secret's stack.
+    address_digest:  identifies the address, which may contain a password. A version of the secret
+                     with another address starts a new record.
+    restic_id:       a repository with another id, or none, is an error: it is not created again.
+    node_id:         the node that has first reached it.
+    """
+
+    secret: str = ""
+    owner: str = ""
+    address_digest: str = ""
+    restic_id: str = ""
+    node_id: str = ""
+    opened_ns: int = 0
+    check: Upkeep = Upkeep()
+    prune: Upkeep = Upkeep()
