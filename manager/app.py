@@ -15,6 +15,9 @@ from manager.access.oidc import routes as providers
 from manager.access.store import build_request_env
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
+from manager.data.moves import routes as volume_moves
+from manager.data.operations import routes as volume_operations
+from manager.data.operations.queries import DataEnv
 from manager.gateway import routes as gateway
 from manager.identity import routes as identity
 from manager.images.cleanup import routes as images
@@ -77,13 +80,15 @@ ROUTERS = (
     stats.router,
     summaries.router,
     trust.router,
+    volume_moves.router,
+    volume_operations.router,
     volumes.router,
     router,
 )
 
 
 @dataclass(frozen=True, kw_only=True)
-class AppEnv(BuildPlanEnv, CaEnv, LogsEnv, MonitoringEnv, RunsEnv):
+class AppEnv(BuildPlanEnv, CaEnv, DataEnv, LogsEnv, MonitoringEnv, RunsEnv):
     """The combined environment of all features. Each route declares only the part it needs."""
 
 

@@ -336,6 +336,7 @@ def _create_app_env(
         ),
         has_local_image=partial(has_local_image, leader.create_getter(lambda term: term.images)),
         health=leader.create_getter(lambda term: term.sessions.health),
+        operation_loop=leader.create_getter(lambda term: term.volume_operations),
         image_tracker=leader.create_getter(lambda term: term.images),
         rollout_collector=leader.create_getter(lambda term: term.collector),
         stats=leader.create_getter(lambda term: term.sessions.stats),

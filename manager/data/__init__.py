@@ -1,1 +1,11 @@
-"""The data in volumes: moves, backups and restores."""
+"""The data in volumes: moves, backups and restores.
+
+    operations/   the state machine that runs all of them, and the steps that nodes take
+    moves/        `skep volume move`
+    core/         finds a volume's node, and the volumes that must stay with it
+    drivers.py    the driver of each kind of operation
+
+Invariants:
+- New data is prepared in a staging volume. Old data is renamed, and only a user deletes it.
+- A claim changes its node in one transaction, while none of its tasks runs on a connected node.
+"""

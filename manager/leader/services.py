@@ -15,6 +15,8 @@ from manager.autoscale.loop import AutoscaleLoop
 from manager.ca.expire_join_tokens import JoinTokenLoop
 from manager.ca.issuer import Issuer
 from manager.ca.rotate_ca import RootRotationLoop
+from manager.data.drivers import create_drivers
+from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.loop import DispatchLoop
 from manager.dispatcher.overlays import OverlayLoop
@@ -99,6 +101,7 @@ class LeaderServices:
     images: ImageTracker
     image_judge: ImageJudge
     image_copies: CopyLoop
+    volume_operations: OperationLoop
     secret_clients: Mapping[str, SourceClient]
     loops: Mapping[str, Loop]
 
@@ -148,6 +151,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     one_offs = OneOffLoop(store, clock)
     images = ImageTracker(store, clock, sessions)
     image_copies = CopyLoop(store, clock, sessions, images)
+    volume_operations = OperationLoop(store, clock, env.open_stream, create_drivers())
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
@@ -162,6 +166,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         images=images,
         image_judge=ImageJudge(store, clock, images),
         image_copies=image_copies,
+        volume_operations=volume_operations,
         secret_clients=secret_clients,
         loops={
             "sessions": sessions.run,
@@ -177,6 +182,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "certificates": certificates.run,
             "needed images": image_copies.needed_loop.run,
             "image copies": image_copies.run,
+            "volume operations": volume_operations.run,
             **create_source_loops(SourceLoopEnv(store, clock, dispatch, secret_clients)),
             **create_service_loops(
                 store,

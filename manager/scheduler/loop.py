@@ -28,7 +28,15 @@ from manager.scheduler.core.scopes import get_task_constraints
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
 from manager.state.core.query import View
-from manager.state.core.tables import ACCESS_SETTINGS, CLAIMS, NODES, TASKS, VOLUMES, slot_key
+from manager.state.core.tables import (
+    ACCESS_SETTINGS,
+    CLAIMS,
+    NODES,
+    TASKS,
+    VOLUME_OPERATIONS,
+    VOLUMES,
+    slot_key,
+)
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import AccessSettings
@@ -36,6 +44,7 @@ from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.objects.volume import Volume
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.mounts import list_cluster_mounts
 from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
@@ -108,7 +117,7 @@ class ScheduleLoop:
 
     async def run(self) -> None:
         """Schedule until cancelled."""
-        tables = NODES, TASKS, CLAIMS, VOLUMES, ACCESS_SETTINGS
+        tables = NODES, TASKS, CLAIMS, VOLUMES, ACCESS_SETTINGS, VOLUME_OPERATIONS
         await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
@@ -121,7 +130,8 @@ class ScheduleLoop:
         """Update the scheduler's cache of nodes and tasks."""
         is_deleted = event.action is Action.REMOVE
         self._may_have_stale_pins |= bool(self._pins) and _may_invalidate_pins(event)
-        if self._pins and _affects_serving_down_node(self._store.view(), event):
+        is_operation = isinstance(event.object, VolumeOperation)
+        if self._pins and (is_operation or _affects_serving_down_node(self._store.view(), event)):
             self._retry_pinned_tasks()
         match event.object:
             case Task() as task:

@@ -148,6 +148,11 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
         Entry("node activate", "skep.client.commands.node:ACTIVATE", "make nodes schedulable again"),
 
+        Entry("volume", "", "list, move, back up and restore the volumes of all nodes"),
+        Entry("volume move", "skep.client.commands.volume_move:MOVE", "move volumes and their services to another node"),
+        Entry("volume operations", "skep.client.commands.volume_operations:OPERATIONS", "list the moves, backups and restores"),
+        Entry("volume cancel", "skep.client.commands.volume_operations:CANCEL", "cancel a move, a backup or a restore"),
+
         Entry("claim", "", "manage the nodes that volumes and stateful services are pinned to"),
         Entry("claim ls", "skep.client.commands.claim:LS", "list the volumes and slots with their nodes"),
         Entry("claim adopt", "skep.client.commands.claim:ADOPT", "pin a service to the volume that has its data"),

@@ -12,7 +12,7 @@ from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.secrets_and_configs import admit_secret_or_config
 from manager.access.admission.core.services import admit_one_off, admit_service, choose_confinement
-from manager.orchestrator.claims.core.consumers import list_claim_services
+from manager.orchestrator.claims.core.consumers import list_claim_services, uses_claim
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
 from manager.state.objects.claim import Claim
@@ -22,6 +22,7 @@ from manager.state.objects.secret import SyncProblem
 from manager.state.objects.service import Revision
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.scopes import get_access_policy
 from skep.api.access.grants import GrantIndex
 from skep.api.access.rights import AdminRequired, Rights
@@ -92,6 +93,29 @@ def _admit_claim(review: Review, old: Claim | None, new: Claim | None) -> None:
     )
 
 
+def _admit_volume_operation(
+    review: Review, old: VolumeOperation | None, new: VolumeOperation | None
+) -> None:
+    """Require the right to move the operation's claims, and to stop all that mounts their data."""
+    operation, tx = new or old, review.tx
+    assert operation is not None
+    claims = [*filter(None, map(tx.claims.get, operation.claim_ids))]
+    services = [
+        service
+        for claim in claims
+        for service in list_claim_services(tx, claim)
+        if any(uses_claim(tx, task, claim) for task in tx.tasks.by(service=service.id))
+    ]
+    for owned in (operation, *claims, *services):
+        review.rights.require("update", "claim", get_owner(owned), operation.title)
+    scope, node = review.rights.get_scope(operation.owner), tx.nodes.get(operation.target_node_id)
+    if old is None and scope is not None and node is not None and not may_run_on(scope, node):
+        raise PermissionDenied(
+            f"the keys 'nodes' and 'managers' of the scope {scope.Name} exclude the node "
+            f"{node.display_name}"
+        )
+
+
 def _admit_stack_revision(
     review: Review, old: StackRevision | None, new: StackRevision | None
 ) -> None:
@@ -138,6 +162,7 @@ _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "sync_problem": _admit_sync_problem,
     "service": admit_service,
     "claim": _admit_claim,
+    "volume_operation": _admit_volume_operation,
     "stack_revision": _admit_stack_revision,
     "revision": _admit_service_child,
     "rollout": _admit_service_child,

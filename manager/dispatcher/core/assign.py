@@ -258,6 +258,9 @@ def _get_registry_auth(task: Task, service: Service | None, view: View) -> str:
 
 def _build_prepull_service(task: Task, view: View) -> Service:
     """Return a stand-in service with the credentials and permissions of a pre-pull task."""
+    operation_id, _, service_id = task.pull_for.rpartition(".")
+    if operation_id in view.volume_operations and (service := view.services.get(service_id)):
+        return service
     revision = view.stack_revisions.get(task.pull_for)
     for pull in revision.pulls if revision else ():
         if revision and pull.task_name == task.service_name:

@@ -34,6 +34,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_up
 from manager.state.queries.targets import is_live_task
+from manager.state.queries.volume_operations import VolumeBusy, list_claim_operations
 from manager.state.refs import resolve
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.claims import ClaimState, ClaimStatus
@@ -240,10 +241,13 @@ def _get_tasks_state(view: View, tasks: list[Task]) -> tuple[ClaimState, str]:
 
 
 def _stop_claim_tasks(tx: Transaction, claim: Claim) -> list[str]:
-    """Shut down the tasks that a claim has placed, and return warnings. Errors: ClaimInUse.
+    """Shut down the tasks that a claim has placed, and return warnings.
 
     Without this, a task on a down node would keep running unclaimed when the node reconnects.
+    Errors:  ClaimInUse, VolumeBusy.
     """
+    if operations := list_claim_operations(tx, claim):
+        raise VolumeBusy(operations[0])
     one_offs = (
         task
         for service in list_claim_services(tx, claim)

@@ -77,6 +77,8 @@ def create_pull_tasks(tx: Transaction, revision: StackRevision, new_id: Callable
 
 def list_leftover_pull_tasks(view: View | Transaction, stack: str) -> list[Task]:
     """Return a stack's pull tasks that no deploy waits for."""
+    if stack in view.volume_operations:  # its pull tasks share the index
+        return []
     latest = find_latest(view, stack)
     pulling_id = latest.id if latest is not None and latest.pulls else ""
     return [task for task in view.tasks.by(pull=stack) if not _is_awaited(view, task, pulling_id)]

@@ -425,7 +425,7 @@ VOLUME_OPERATIONS: Table[VolumeOperation] = Table(
     VolumeOperation,
     {
         "volume": TableIndex(lambda operation: operation.volumes, ("volumes",)),
-        "held_claim": TableIndex(attrgetter("held_claim_ids"), ("phase", "claim_ids")),
+        "claim": TableIndex(lambda o: o.claim_ids if o.is_active else [], ("phase", "claim_ids")),
         "owner": _attribute_index("owner"),
     },
 )

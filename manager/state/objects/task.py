@@ -91,7 +91,8 @@ class Task(StoredObject, frozen=True, kw_only=True):
     `drained_node_id` is the node from which a drain has evicted this task's predecessor.
     `ending_task_id` is the predecessor, if it is being replaced because a leased secret expires.
     `one_off` is set if the task runs a command and is not a replica: see `manager.runs`.
-    `pull_for` is the id of a stack's revision, if the task only pulls an image for its deploy.
+    `pull_for` is set if the task only pulls an image: the id of a stack's revision for a deploy, or
+    `OPERATION.SERVICE`, as ids, for a volume operation.
     `replaced_task_id` identifies an old task that keeps running until this task is ready, and is
     stopped just before this task starts.
     """

@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.volume_steps import VolumeDefinition
 
 
 class Cleanup(Struct, frozen=True, kw_only=True):
@@ -46,6 +47,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     sequence:        orders the operations, so that a node can recognize an outdated step.
     is_irreversible: a node may have replaced the data, so the operation can only go forward.
     message:         what it does or waits for; once it has ended, its result or its error.
+    copied:          the volumes of a move, once its final pass is done.
     stopped_ns:      when it began to stop the tasks.
     repository:      the name of the secret of the repository that it uses, if any.
     reads_all_data:  a check reads all of the repository's data, not only the next part.
@@ -60,9 +62,11 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     target_node_id: str = ""
     sequence: int = 0
     is_irreversible: bool = False
+    is_cancelled: bool = False
     message: str = ""
     notes: list[str] = field(default_factory=list)
     stopped_ns: int = 0
+    copied: list[VolumeDefinition] = field(default_factory=list)
     cleanups: list[Cleanup] = field(default_factory=list)
     repository: str = ""
     backup: BackupParameters | None = None
@@ -74,7 +78,12 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         return not self.phase.is_final
 
     @property
-    def held_claim_ids(self) -> list[str]:
-        """The claims whose tasks may not run now."""
-        holds = self.phase in (VolumeOperationPhase.STOPPING, VolumeOperationPhase.FINISHING)
-        return self.claim_ids if holds else []
+    def holds_claims(self) -> bool:
+        """Whether the tasks of its claims may not run now."""
+        holding = VolumeOperationPhase.STOPPING, VolumeOperationPhase.FINISHING
+        return bool(self.claim_ids) and self.phase in holding
+
+    @property
+    def title(self) -> str:
+        """A name for messages, such as `move of shop_rows`."""
+        return f"{self.kind} of {', '.join(self.volumes)}" if self.volumes else self.kind.value

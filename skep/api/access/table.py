@@ -52,6 +52,7 @@ _ROLLBACK_PLANS: Final = MinRelease("0.4.0", "plans of rollbacks")
 _BUILDS: Final = MinRelease("0.4.0", "builds in a deploy")
 _RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
 _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
+_VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
@@ -149,6 +150,11 @@ SKEP_OPERATIONS: Final = (
     Operation("ClaimAdopt", "POST /cluster/claims/adopt", "update", "claim", LEADER, level=FILTERED, since=_ADOPTED_VOLUMES),
     Operation("ClaimMove", "POST /cluster/claims/{name}/move", "update", "claim", LEADER, level=TARGET, since=_CLAIMS),
     Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, level=TARGET, since=_CLAIMS),
+
+    Operation("VolumeMove", "POST /cluster/volume-moves", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
+    Operation("VolumeOperationList", "GET /cluster/volume-operations", "list", "claim", LEADER, level=FILTERED),
+    Operation("VolumeOperationInspect", "GET /cluster/volume-operations/{ref}", "list", "claim", LEADER, level=FILTERED),
+    Operation("VolumeOperationCancel", "POST /cluster/volume-operations/{ref}/cancel", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
 
     Operation("OneOffCreate", "POST /services/{id}/one-off", "exec", "container", LEADER, level=TARGET, since=_RUNS),
     Operation("OneOffStart", "POST /tasks/{id}/start", "exec", "container", LEADER, level=TARGET, since=_RUNS),

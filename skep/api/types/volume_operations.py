@@ -55,3 +55,15 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     TotalBytes: int = 0
     CreatedAt: str = ""
     UpdatedAt: str = ""
+
+
+class MoveRequest(Struct, frozen=True, kw_only=True):
+    """Move `Volumes`, or all volumes whose home is one of `FromNodes`.
+
+    Node:  the target; by default the least busy node that suits the volumes' services.
+    """
+
+    Volumes: list[str] = field(default_factory=list)
+    FromNodes: list[str] = field(default_factory=list)
+    Node: str = ""
+    DryRun: bool = False

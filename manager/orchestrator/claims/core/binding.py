@@ -60,6 +60,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
+from manager.state.queries.volume_operations import find_hold
 from skep.api.anonymous_volumes import is_anonymous_volume_name
 from skep.api.errors import SkepError
 from skep.api.types.claims import (
@@ -107,7 +108,7 @@ def adopt_slot(tx: Transaction, task: Task) -> None:
 def reserve_node(tx: Transaction, task: Task) -> Task | None:
     """Claim the node that a task is being assigned to, and return the task to store.
 
-    Returns None if the task's data is pinned to another node: the scheduler's decision is stale.
+    Returns None if the task's data is on another node, or held: the scheduler's decision is stale.
     """
     has_claims = may_have_claims(tx, task)
     consumer = (
@@ -120,10 +121,10 @@ def reserve_node(tx: Transaction, task: Task) -> Task | None:
         return task
     labels = {}
     if has_claims or is_stateful_task(task):
-        pinned_id = find_pin(tx, consumer).node_id
-        if pinned_id not in ("", task.node_id):
+        pin = find_pin(tx, consumer)
+        if pin.node_id not in ("", task.node_id) or find_hold(tx, pin.claims):
             return None
-        pinned_id = pinned_id or _choose_initial_node(tx, consumer, task.node_id)
+        pinned_id = pin.node_id or _choose_initial_node(tx, consumer, task.node_id)
         _reserve(tx, consumer, replace(task, node_id=pinned_id))
         if pinned_id != task.node_id:
             return None

@@ -31,6 +31,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.task import Task
 from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost
 from manager.state.queries.targets import is_live_task, is_target
+from manager.state.queries.volume_operations import find_hold
 from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.tasks import TaskState
 
@@ -72,9 +73,11 @@ def pin_to_claim(state: State, task: Task) -> Task:
 
 
 def pin_or_hold(state: State, task: Task) -> Task:
-    """Like `pin_to_claim`, but assign no node while a former writer of the data still runs."""
+    """Like `pin_to_claim`, but assign no node while another writer may have the data."""
     pinned = pin_to_claim(state, task)
-    is_held = pinned is not task and _find_former_writer(state, pinned) is not None
+    is_held = pinned is not task and (
+        find_hold(state, list_task_claims(state, task)) or _find_former_writer(state, pinned)
+    )
     return replace(task, node_id=NO_NODE) if is_held else pinned
 
 
@@ -84,8 +87,16 @@ def explain_pending(state: State, task: Task, reason: str) -> str:
     pin = Pin() if consumer is None else find_pin(state, consumer)
     if consumer is None or not pin.node_id:
         return reason
+    if (operation := find_hold(state, pin.claims)) is not None:
+        return f"waits for the {operation.title}"
     if pin.node_id == NO_NODE:
         return _explain_no_node(state, consumer, pin.claims)
+    return _explain_pinned(state, task, consumer, pin, reason)
+
+
+def _explain_pinned(
+    state: State, task: Task, consumer: VolumeConsumer, pin: Pin, reason: str
+) -> str:
     claim, node = pin.claims[0], state.nodes.get(pin.node_id)
     unavailability = _describe_unavailability(node)
     writer = (

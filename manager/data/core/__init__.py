@@ -1,0 +1,1 @@
+"""Queries about the data in volumes, without I/O."""

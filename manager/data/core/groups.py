@@ -1,0 +1,100 @@
+"""Find the data and the services that must stay on one node with a volume."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from manager.data.core.locations import DataLocation
+from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.binding import build_claim, store_claim
+from manager.orchestrator.claims.core.consumers import (
+    State,
+    VolumeConsumer,
+    dedupe_claims,
+    find_mount_claims,
+    get_service_consumer,
+    is_on_shared_storage,
+    list_consumer_claims,
+    list_slots,
+)
+from manager.orchestrator.claims.core.mounts import DataKind
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim
+from manager.state.queries.scopes import may_use_volume
+from skep.api.types.services import ServiceSpec
+
+
+class DataGroup(Struct, frozen=True, kw_only=True):
+    """Volumes and folders on one node, and the slots that tie them together.
+
+    unclaimed:  the sources that have no claim yet, each with a slot that mounts it.
+    """
+
+    node_id: str
+    sources: list[str]
+    slots: list[VolumeConsumer]
+    claims: list[Claim]
+    unclaimed: dict[str, VolumeConsumer]
+
+    @property
+    def consumers(self) -> list[VolumeConsumer]:
+        """One slot of each service, to choose a node for the group."""
+        return [*{slot.name: slot for slot in self.slots}.values()]
+
+
+def find_group(state: State, location: DataLocation) -> DataGroup:
+    """Return a volume with all data that its services also mount, directly or through others."""
+    state = state.unfiltered
+    candidates = [*_iter_slots(state)]
+    sources, claims = [location.name], [*location.claims]
+    slots: list[VolumeConsumer] = []
+    mounted_by: dict[str, VolumeConsumer] = {}
+    for source in sources:
+        for slot, slot_sources in candidates:
+            is_user = source in slot_sources and (
+                any(claim in claims for claim in list_consumer_claims(state, slot))
+                or may_use_volume(state, slot.stack, source, location.owner)
+            )
+            if is_user and slot not in slots:
+                slots.append(slot)
+                claims = dedupe_claims([*claims, *list_consumer_claims(state, slot)])
+                mounted_by = dict.fromkeys(slot_sources, slot) | mounted_by
+        related = [*mounted_by, *(name for claim in claims for name in claim.sources)]
+        sources += [name for name in dict.fromkeys(related) if name not in sources]
+    claimed = {name for claim in claims for name in claim.sources}
+    nobody = VolumeConsumer(
+        spec=ServiceSpec(), stack=location.owner, has_auto_claims=False, slot=0, mounts=[]
+    )
+    unclaimed = {name: mounted_by.get(name, nobody) for name in sources if name not in claimed}
+    return DataGroup(
+        node_id=location.node_id, sources=sources, slots=slots, claims=claims, unclaimed=unclaimed
+    )
+
+
+def claim_group(tx: Transaction, group: DataGroup) -> list[str]:
+    """Give the group's unclaimed volumes a home on its node; return the ids of all its claims."""
+    new = [
+        store_claim(tx, build_claim(tx, slot, source, group.node_id, is_bound=True))
+        for source, slot in group.unclaimed.items()
+        if has_volume(tx, group.node_id, source) is not False
+    ]
+    return [claim.id for claim in (*group.claims, *new)]
+
+
+def _iter_slots(state: State) -> Iterator[tuple[VolumeConsumer, list[str]]]:
+    """Yield each slot that keeps data on its node, with the names of that data."""
+    for service in state.services.scan():
+        consumer = None if service.is_removed else get_service_consumer(state, service)
+        for slot in list_slots(state, consumer) if consumer else ():
+            sources = [
+                mount.source
+                for mount in slot.mounts
+                if find_mount_claims(state, slot, mount)
+                or (mount.kind is DataKind.BIND and mount.is_written)
+                or (mount.kind is DataKind.VOLUME and not is_on_shared_storage(state, mount.source))
+            ]
+            sources += [name for c in list_consumer_claims(state, slot) for name in c.sources]
+            if sources:
+                yield slot, sources

@@ -1,0 +1,16 @@
+"""The driver of each kind of volume operation."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from manager.data.moves.driver import MoveDriver
+from manager.data.operations.driver import Driver
+from skep.api.types.volume_operations import VolumeOperationKind
+
+
+def create_drivers() -> Mapping[VolumeOperationKind, Driver]:
+    """Return the drivers for one term of the leader."""
+    return {
+        VolumeOperationKind.MOVE: MoveDriver(),
+    }

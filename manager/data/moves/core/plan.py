@@ -1,0 +1,203 @@
+"""Plan moves: find the volumes that go together, choose their node, and refuse a bad move."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+
+from msgspec.structs import replace
+
+from manager.data.core.groups import DataGroup, claim_group, find_group
+from manager.data.core.locations import DataLocation, locate_data
+from manager.data.operations.core.machine import find_conflict, start_operation
+from manager.inventory.core.locations import has_volume
+from manager.inventory.core.mounts import list_task_mounts
+from manager.orchestrator.claims.core.consumers import State, get_task_consumer
+from manager.orchestrator.claims.core.node_choice import (
+    iter_nodes_with_capacity,
+    list_suitable_nodes,
+)
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node, node_volume_id
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.local_images import shares_images
+from manager.state.queries.node_status import assume_registered, get_node_name, is_up
+from manager.state.queries.targets import is_live_task
+from skep.api.errors import Conflict
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.nodes import NodeAvailability, NodeState
+from skep.api.types.volume_operations import VolumeOperationKind
+
+
+class MoveRefused(Conflict):
+    """A volume cannot be moved, and nothing has changed."""
+
+    def __init__(self, volume: str, reason: str) -> None:
+        super().__init__(f"cannot move {volume}: {reason}")
+
+
+def start_moves(
+    tx: Transaction,
+    locations: Sequence[DataLocation],
+    target: Node | None,
+    new_id: Callable[[], str],
+    avoided_ids: Collection[str] = (),
+) -> list[VolumeOperation]:
+    """Start a move for each group of volumes. A move that is in progress is returned as it is.
+
+    Without a target, each group goes to the least busy node that suits it, outside `avoided_ids`.
+    Errors:  MoveRefused, VolumeBusy.
+    """
+    moves: dict[str, VolumeOperation] = {}
+    for location in locations:
+        if target is not None and location.node_id == target.id:
+            continue
+        group = find_group(tx, location)
+        move = VolumeOperation(
+            id=new_id(),
+            owner=location.owner,
+            volumes=_list_volumes(tx, group),
+            source_node_id=location.node_id,
+        )
+        other = find_conflict(tx, move)
+        is_same = other is not None and other.kind is VolumeOperationKind.MOVE
+        if other is not None and is_same and (target is None or target.id == other.target_node_id):
+            moves[other.id] = other
+            continue
+        _check_source(tx, location, group)
+        node = target or _choose_target(tx, location, group, avoided_ids)
+        if reason := _explain_unfit(tx, group, node):
+            raise MoveRefused(location.name, reason)
+        move = replace(move, target_node_id=node.id, claim_ids=claim_group(tx, group))
+        moves[move.id] = start_operation(tx, move)
+    return [*moves.values()]
+
+
+def check_move(state: State, move: VolumeOperation) -> None:
+    """Check that a move in progress can still end well. Errors: MoveRefused."""
+    location = locate_data(state, move.volumes[0], owner=move.owner)
+    group, target = find_group(state, location), state.nodes.get(move.target_node_id)
+    if new := [
+        name for name in group.sources if name not in move.volumes and _is_kept(state, group, name)
+    ]:
+        raise MoveRefused(location.name, f"its services now also mount {new[0]}: start a new move")
+    if target is None:
+        raise MoveRefused(location.name, "the target node was removed from the swarm")
+    if reason := _explain_unfit(state, group, target):
+        raise MoveRefused(location.name, reason)
+
+
+def explain_queue(state: State, move: VolumeOperation) -> str:
+    """Return which move goes first. Moves from one node take turns, so that each stop is short."""
+    for other in state.volume_operations:
+        is_earlier = (other.sequence, other.id) < (move.sequence, move.id)
+        is_rival = other.kind is move.kind and other.source_node_id == move.source_node_id
+        if other.is_active and is_earlier and is_rival:
+            return f"waits for the {other.title}"
+    return ""
+
+
+def _list_volumes(state: State, group: DataGroup) -> list[str]:
+    return [name for name in group.sources if _is_kept(state, group, name)] or group.sources[:1]
+
+
+def _is_kept(state: State, group: DataGroup, source: str) -> bool:
+    """Return whether the group's node may have the data. A claim also lists earlier volumes."""
+    return source.startswith("/") or has_volume(state, group.node_id, source) is not False
+
+
+def _check_source(state: State, location: DataLocation, group: DataGroup) -> None:
+    name, node = location.name, state.nodes.get(location.node_id)
+    if node is None or not is_up(node):
+        hostname = location.claims[0].hostname if node is None else node.display_name
+        raise MoveRefused(
+            name,
+            f"{hostname} {'is down' if node else 'has left the swarm'}: bring it back, or restore "
+            f"its backups with `skep node recover {hostname}`",
+        )
+    if not shares_images(node):
+        raise MoveRefused(name, f"{node.display_name} runs a release before 0.4.0: upgrade it")
+    mounted = {name, *(mount.source for slot in group.slots for mount in slot.mounts)}
+    for source in group.sources:
+        if reason := _explain_immovable(state, group, source, is_mounted=source in mounted):
+            raise MoveRefused(name, reason)
+    for task in filter(is_live_task, state.tasks.by(node=node.id)):
+        used = {mount.name for mount in list_task_mounts(task)} & {*group.sources}
+        if used and get_task_consumer(state, task) is None:
+            raise MoveRefused(
+                name,
+                f"{task.service_name} mounts {min(used)}, and would not follow it: that service is "
+                "global, or has the label skep.stateful=false",
+            )
+
+
+def _explain_immovable(state: State, group: DataGroup, source: str, *, is_mounted: bool) -> str:
+    node_name = get_node_name(state, group.node_id)
+    if source.startswith("/"):
+        return (
+            f"its services also keep data in the folder {source}, and only volumes can be moved: "
+            "copy their data by hand, and use `skep claim move`"
+        )
+    copy = state.node_volumes.get(node_volume_id(group.node_id, source))
+    if copy is not None and copy.storage != VolumeStorage.LOCAL:
+        return f"{source} is not on the disk of {node_name}: `skep claim move` needs no copy"
+    if any(c.node_id != group.node_id for c in group.claims if source in c.sources):
+        return f"its services also need {source}, whose home is not {node_name}"
+    is_bound = any(source in claim.volumes for claim in group.claims)
+    if is_mounted and is_bound and not _is_kept(state, group, source):
+        return f"{node_name} does not have the volume {source}: restore it, or release its claim"
+    copies = state.node_volumes.by(volume=source)
+    if source in group.unclaimed and any(copy.node_id != group.node_id for copy in copies):
+        return (
+            f"its services also mount {source}, which has no home and is on other nodes too: use "
+            f"`skep claim adopt {source} NODE`, or label it skep.volume=cache"
+        )
+    return ""
+
+
+def _choose_target(
+    state: State, location: DataLocation, group: DataGroup, avoided_ids: Collection[str]
+) -> Node:
+    arrivals = Counter(o.target_node_id for o in state.volume_operations if o.is_active)
+    nodes = sorted(
+        (node for node in state.nodes if node.id not in (group.node_id, *avoided_ids)),
+        key=lambda node: (arrivals[node.id], state.tasks.count(node=node.id), node.display_name),
+    )
+    reasons = []
+    for node in nodes:
+        if not (reason := _explain_unfit(state, group, node)):
+            return node
+        reasons.append(reason)
+    raise MoveRefused(location.name, "; ".join(reasons[:3]) or "the swarm has no other node")
+
+
+def _explain_unfit(state: State, group: DataGroup, node: Node) -> str:
+    """Return why a node cannot take the group; "" if it can."""
+    name, services = node.display_name, ", ".join(sorted(c.name for c in group.consumers))
+    if reason := _explain_unavailable(node):
+        return f"{name} {reason}"
+    if taken := [source for source in group.sources if _has_other_data(state, group, node, source)]:
+        return f"{name} has another volume named {taken[0]}"
+    if node.id not in {other.id for other in list_suitable_nodes(state, group.consumers)}:
+        return f"{name} does not meet the constraints of {services}"
+    if next(iter_nodes_with_capacity(state, group.consumers, [node]), None) is None:
+        return f"{name} lacks the resources or the ports for {services}"
+    return ""
+
+
+def _explain_unavailable(node: Node) -> str:
+    if node.spec.Availability != NodeAvailability.ACTIVE:
+        return "is paused" if node.spec.Availability == NodeAvailability.PAUSE else "is drained"
+    if assume_registered(node).status.State != NodeState.READY:
+        return "is not ready" if is_up(node) else "is down"
+    return "" if shares_images(node) else "runs a release before 0.4.0"
+
+
+def _has_other_data(state: State, group: DataGroup, node: Node, name: str) -> bool:
+    """Return whether a node's volume of this name is more than an outdated copy of the group's."""
+    ours, theirs = (
+        state.node_volumes.get(node_volume_id(node_id, name))
+        for node_id in (group.node_id, node.id)
+    )
+    is_claimed = any(claim.node_id == node.id for claim in state.claims.by(source=name))
+    return is_claimed or (ours is not None and theirs is not None and ours.owner != theirs.owner)

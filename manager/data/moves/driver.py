@@ -1,0 +1,114 @@
+"""The steps of a move: live passes of rsync, a final pass without writers, and the install."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.data.moves.core.plan import check_move, explain_queue
+from manager.data.operations.cleanups import describe_kept_copy
+from manager.data.operations.core.machine import build_kept_name
+from manager.data.operations.driver import Driver, OperationRun
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.volume_operation import Cleanup, VolumeOperation
+from manager.state.queries.node_status import get_node_name
+from skep.api.types.volume_steps import (
+    CopyResult,
+    CopyVolumes,
+    InstallVolume,
+    KeptCopy,
+    OfferVolumes,
+    VolumeDefinition,
+    VolumeOffer,
+    build_staging_name,
+)
+
+_MAX_LIVE_PASSES: Final = 6
+_SHORT_PASS_S: Final = 1.0
+_MIN_GAIN: Final = 0.7
+"""Another live pass is worth its time only if the last one took at most this share of its own."""
+_QUEUE_TIMEOUT_S: Final = 24 * 3600.0
+
+
+class MoveDriver(Driver):
+    """Moves the volumes of an operation from its source node to its target node."""
+
+    async def prepare(self, run: OperationRun) -> None:
+        """Copy until a pass is short, or no shorter than the one before."""
+        await run.wait_while(lambda view: explain_queue(view, run.operation), _QUEUE_TIMEOUT_S)
+        previous_s = float("inf")
+        for number in range(_MAX_LIVE_PASSES):
+            await run.report("copying what has changed" if number else "copying the data")
+            started_s = run.clock.now_s()
+            await _copy(run, is_final=False)
+            duration_s = run.clock.now_s() - started_s
+            if duration_s < _SHORT_PASS_S or duration_s > previous_s * _MIN_GAIN:
+                break
+            previous_s = duration_s
+        check_move(run.view(), run.operation)
+
+    async def finish(self, run: OperationRun) -> None:
+        """Copy the last changes, and give the staging volumes their names."""
+        if not run.operation.copied:
+            await run.report("copying the last changes, and verifying the copy")
+            definitions = await _copy(run, is_final=True)
+            await run.update(lambda _, operation: _record_copy(operation, definitions))
+        operation = run.operation
+        target_id = operation.target_node_id
+        for index, volume in enumerate(operation.copied):
+            step = InstallVolume(
+                Source=build_staging_name(operation.id, index),
+                Volume=volume,
+                Sequence=operation.sequence,
+                KeptName=build_kept_name(operation, volume.Name, target_id),
+            )
+            if kept_name := (await run.step(target_id, step, KeptCopy)).Name:
+                node_name = get_node_name(run.view(), target_id)
+                await run.add_note(describe_kept_copy(node_name, volume.Name, kept_name))
+
+    def on_switch(self, tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+        """Check once more that the tasks can start on the target node."""
+        check_move(tx, operation)
+        return operation
+
+    def describe_result(self, view: View, operation: VolumeOperation) -> str:
+        """Name the new home."""
+        verb = "is" if len(operation.volumes) == 1 else "are"
+        node_name = get_node_name(view, operation.target_node_id)
+        return f"{', '.join(operation.volumes)} {verb} now on {node_name}"
+
+
+async def _copy(run: OperationRun, *, is_final: bool) -> list[VolumeDefinition]:
+    operation = run.operation
+    source_id, target_id = operation.source_node_id, operation.target_node_id
+    offer_step = OfferVolumes(
+        OperationID=run.id, Volumes=operation.volumes, PeerNodeID=target_id, IsFinal=is_final
+    )
+    offer = await run.step(source_id, offer_step, VolumeOffer)
+    # The source chooses neither the names nor the owners of the volumes that the target creates.
+    labels = {volume.Name: volume.Labels for volume in offer.Volumes}
+    owners = {v.name: v.owner for v in run.view().node_volumes.by(node=source_id)}
+    definitions = [
+        VolumeDefinition(
+            Name=name, Owner=owners.get(name, operation.owner), Labels=labels.get(name, {})
+        )
+        for name in operation.volumes
+    ]
+    source = run.view().nodes.require(source_id)
+    copy_step = CopyVolumes(
+        OperationID=run.id,
+        Offer=replace(offer, Volumes=definitions),
+        PeerHost=source.status.Addr,
+        PeerName=source.display_name,
+        IsFinal=is_final,
+    )
+    await run.step(target_id, copy_step, CopyResult)
+    return definitions
+
+
+def _record_copy(operation: VolumeOperation, volumes: list[VolumeDefinition]) -> VolumeOperation:
+    """Record the final pass. If the move fails from here on, the target retires its copies."""
+    retirements = [Cleanup(node_id=operation.target_node_id, volume=v.Name) for v in volumes]
+    return replace(operation, copied=volumes, cleanups=[*operation.cleanups, *retirements])

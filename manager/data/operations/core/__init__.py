@@ -1,0 +1,1 @@
+"""The decisions of volume operations, without I/O."""

@@ -1,0 +1,118 @@
+"""The state machine of a volume operation. Each function is one transition, in a transaction.
+
+    preparing ──► stopping ──► finishing ──► starting ──► completed
+        │            │             │             │
+        └────────────┴─────────────┴─────────────┴──────► failed
+
+While it is *preparing*, the tasks run. While it is *stopping* and *finishing*, its claims are held:
+the scheduler assigns no task that mounts their data. `switch_claims` is the commit point. After a
+failure before it, the tasks start again where they were; after it, the data stays on the target.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.data.operations.core.pulls import remove_pull_tasks
+from manager.data.operations.core.tasks import explain_delayed_stop, list_tasks
+from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.core.actions import SetDesiredState
+from manager.orchestrator.core.apply_actions import apply_action
+from manager.state.core.transaction import Transaction
+from manager.state.objects.volume_operation import Cleanup, VolumeOperation
+from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.targets import is_live_task
+from manager.state.queries.volume_operations import VolumeBusy
+from skep.api.errors import Conflict
+from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.process.times import MINUTE_NS
+
+_HISTORY_LENGTH: Final = 100
+_MIN_HISTORY_NS: Final = 10 * MINUTE_NS
+_MAX_KEPT_PREFIX_LENGTH: Final = 230
+
+
+def start_operation(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """Store a new operation. Errors: VolumeBusy if another one works on one of its volumes."""
+    if (other := find_conflict(tx, operation)) is not None:
+        raise VolumeBusy(other)
+    node_ids = [operation.target_node_id, operation.source_node_id]
+    cleanups = [Cleanup(node_id=node_id) for node_id in dict.fromkeys(node_ids) if node_id]
+    return tx.volume_operations.create(
+        replace(operation, sequence=tx.now_ns, cleanups=cleanups if node_ids[0] else [])
+    )
+
+
+def find_conflict(state: State, operation: VolumeOperation) -> VolumeOperation | None:
+    """Return an active operation with one of the same volumes or claims."""
+    operations = state.unfiltered.volume_operations
+    node_ids = {operation.source_node_id, operation.target_node_id} - {""}
+    others = [
+        other
+        for volume in operation.volumes
+        for other in operations.by(volume=volume)
+        # Another scope may have a volume of the same name, on another node.
+        if other.owner == operation.owner or node_ids & {other.source_node_id, other.target_node_id}
+    ]
+    others += [other for id_ in operation.claim_ids for other in operations.by(claim=id_)]
+    return next((other for other in others if other.is_active), None)
+
+
+def stop_tasks(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """Hold the claims and stop their tasks; do nothing while a job or a rollout needs the data."""
+    if not operation.claim_ids:
+        return replace(operation, phase=Phase.FINISHING)
+    if explain_delayed_stop(tx, operation):
+        return operation
+    for task in filter(is_live_task, list_tasks(tx, operation)):
+        apply_action(tx, SetDesiredState(task.id, TaskState.SHUTDOWN))
+    return replace(operation, phase=Phase.STOPPING, stopped_ns=tx.now_ns)
+
+
+def switch_claims(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
+    """End the hold, and make the target node the home. Errors: Conflict if it was removed."""
+    source_id, target_id = operation.source_node_id, operation.target_node_id
+    if not target_id:
+        return replace(operation, phase=Phase.STARTING)
+    if (target := tx.nodes.get(target_id)) is None:
+        raise Conflict("the target node was removed from the swarm")
+    for claim in filter(None, map(tx.claims.get, operation.claim_ids)):
+        tx.claims.update(replace(claim, node_id=target_id, hostname=target.description.Hostname))
+    cleanups = [c for c in operation.cleanups if not (c.volume and c.node_id == target_id)]
+    if source_id not in ("", target_id):
+        cleanups += [Cleanup(node_id=source_id, volume=name) for name in operation.volumes]
+    return replace(operation, phase=Phase.STARTING, cleanups=[*dict.fromkeys(cleanups)])
+
+
+def end_operation(
+    tx: Transaction, operation: VolumeOperation, phase: Phase, message: str
+) -> VolumeOperation:
+    """Complete or fail an operation, and forget the oldest ended ones."""
+    remove_pull_tasks(tx, operation)
+    ended = [o for o in tx.volume_operations if not (o.is_active or o.cleanups)]
+    for old in sorted(ended, key=lambda other: -other.sequence)[_HISTORY_LENGTH:]:
+        if tx.now_ns - old.meta.updated_ns > _MIN_HISTORY_NS:  # a client may still wait for it
+            tx.volume_operations.remove(old.id)
+    return replace(operation, phase=phase, message=message)
+
+
+def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOperation:
+    """Ask the runner to fail an operation. Errors: Conflict if it is too late."""
+    if not operation.is_active:
+        raise Conflict(f"the {operation.kind} has already ended: {operation.message}")
+    is_installing = operation.is_irreversible and operation.phase is Phase.FINISHING
+    if is_installing and is_up(state.nodes.get(operation.target_node_id)):
+        raise Conflict(
+            f"{get_node_name(state, operation.target_node_id)} is already switching to the new "
+            f"data: wait for the {operation.kind} to end"
+        )
+    return replace(operation, is_cancelled=True)
+
+
+def build_kept_name(operation: VolumeOperation, volume: str, node_id: str) -> str:
+    """Return the name under which a node keeps the copy of a volume that an operation outdates."""
+    reason = "replaced" if node_id == operation.target_node_id else "moved"
+    return f"{volume[:_MAX_KEPT_PREFIX_LENGTH]}.{reason}-{operation.id[:8]}"

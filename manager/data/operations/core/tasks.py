@@ -1,0 +1,99 @@
+"""The tasks that mount an operation's data: which ones to stop, and whether they run again."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from manager.orchestrator.claims.core.consumers import State, list_claim_services, list_task_claims
+from manager.orchestrator.core.restart import is_finished
+from manager.state.objects.task import Task
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import is_up
+from manager.state.queries.rollouts import active_rollout
+from manager.state.queries.targets import is_live_task, is_target
+from skep.api.types.tasks import TaskState
+from skep.process.times import SECOND_NS
+
+STABLE_NS: Final = 2 * SECOND_NS
+"""How long a task must have run: without a health check, it counts as running until it exits."""
+_MAX_FAILURES: Final = 4
+
+
+class StartProgress(Struct, frozen=True):
+    """Why the tasks do not all run yet; `reason` is "" once they do."""
+
+    reason: str = ""
+    has_failed: bool = False
+
+
+def list_tasks(state: State, operation: VolumeOperation) -> list[Task]:
+    """Return the tasks, past ones too, that mount data of the operation's claims; oldest first."""
+    claims = filter(None, map(state.claims.get, operation.claim_ids))
+    service_ids = {service.id for claim in claims for service in list_claim_services(state, claim)}
+    tasks = [
+        task
+        for service_id in service_ids
+        for task in (*state.tasks.by(service=service_id), *state.tasks.by(one_off=service_id))
+        if any(claim.id in operation.claim_ids for claim in list_task_claims(state, task))
+    ]
+    return sorted(tasks, key=lambda task: (task.meta.created_ns, task.id))
+
+
+def list_running_tasks(state: State, operation: VolumeOperation) -> list[Task]:
+    """Return the tasks that may have the data open. A down node cannot report that one stops."""
+    tasks = list_tasks(state, operation)
+    return [task for task in tasks if is_live_task(task) and is_up(state.nodes.get(task.node_id))]
+
+
+def explain_delayed_stop(state: State, operation: VolumeOperation) -> str:
+    """Return why the tasks must not be stopped yet; "" if they may.
+
+    A job that is stopped half-way, such as a migration, can leave its data broken. A rollout would
+    take the stop for a failure of its canary.
+    """
+    for task in list_running_tasks(state, operation):
+        if task.one_off is not None:
+            return f"waits for a one-off task of {task.service_name} to end"
+        if task.job_iteration is not None:
+            return f"waits for the job {task.service_name} to end"
+        if active_rollout(state, task.service_id) is not None:
+            return f"waits for the rollout of {task.service_name} to end"
+    return ""
+
+
+def assess_start(state: State, operation: VolumeOperation, now_ns: int) -> StartProgress:
+    """Return whether each replica that mounts the data runs again, and is healthy."""
+    slots: dict[str, list[Task]] = {}
+    for task in list_tasks(state, operation):
+        is_replica = task.one_off is None and task.job_iteration is None
+        if is_replica and task.desired_state < TaskState.REMOVE:
+            slots.setdefault(task.slot_name, []).append(task)
+    waits = [_assess_slot(name, tasks, operation, now_ns) for name, tasks in sorted(slots.items())]
+    return max(
+        waits, key=lambda wait: (wait.has_failed, bool(wait.reason)), default=StartProgress()
+    )
+
+
+def _assess_slot(
+    name: str, tasks: list[Task], operation: VolumeOperation, now_ns: int
+) -> StartProgress:
+    last = tasks[-1]
+    failed = [
+        task
+        for task in tasks
+        if task.ended_ns > operation.stopped_ns
+        and task.meta.created_ns >= operation.stopped_ns
+        and task.status.State in (TaskState.FAILED, TaskState.REJECTED)
+    ]
+    if any(is_target(task) and now_ns - task.running_ns >= STABLE_NS for task in tasks):
+        return StartProgress()
+    if is_finished(last, now_ns) and last not in failed and last.ended_ns < operation.stopped_ns:
+        return StartProgress()
+    if failed:
+        has_failed = len(failed) >= _MAX_FAILURES or is_finished(last, now_ns)
+        return StartProgress(f"{name} has failed: {failed[-1].status.Err}", has_failed)
+    if last.status.State is TaskState.COMPLETE:
+        return StartProgress("" if is_finished(last, now_ns) else f"{name} has exited")
+    return StartProgress(f"{name} {f'waits: {last.status.Err}' if last.status.Err else 'starts'}")

@@ -1,0 +1,90 @@
+"""List, inspect and cancel volume operations."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from manager.data.operations.core.machine import request_cancellation
+from manager.data.operations.loop import OperationLoop
+from manager.orchestrator.claims.core.consumers import State
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import get_node_name
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.volume_operations import VolumeOperationStatus
+from skep.api.types.volume_steps import StepEvent
+from skep.process.printable import sanitize_line
+from skep.process.times import to_api_time
+
+
+@dataclass(frozen=True, kw_only=True)
+class DataEnv(ClusterEnv):
+    """The environment of the routes for volume operations."""
+
+    operation_loop: Callable[[], OperationLoop | None] = lambda: None
+
+
+def list_operations(env: DataEnv) -> list[VolumeOperationStatus]:
+    """Return the active and the recent operations, oldest first."""
+    operations = sorted(env.store.view().volume_operations, key=lambda o: (o.sequence, o.id))
+    return [_render_with_progress(env, operation) for operation in operations]
+
+
+def inspect_operation(env: DataEnv, ref: str) -> VolumeOperationStatus:
+    """Return an operation. Errors: NotFound, InvalidArgument."""
+    return _render_with_progress(env, _resolve(env.store.view(), ref))
+
+
+async def cancel_operation(env: DataEnv, ref: str) -> VolumeOperationStatus:
+    """Ask the leader to end an operation. Errors: NotFound, InvalidArgument, Conflict."""
+    operation_id = _resolve(await env.store.read_current(), ref).id
+
+    def change(tx: Transaction) -> None:
+        operation = tx.volume_operations.require(operation_id)
+        tx.volume_operations.update(request_cancellation(tx, operation))
+
+    await env.store.update(change)
+    return inspect_operation(env, operation_id)
+
+
+def render_operation(
+    state: State, operation: VolumeOperation, progress: StepEvent | None = None
+) -> VolumeOperationStatus:
+    """Return the API object of an operation."""
+    return VolumeOperationStatus(
+        ID=operation.id,
+        Kind=operation.kind,
+        Phase=operation.phase,
+        Volumes=operation.volumes,
+        SourceNode=get_node_name(state, operation.source_node_id),
+        TargetNode=get_node_name(state, operation.target_node_id),
+        Message=operation.message,
+        Notes=operation.notes,
+        DoneBytes=progress.DoneBytes if progress else 0,
+        TotalBytes=progress.TotalBytes if progress else 0,
+        CreatedAt=to_api_time(operation.sequence),
+        UpdatedAt=to_api_time(operation.meta.updated_ns or operation.sequence),
+    )
+
+
+def _render_with_progress(env: DataEnv, operation: VolumeOperation) -> VolumeOperationStatus:
+    loop = env.operation_loop()
+    progress = None if loop is None else loop.get_progress(operation.id)
+    return render_operation(env.store.view(), operation, progress)
+
+
+def _resolve(state: State, ref: str) -> VolumeOperation:
+    """Find an operation by its id, by a prefix of it, or by a volume that it works on now."""
+    operations = state.volume_operations
+    if (operation := operations.get(ref)) is not None:
+        return operation
+    matches = [operation for operation in operations.by(volume=ref) if operation.is_active]
+    matches = matches or [operation for operation in operations if operation.id.startswith(ref)]
+    name = sanitize_line(ref[:255])
+    if not matches:
+        raise NotFound(f"operation {name} not found: `skep volume operations` lists them")
+    if len(matches) > 1:
+        raise InvalidArgument(f"{name} matches several operations: use the whole id")
+    return matches[0]

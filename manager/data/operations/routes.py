@@ -1,0 +1,42 @@
+"""Routes that list, inspect and cancel volume operations. Not in Docker's API."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from fastapi import APIRouter, Depends
+
+from manager.data.operations.queries import (
+    DataEnv,
+    cancel_operation,
+    inspect_operation,
+    list_operations,
+)
+from manager.routing.dependencies import get_cluster_env
+from skep.api.http.bodies import JsonResponse
+from skep.api.http.openapi import describe
+from skep.api.types.volume_operations import VolumeOperationStatus
+
+router = APIRouter()
+
+Data = Annotated[DataEnv, Depends(get_cluster_env)]
+
+
+@router.get("/cluster/volume-operations", openapi_extra=describe(list[VolumeOperationStatus]))
+async def get_operations(env: Data) -> JsonResponse:
+    """List the moves, backups and restores that are in progress, and the recent ones."""
+    return JsonResponse(list_operations(env))
+
+
+@router.get("/cluster/volume-operations/{ref}", openapi_extra=describe(VolumeOperationStatus))
+async def get_operation(ref: str, env: Data) -> JsonResponse:
+    """Return an operation with its progress."""
+    return JsonResponse(inspect_operation(env, ref))
+
+
+@router.post(
+    "/cluster/volume-operations/{ref}/cancel", openapi_extra=describe(VolumeOperationStatus)
+)
+async def post_cancel(ref: str, env: Data) -> JsonResponse:
+    """Cancel an operation. Tasks that it has stopped start again."""
+    return JsonResponse(await cancel_operation(env, ref))

@@ -1,0 +1,32 @@
+"""Find the volume operation that works on a claim's data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.claim import Claim
+from manager.state.objects.volume_operation import VolumeOperation
+from skep.api.errors import Conflict
+
+
+class VolumeBusy(Conflict):
+    """A move, backup or restore of the data is in progress."""
+
+    def __init__(self, operation: VolumeOperation) -> None:
+        super().__init__(
+            f"the {operation.title} is in progress: wait for it, or use "
+            f"`skep volume cancel {operation.id[:12]}`"
+        )
+
+
+def list_claim_operations(state: View | Transaction, claim: Claim) -> list[VolumeOperation]:
+    """Return the active operations that stop the claim's tasks, now or later."""
+    return state.unfiltered.volume_operations.by(claim=claim.id)
+
+
+def find_hold(state: View | Transaction, claims: Iterable[Claim]) -> VolumeOperation | None:
+    """Return the operation that keeps the tasks of one of these claims from running, if any."""
+    operations = (o for claim in claims for o in list_claim_operations(state, claim))
+    return next((operation for operation in operations if operation.holds_claims), None)
