@@ -86,6 +86,17 @@ class LocalVolumeDisk:
             self._deletions.add(deletion)
             deletion.add_done_callback(self._deletions.discard)
 
+    async def rename(self, name: str, new_name: str) -> None:
+        """Rename a volume's directory durably, unless the new one exists. Errors: Internal."""
+
+        def rename_directory() -> None:
+            if (self._root / name).exists() and not (self._root / new_name).exists():
+                (self._root / name).rename(self._root / new_name)
+            fsync_paths(self._root)
+
+        with _translate_errors(f"rename {name} to {new_name}"):
+            await finish_in_thread(rename_directory)
+
     async def mount(self, name: str, options: Mapping[str, str]) -> None:
         """Mount the device in the volume's options, unless already mounted. Errors: Internal."""
         plan = plan_mount(options)

@@ -30,6 +30,9 @@ class VolumeDisk(Protocol):
     async def remove(self, name: str) -> None:
         """Remove a volume atomically, if it exists; its files are deleted in the background."""
 
+    async def rename(self, name: str, new_name: str) -> None:
+        """Rename a volume's directory durably, unless the new one exists. Errors: Internal."""
+
     async def mount(self, name: str, options: Mapping[str, str]) -> None:
         """Mount the device in the volume's options, if any. Idempotent.
 

@@ -68,8 +68,8 @@ async def prune(
     """Remove unused anonymous volumes, and with the filter `all` unused named volumes too.
 
     `all_by_default` is the default of that filter, which is true before API 1.42. A volume that a
-    container acquires during the prune is kept, and so is the volume of a stateful service. As in
-    Docker, the volumes of plugins are never pruned: other nodes may use them.
+    container acquires during the prune is kept, and so are claimed volumes, staging volumes and
+    kept copies. As in Docker, the volumes of plugins are never pruned: other nodes may use them.
 
     Errors:  InvalidFilter.
     """
@@ -88,6 +88,8 @@ async def prune(
         if not (include_named or is_anonymous) or not passes_label_filters(labels, filters):
             continue
         if env.store.references(record.name) or VOLUME_CLAIM.name in labels:
+            continue
+        if record.staging_for or record.copy_of:
             continue
         size = await env.disk.usage(record.name)
         try:

@@ -9,6 +9,7 @@ import structlog
 from engine.plugins.volumes import driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
+from engine.volumes.rename import finish_renames
 from skep.api.errors import SkepError
 from skep.process.tasks import cancel
 
@@ -16,13 +17,14 @@ log = structlog.get_logger(__name__)
 
 
 async def restore(env: VolumesEnv) -> None:
-    """Load the records, finish interrupted removals, and create missing directories.
+    """Load the records, finish interrupted renames and removals, and create missing directories.
 
     Restoring the containers afterwards repeats their `acquire` and `mount` calls. Directories
     without a record are not deleted, since they may contain user data.
     """
     await env.store.load()
     await env.disk.sweep()
+    await finish_renames(env)
     for record in env.store.interrupted_removals():
         await env.disk.unmount(record.name)
         await env.disk.remove(record.name)

@@ -6,7 +6,7 @@ It also tracks the containers that reference and mount each volume.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Sequence
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -99,6 +99,15 @@ class VolumeStore:
             raise
         finally:
             self.changed.notify()
+
+    async def apply(self, records: Sequence[VolumeRecord], dropped: Collection[str] = ()) -> None:
+        """Store and delete records of local volumes in one transaction. Requires their locks."""
+        deletions = [RecordChange("volume", name, None) for name in dropped]
+        await self._records.apply([*deletions, *map(_to_change, records)])
+        for name in dropped:
+            del self._volumes[name]
+        self._volumes.update((record.name, record) for record in records)
+        self.changed.notify()
 
     async def add_unknown(self, records: Iterable[VolumeRecord]) -> None:
         """Store new records in one transaction, skipping names that exist or are locked."""

@@ -41,6 +41,11 @@ class FakeVolumeDisk:
         """Remove a volume."""
         self.present.discard(name)
 
+    async def rename(self, name: str, new_name: str) -> None:
+        """Rename a volume, unless the new one exists."""
+        if name in self.present and new_name not in self.present:
+            self.present ^= {name, new_name}
+
     async def mount(self, name: str, options: Mapping[str, str]) -> None:
         """Record a mount; fails if `is_failing` is set."""
         if self.is_failing:

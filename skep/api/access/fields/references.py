@@ -7,7 +7,7 @@ from typing import Final, Literal
 from skep.api.access.scopes import ScopeIndex
 from skep.api.errors import PermissionDenied
 from skep.api.labels.table.privileges import SOCKETS
-from skep.api.labels.table.services import VOLUME_CLAIM
+from skep.api.labels.table.services import VOLUME_CLAIM, VOLUME_COPY_OF, VOLUME_STAGING
 from skep.api.types.access import AccessScope
 
 ListedKind = Literal["network", "volume", "secret", "config"]
@@ -17,6 +17,8 @@ _RESERVED_LABEL_PREFIXES: Final = (
     "com.docker.swarm.",
     "internal.skep.",
     VOLUME_CLAIM.name,
+    VOLUME_COPY_OF.name,
+    VOLUME_STAGING.name,
     SOCKETS.prefix,
 )
 

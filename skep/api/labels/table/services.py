@@ -268,6 +268,27 @@ VOLUME_CLAIM: Final = Label(
     is_internal=True,
     help="The claim that pins the volume to its node. `docker volume prune` keeps such volumes.",
 )
+VOLUME_STAGING: Final = Label(
+    name="skep.staging-for",
+    type=text("the id of an operation"),
+    topic=DATA,
+    since="0.4.0",
+    scopes=(LabelScope.VOLUME,),
+    is_raw=True,
+    is_internal=True,
+    help="The move or restore that prepares data in this volume, and deletes it if it fails.",
+)
+VOLUME_COPY_OF: Final = Label(
+    name="skep.copy-of",
+    type=text("the name of a volume"),
+    topic=DATA,
+    since="0.4.0",
+    scopes=(LabelScope.VOLUME,),
+    is_raw=True,
+    is_internal=True,
+    help="The volume that had this data before a move or a restore. `docker volume prune` keeps "
+    "such copies, and `skep volume prune` deletes them.",
+)
 REBALANCE: Final = Label(
     name="skep.rebalance",
     type=AUTO,
