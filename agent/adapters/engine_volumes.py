@@ -10,14 +10,15 @@ from skep.api.types.node_volumes import MAX_TEXT_LENGTH, ReportedVolume, classif
 
 
 def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
-    """Return the named volumes, most important first.
+    """Return the named volumes other than staging volumes, most important first.
 
     Volumes that belong to a stack or a service come first, followed by volumes in use. Ties are
     sorted oldest first. A truncated report thus keeps service volumes and drops short-lived ones.
     """
 
     def rank(record: VolumeRecord) -> tuple[bool, bool, str]:
-        belongs_to_service = bool(record.stack) or VOLUME_CLAIM.name in (record.labels or {})
+        is_claimed = VOLUME_CLAIM.name in (record.labels or {})
+        belongs_to_service = is_claimed or bool(record.stack or record.copy_of)
         return not belongs_to_service, not store.references(record.name), record.created
 
     return [
@@ -27,8 +28,10 @@ def list_named_volumes(store: VolumeStore) -> list[ReportedVolume]:
             Storage=classify_storage(record.driver, record.options, record.scope).value,
             CreatedAt=record.created[:MAX_TEXT_LENGTH],
             Owner=record.stack[:MAX_TEXT_LENGTH],
+            CopyOf=record.copy_of[:MAX_TEXT_LENGTH],
         )
         for record in sorted(filter(_is_named, store.all()), key=rank)
+        if not record.staging_for
     ]
 
 

@@ -108,4 +108,5 @@ def _to_stored(node_id: str, volume: ReportedVolume) -> NodeVolume:
         storage=volume.Storage,
         created_at=volume.CreatedAt,
         owner=volume.Owner,
+        copy_of=volume.CopyOf,
     )

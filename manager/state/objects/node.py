@@ -113,7 +113,10 @@ def node_volume_id(node_id: str, name: str) -> str:
 
 
 class NodeVolume(StoredObject, frozen=True, kw_only=True):
-    """A named volume on one node. `storage` is a `VolumeStorage`; `owner` is its stack, if any."""
+    """A named volume on one node. `storage` is a `VolumeStorage`; `owner` is its stack, if any.
+
+    copy_of:  for a copy that a move or a restore has kept, the volume's name.
+    """
 
     node_id: str = ""
     name: str = ""
@@ -121,6 +124,7 @@ class NodeVolume(StoredObject, frozen=True, kw_only=True):
     storage: str = VolumeStorage.LOCAL.value
     created_at: str = ""
     owner: str = ""
+    copy_of: str = ""
 
 
 class VolumeInventory(StoredObject, frozen=True, kw_only=True):

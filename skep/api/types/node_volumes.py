@@ -31,13 +31,18 @@ class VolumeStorage(StrEnum):
 
 
 class ReportedVolume(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A named volume of a node. `Storage` is a `VolumeStorage`; `Owner` is its stack, if any."""
+    """A named volume of a node. `Storage` is a `VolumeStorage`; `Owner` is its stack, if any.
+
+    CopyOf:  for a copy that a move or a restore has kept, the volume's name. `CreatedAt` is then
+             the time at which it was set aside.
+    """
 
     Name: str
     Driver: str = "local"
     Storage: str = VolumeStorage.LOCAL.value
     CreatedAt: str = ""
     Owner: str = ""
+    CopyOf: str = ""
 
 
 class InventoryReport(Struct, frozen=True, kw_only=True):
