@@ -30,6 +30,8 @@ from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.core.addresses import split_host_port
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.data.env import DataEnv
+from agent.data.runner import StepRunner
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
 from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
@@ -66,6 +68,7 @@ from engine.paths.report import probe_paths
 from engine.ports.cluster import NoAttachments
 from engine.wiring import Engine
 from skep.api.errors import NotFound, SkepError
+from skep.api.http.app import Api
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.networks import NetworkDisconnectRequest
 from skep.api.types.nodes import NodeDescription
@@ -88,7 +91,7 @@ def new_node(
     describe: Callable[[], Awaitable[NodeDescription]],
     host_networks: Callable[[], Awaitable[HostNetworks]],
     engine: Engine,
-    app: ASGIApp,
+    app: Api,
     access: AccessReplica,
     tracker: TrackerClient,
     collector: ImageCollector,
@@ -128,6 +131,7 @@ def new_node(
         engine.containers, tracker, certificates, split_host_port(state.listen, 0)[0], clock
     )
     health.add_problem_source("the port for images", images.server.list_problems)
+    app.state.step_runner = StepRunner(DataEnv(engine.containers))
     executor = EngineExecutor(engine.containers, engine.overlay.state, images.puller, collector)
     health.add_problem_source("the networks' start", overlays.list_startup_problems)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)

@@ -28,6 +28,7 @@ from agent.core.addresses import HostInterfaces
 from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
+from agent.data import routes as data_routes
 from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
@@ -65,6 +66,7 @@ from skep.registry.credentials import parse_credentials
 
 ROUTERS = (
     auth_routes.router,
+    data_routes.router,
     image_routes.router,
     node_routes.router,
     network_routes.router,

@@ -27,6 +27,7 @@ ROOTLESS_OVERLAY_OPTIONS = ",userxattr,index=off"
 CLONE_FS = 0x200
 CLONE_NEWNS = 0x20000
 CLONE_NEWUSER = 0x10000000
+CLONE_NEWPID = 0x20000000
 CLONE_NEWNET = 0x40000000
 
 MS_RDONLY = 0x1
@@ -34,6 +35,7 @@ MS_NOSUID = 0x2
 MS_NODEV = 0x4
 MS_NOEXEC = 0x8
 MS_REMOUNT = 0x20
+MS_NOSYMFOLLOW = 0x100
 MS_BIND = 0x1000
 MS_REC = 0x4000
 MS_PRIVATE = 0x40000
@@ -48,6 +50,7 @@ AT_SYMLINK_NOFOLLOW = 0x100
 AT_EMPTY_PATH = 0x1000
 AT_RECURSIVE = 0x8000
 MOUNT_ATTR_RDONLY = 0x1
+MOUNT_ATTR_IDMAP = 0x100000
 OPEN_TREE_CLONE = 0x1
 MOVE_MOUNT_F_EMPTY_PATH = 0x4
 MOVE_MOUNT_T_SYMLINKS = 0x10
@@ -67,6 +70,7 @@ F_SEAL_WRITE = 0x8
 
 P_PIDFD = 3
 
+_PR_SET_PDEATHSIG = 1
 _IS_X86_64 = os.uname().machine == "x86_64"
 _SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
@@ -112,9 +116,9 @@ def move_mount(mount_fd: int, target: str, flags: int = 0) -> None:
     _check(_syscall(_SYS_MOVE_MOUNT, mount_fd, b"", AT_FDCWD, os.fsencode(target), flags), target)
 
 
-def mount_setattr(mount_fd: int, attributes: int, propagation: int) -> None:
+def mount_setattr(mount_fd: int, attributes: int, propagation: int, userns_fd: int = 0) -> None:
     """Set attributes and the propagation of a mount and its submounts (Linux 5.12)."""
-    values = (ctypes.c_uint64 * 4)(attributes, 0, propagation, 0)
+    values = (ctypes.c_uint64 * 4)(attributes, 0, propagation, userns_fd)
     size, flags = ctypes.c_size_t(ctypes.sizeof(values)), AT_EMPTY_PATH | AT_RECURSIVE
     _check(_syscall(_SYS_MOUNT_SETATTR, mount_fd, b"", flags, values, size), "mount_setattr")
 
@@ -132,6 +136,11 @@ def unshare(flags: int) -> None:
 def setns(fd: int, nstype: int) -> None:
     """Move the calling thread into an existing namespace."""
     _check(_libc.setns(fd, nstype), "setns")
+
+
+def set_parent_death_signal(number: int) -> None:
+    """Have the kernel send a signal to this process when the thread that started it exits."""
+    _check(_libc.prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(number)), "prctl")
 
 
 def openat2(dir_fd: int, path: str, flags: int, resolve: int) -> int:

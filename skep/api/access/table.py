@@ -143,6 +143,7 @@ SKEP_OPERATIONS: Final = (
 
     Operation("ClusterImageList", "GET /cluster/images", "list", "image", MANAGER, level=FILTERED),
     Operation("ClusterImagePrune", "POST /cluster/images/prune", "delete", "image", MANAGER, level=FILTERED, since=_IMAGE_PRUNES),
+    Operation("VolumeStep", "POST /skep/volumes/step", "update", "volume", EVERY_NODE, STREAM),
     Operation("NodeImageList", "GET /skep/images", "list", "image", EVERY_NODE, level=FILTERED),
     Operation("NodeImagePrune", "POST /skep/images/prune", "delete", "image", EVERY_NODE, level=FILTERED),
 

@@ -88,7 +88,9 @@ BODY_TYPES: Final[dict[str, type]] = {
     "VolumeCreate": VolumeCreateRequest,
 }
 
-WITHHELD_REQUESTS: Final = frozenset({"ClusterRestore", "ImagePush", "SwarmUnlock", "SystemAuth"})
+WITHHELD_REQUESTS: Final = frozenset(
+    {"ClusterRestore", "ImagePush", "SwarmUnlock", "SystemAuth", "VolumeStep"}
+)
 _WITHHELD_RESPONSES: Final = frozenset({"SwarmInspect", "SystemAuth"})
 _CREDENTIAL_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     ContentVersion: ("Data",),

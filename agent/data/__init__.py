@@ -1,0 +1,13 @@
+"""A node's part in moves, backups and restores of volumes: it takes the leader's steps.
+
+    routes.py      the route for steps
+    runner.py      runs a step for as long as its stream is open, and rejects outdated steps
+    handlers.py    the function for each type of step
+    staging.py     creates, installs and discards staging volumes, and retires old data
+    sandbox/       runs rsync or restic on one volume, whose files cannot lead it elsewhere
+
+Invariants:
+- A step can be repeated after any interruption, and its processes end with it.
+- Only staging volumes are written to or deleted. All other data is only read or renamed.
+- A step's request may hold credentials, so it is never logged, audited or shown to a plugin.
+"""

@@ -1,0 +1,36 @@
+"""The dependencies of steps."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agent.data.sandbox.process import VolumeMount
+from engine.containers.env import ContainersEnv
+from engine.volumes.env import VolumesEnv
+from engine.volumes.staging import get_plain_volume
+
+
+@dataclass(frozen=True, slots=True)
+class DataEnv:
+    """The engine, without any access restrictions: the leader has authorized the operation."""
+
+    containers: ContainersEnv
+
+    @property
+    def volumes(self) -> VolumesEnv:
+        """The engine's volumes."""
+        return self.containers.volumes
+
+    def build_mount(self, name: str, *, is_writable: bool = False) -> VolumeMount:
+        """Return a volume's mount for a sandbox. Errors: NoSuchVolume, UnsupportedVolume."""
+        get_plain_volume(self.volumes, name)
+        id_maps = self.containers.settings.current.id_maps
+        return VolumeMount(self.volumes.disk.mountpoint(name), is_writable, id_maps)
+
+
+@dataclass(slots=True)
+class StepProgress:
+    """A handler updates these fields, and the runner sends them to the leader."""
+
+    done_bytes: int = 0
+    total_bytes: int = 0

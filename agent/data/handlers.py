@@ -1,0 +1,20 @@
+"""The function for each type of step."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+from agent.data import staging
+from agent.data.env import DataEnv, StepProgress
+from skep.api.types import volume_steps as steps
+
+StepHandler = Callable[[DataEnv, Any, StepProgress], Awaitable[object]]
+"""Takes a step and returns its result. The leader retries a step that raises `Unavailable`."""
+
+HANDLERS: Final[Mapping[type, StepHandler]] = {
+    steps.CreateStaging: staging.create_staging,
+    steps.DiscardStaging: staging.discard_staging,
+    steps.InstallVolume: staging.install_volume,
+    steps.RetireVolume: staging.retire_volume,
+}
