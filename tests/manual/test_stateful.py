@@ -30,7 +30,6 @@ def manager(swarm: Cluster) -> Host:
         container = host.docker("create", "busybox").stdout.strip()
         host.docker("commit", "-c", f"CMD {COMMAND}", "-c", "STOPSIGNAL KILL", container, "db:1")
         host.docker("rm", container)
-        manager.docker("context", "create", host.hostname, "--docker", f"host=unix://{host.socket}")
     manager.docker("node", "update", "--availability", "pause", manager.hostname)
     shell.run(manager, example("stateful.md", "create"))
     manager.docker("service", "update", "-d", "--restart-delay", "200ms", "db")
@@ -120,11 +119,22 @@ def test_slot_moves_with_its_data(swarm, manager) -> None:
     manager.docker("node", "update", "--availability", "active", manager.hostname)
     assert "is in use" in shell.run(manager, f"skep claim move db.1 {manager.hostname}", 1)
 
-    variables = f"OLD={old.hostname} NEW={manager.hostname}\n"
-    shell.run(manager, variables + example("stateful.md", "move"))
+    output = shell.run(manager, f"NODE={manager.hostname}\n" + example("stateful.md", "move"))
 
+    assert f"db-data-1 is now on {manager.hostname}\n" in output
     assert find_host(swarm, "db.1") is manager
     assert read_id(swarm, 1) == data
+    (kept,) = old.docker("volume", "ls", "-q", "-f", "name=db-data-1").stdout.split()
+    assert f"{old.hostname} keeps its old copy of db-data-1 as {kept}," in output
+
+
+def test_drain_takes_the_data_along(swarm, manager) -> None:
+    ids = read_id(swarm, 1), read_id(swarm, 2)
+
+    shell.run(manager, f"NODE={manager.hostname}\n" + example("stateful.md", "drain"))
+
+    assert manager not in (find_host(swarm, "db.1"), find_host(swarm, "db.2"))
+    assert (read_id(swarm, 1), read_id(swarm, 2)) == ids
 
 
 def read_ids(swarm: Cluster, service: str) -> list[tuple[str, str]]:

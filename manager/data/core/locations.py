@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from msgspec import Struct
 
+from manager.inventory.core.locations import has_volume
 from manager.orchestrator.claims.core.adoption import format_node_names
-from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.consumers import State, get_task_consumer
+from manager.orchestrator.claims.core.mounts import DataKind
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
+from manager.state.queries.targets import is_live_task
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, NotFound
@@ -43,14 +46,10 @@ def locate_data(
     owner:  prefer this stack's volume, since another scope may use the same name.
     Errors:  UnknownVolume; Conflict if the name stands for data on several nodes.
     """
-
-    def is_visible(stack: str) -> bool:
-        return rights is UNRESTRICTED or rights.allows("list", "claim", stack)
-
     state = state.unfiltered
-    claims = [c for c in state.claims.by(source=name) if c.node_id and is_visible(c.owner)]
+    claims = [c for c in state.claims.by(source=name) if c.node_id and _may_list(rights, c.owner)]
     claims = [claim for claim in claims if claim.owner == owner] or claims
-    copies = [copy for copy in state.node_volumes.by(volume=name) if is_visible(copy.owner)]
+    copies = [copy for copy in state.node_volumes.by(volume=name) if _may_list(rights, copy.owner)]
     copies = [copy for copy in copies if copy.owner == owner] or copies
     places = {c.node_id: c.owner for c in claims} or {c.node_id: c.owner for c in copies}
     if not places or name.startswith("/"):
@@ -65,3 +64,30 @@ def locate_data(
     copy = state.node_volumes.get(node_volume_id(node_id, name))
     storage = VolumeStorage.LOCAL.value if copy is None else copy.storage
     return DataLocation(name=name, owner=stack, node_id=node_id, claims=claims, storage=storage)
+
+
+def list_node_data(state: State, node_id: str, rights: Rights | Unrestricted) -> list[DataLocation]:
+    """Return the volumes whose home is a node, and those without a home that its replicas write to.
+
+    Errors:  Conflict if other nodes have one of the latter too.
+    """
+    state = state.unfiltered
+    owners = {name: c.owner for c in state.claims if c.node_id == node_id for name in c.volumes}
+    for task in filter(is_live_task, state.tasks.by(node=node_id)):
+        slot = get_task_consumer(state, task)
+        for mount in slot.mounts if slot else ():
+            if slot and mount.kind is DataKind.VOLUME and mount.is_written:
+                owners.setdefault(mount.source, slot.stack)
+    locations = []
+    for name, owner in sorted(owners.items()):
+        copy = state.node_volumes.get(node_volume_id(node_id, name))
+        is_local = copy.storage == VolumeStorage.LOCAL if copy else False
+        if _may_list(rights, owner) and (is_local or has_volume(state, node_id, name) is None):
+            claims = [claim for claim in state.claims.by(source=name) if claim.node_id == node_id]
+            at_home = DataLocation(name=name, owner=owner, node_id=node_id, claims=claims)
+            locations.append(at_home if claims else locate_data(state, name, rights, owner))
+    return [at for at in locations if at.node_id == node_id and not at.name.startswith("/")]
+
+
+def _may_list(rights: Rights | Unrestricted, stack: str) -> bool:
+    return rights is UNRESTRICTED or rights.allows("list", "claim", stack)

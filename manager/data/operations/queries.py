@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from manager.data.operations.core.machine import request_cancellation
+from manager.data.operations.core.tasks import list_tasks
 from manager.data.operations.loop import OperationLoop
 from manager.orchestrator.claims.core.consumers import State
 from manager.routing.env import ClusterEnv
@@ -53,11 +54,13 @@ def render_operation(
     state: State, operation: VolumeOperation, progress: StepEvent | None = None
 ) -> VolumeOperationStatus:
     """Return the API object of an operation."""
+    tasks = list_tasks(state, operation) if operation.is_active else []
     return VolumeOperationStatus(
         ID=operation.id,
         Kind=operation.kind,
         Phase=operation.phase,
         Volumes=operation.volumes,
+        Services=sorted({task.service_name for task in tasks}),
         SourceNode=get_node_name(state, operation.source_node_id),
         TargetNode=get_node_name(state, operation.target_node_id),
         Message=operation.message,

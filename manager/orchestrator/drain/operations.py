@@ -183,8 +183,8 @@ def _describe_downtime(move: DrainMove) -> tuple[str, str]:
     if move.Action == DrainAction.WAIT:
         return (
             f"will be down{when}: it {move.Reason}",
-            f"afterwards run `skep node activate {move.From}`; or copy the data to NODE, and run "
-            "`skep claim move CLAIM NODE` for its claims in `skep claim ls`",
+            f"afterwards run `skep node activate {move.From}`; or take the data along, with "
+            f"`skep node drain --move-data {move.From}`",
         )
     if move.Action == DrainAction.NO_NODE:
         return (

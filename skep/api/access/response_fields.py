@@ -410,6 +410,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "NotationSigner": classify("Certificates Identities RevocationLists"),
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
+    "skep.api.types.volume_operations": {
+        "VolumeOperationStatus": classify("ID Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
+    },
     "skep.api.types.volumes": {
         "Volume": classify("CreatedAt Driver Mountpoint Name Scope", Labels=CREDENTIALS, Options=VOLUME_OPTIONS, Status=OMITTED),
         "VolumeListResponse": classify(Warnings=MESSAGE),

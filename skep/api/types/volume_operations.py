@@ -39,6 +39,7 @@ class VolumeOperationPhase(StrEnum):
 class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     """An operation and its progress. Nodes are given by name.
 
+    Services: the services that it stops, while it is in progress.
     Message:  what the operation does or waits for; once it has ended, its result or its error.
     Notes:    what else the user should know, such as the name of a copy that was kept.
     """
@@ -47,6 +48,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     Kind: VolumeOperationKind
     Phase: VolumeOperationPhase
     Volumes: list[str] = field(default_factory=list)
+    Services: list[str] = field(default_factory=list)
     SourceNode: str = ""
     TargetNode: str = ""
     Message: str = ""

@@ -91,7 +91,7 @@ ADOPT = Command(
 )
 MOVE = Command(
     description="Bind volumes or slots to another node. No data is copied: their tasks start only "
-    "once the volumes exist on that node.",
+    "once the volumes exist on that node. `skep volume move` also copies the data.",
     examples=("skep claim move db.1 node3",),
     add_arguments=_add_move_arguments,
     run=_move,

@@ -10,16 +10,19 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from skep.api.errors import Unsupported
+from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.types.drain_plans import DrainAction, DrainMove, DrainPlan
 from skep.api.types.nodes import DrainRequest, DrainState, DrainStatus, Node, NodeAvailability
+from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 from skep.client.command import Command
+from skep.client.commands.volume_move import start_moves
+from skep.client.commands.volume_operations import follow_operations
 from skep.client.connection.api_client import ApiClient, ErrorResponse, api_path, connect
 from skep.client.exit_codes import ExitCode
 from skep.client.output.formats import format_table
 from skep.client.output.hazards import print_hazards
 from skep.client.output.progress import Progress
-from skep.client.output.terminal import print_lines, print_warning
+from skep.client.output.terminal import print_error, print_lines, print_warning
 from skep.client.waiting import add_timeout_flag, parse_seconds, wait
 
 _SUMMARIES: Mapping[str, str] = {
@@ -51,6 +54,11 @@ def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
         help="stop all remaining tasks after this time; 0 stops them now (default: 5m)",
     )
     parser.add_argument(
+        "--move-data",
+        action="store_true",
+        help="first move the nodes' volumes to other nodes, as `skep volume move` does",
+    )
+    parser.add_argument(
         "--dry-run", action="store_true", help="show the hazards and the moves, and change nothing"
     )
     parser.add_argument("-d", "--detach", action="store_true", help="do not wait for the drain")
@@ -67,8 +75,13 @@ def _drain(args: argparse.Namespace) -> int:
     api = connect(args)
     nodes = _find_nodes(api, args.nodes)
     request = DrainRequest(Deadline=None if args.deadline is None else round(args.deadline * 1e9))
+    moves = _start_data_moves(args, api, nodes) if args.move_data else []
     if args.dry_run:
-        return _show_plan(_fetch_plan(api, nodes, request), is_quiet=args.quiet)
+        plan = _fetch_plan(api, nodes, request)
+        return _show_plan(plan and _omit_moved_services(plan, moves), is_quiet=args.quiet)
+    if moves and (exit_code := follow_operations(args, api, moves)) != ExitCode.OK:
+        print_error(f"{args.prog}: no node was drained: run the command again to go on")
+        return exit_code
     _warn_about_hazards(api, nodes, request)
     for name, node in nodes.items():
         status = _start_drain(api, node, request)
@@ -86,6 +99,26 @@ def _drain(args: argparse.Namespace) -> int:
         return _get_exit_code([*statuses.values()])
 
     return wait(args, poll, on_timeout="the drain continues")
+
+
+def _start_data_moves(
+    args: argparse.Namespace, api: ApiClient, nodes: Mapping[str, Node]
+) -> list[VolumeOperationStatus]:
+    """Start the moves. They precede the drain, whose deadline would stop a service in mid-copy."""
+    if args.detach:
+        raise InvalidArgument("--move-data cannot be detached: the drain follows the moves")
+    node_ids = [node.ID for node in nodes.values()]
+    return start_moves(args, api, MoveRequest(FromNodes=node_ids, DryRun=args.dry_run))
+
+
+def _omit_moved_services(plan: DrainPlan, moves: list[VolumeOperationStatus]) -> DrainPlan:
+    """Return a plan without the services that will have left with their volumes."""
+    names = {name for move in moves for name in move.Services}
+    return replace(
+        plan,
+        Hazards=[h for h in plan.Hazards if h.Object.removeprefix("service ") not in names],
+        Moves=[move for move in plan.Moves if move.Name.rpartition(".")[0] not in names],
+    )
 
 
 def _fetch_plan(
@@ -157,7 +190,7 @@ def _format_status(name: str, status: DrainStatus) -> Iterator[str]:
     yield from (f"  {task.Name} is not running: {task.Reason}" for task in status.PendingTasks)
     if has_ended and status.WaitingServices:
         yield (
-            f"  down until `skep node activate {name}`, or `skep claim move`: "
+            f"  down until `skep node activate {name}`, or `skep node drain --move-data {name}`: "
             + ", ".join(status.WaitingServices)
         )
 
@@ -193,6 +226,7 @@ DRAIN = Command(
     examples=(
         "skep node drain worker1 --dry-run",
         "skep node drain worker1",
+        "skep node drain worker1 --move-data  # the node will not come back",
         "skep node drain worker1 worker2 --deadline 30m --detach",
         "skep node drain worker1 --deadline 0  # stop the remaining tasks now",
     ),

@@ -25,11 +25,13 @@ def start_moves(
         raise
     if not (args.quiet or args.detach) or request.DryRun:
         verb = "would move" if request.DryRun else "moving"
-        print_lines(
-            f"{verb} {', '.join(move.Volumes)} from {move.SourceNode} to {move.TargetNode}"
-            for move in moves
-        )
+        print_lines(f"{verb} {_describe_move(move)}" for move in moves)
     return moves
+
+
+def _describe_move(move: VolumeOperationStatus) -> str:
+    services = f", with {', '.join(move.Services)}" if move.Services else ""
+    return f"{', '.join(move.Volumes)} from {move.SourceNode} to {move.TargetNode}{services}"
 
 
 def _add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -179,7 +179,9 @@ def _explain_unfit(state: State, group: DataGroup, node: Node) -> str:
     if taken := [source for source in group.sources if _has_other_data(state, group, node, source)]:
         return f"{name} has another volume named {taken[0]}"
     if node.id not in {other.id for other in list_suitable_nodes(state, group.consumers)}:
-        return f"{name} does not meet the constraints of {services}"
+        return (
+            f"{name} does not meet the constraints of {services}: first let them allow both nodes"
+        )
     if next(iter_nodes_with_capacity(state, group.consumers, [node]), None) is None:
         return f"{name} lacks the resources or the ports for {services}"
     return ""

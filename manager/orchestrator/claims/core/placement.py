@@ -29,7 +29,7 @@ from manager.scheduler.core.place import NO_NODE
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
-from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost
+from manager.state.queries.node_status import is_disconnected, is_down_but_serving, is_lost, is_up
 from manager.state.queries.targets import is_live_task, is_target
 from manager.state.queries.volume_operations import find_hold
 from skep.api.types.nodes import NodeAvailability, NodeState
@@ -133,10 +133,14 @@ def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
         first = "bring the node back"
     else:
         first = "make room on the node, or change the service's placement"
-    return (
-        f"{first}; or copy the data to NODE, and use `skep claim move {names} NODE`; "
-        f"or use `skep claim release {names}` to start on an empty volume"
-    )
+    volumes = [source for claim in claims for source in claim.volumes]
+    if not volumes or any(source.startswith("/") for source in volumes):
+        second = f"copy the data to NODE, and use `skep claim move {names} NODE`"
+    elif is_up(node):
+        second = f"use `skep volume move {volumes[0]} NODE`"
+    else:
+        second = f"restore its backups with `skep node recover {node.display_name}`"
+    return f"{first}; or {second}; or use `skep claim release {names}` to start on an empty volume"
 
 
 def explain_split(state: State, claims: Sequence[Claim]) -> str:

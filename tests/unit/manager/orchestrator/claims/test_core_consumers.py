@@ -133,7 +133,7 @@ def test_plan_refuses_a_constraint_that_excludes_the_home(shop) -> None:
     (error,) = shop.plan(stack(app("db", DATA, on="==host-w2"))).Errors
 
     assert "waits for the volume pg on host-w1, which cannot take the task" in error
-    assert "`skep claim move pg NODE`" in error
+    assert "`skep volume move pg NODE`" in error
 
 
 def test_plan_refuses_a_service_that_joins_two_homes(shop) -> None:
@@ -328,7 +328,7 @@ def test_sharers_move_together_once_they_have_stopped(shop) -> None:
         shop.call(move_claim(shop.env, "uploads", target))
     shop.change_node(home, Availability="drain")
     shop.wait(25)
-    names = re.search("`skep claim move ([^`]+) NODE`", shop.get_reason("web"))[1].split()
+    names = re.search("`skep claim release ([^`]+)`", shop.get_reason("web"))[1].split()
 
     shop.report(target, *names)
     shop.volume_nodes.clear()

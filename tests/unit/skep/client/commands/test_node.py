@@ -49,4 +49,5 @@ def test_service_that_waits_for_its_home_is_no_success(daemon, capsys) -> None:
     daemon.responses["/nodes/id-a/drain"]["WaitingServices"] = ["db"]
 
     assert main(["node", "drain", "a"]) == 3
-    assert "down until `skep node activate a`, or `skep claim move`: db" in capsys.readouterr().out
+    advice = "down until `skep node activate a`, or `skep node drain --move-data a`: db"
+    assert advice in capsys.readouterr().out
