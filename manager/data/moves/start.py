@@ -12,7 +12,7 @@ from manager.state.core.tables import NODES
 from manager.state.core.transaction import Transaction
 from manager.state.refs import resolve
 from skep.api.errors import InvalidArgument
-from skep.api.ids import new_exec_id
+from skep.api.ids import new_object_id
 from skep.api.types.volume_operations import MoveRequest, VolumeOperationStatus
 
 _MAX_NAMES: Final = 100
@@ -30,7 +30,7 @@ async def move_volumes(env: ClusterEnv, request: MoveRequest) -> list[VolumeOper
         source_ids = [resolve(NODES, tx.nodes, ref).id for ref in request.FromNodes]
         locations = [locate_data(tx, name, env.rights) for name in request.Volumes]
         locations += [at for id_ in source_ids for at in list_node_data(tx, id_, env.rights)]
-        moves = start_moves(tx, locations, target, new_exec_id, source_ids)
+        moves = start_moves(tx, locations, target, new_object_id, source_ids)
         return [render_operation(tx, move) for move in moves]
 
     return await (env.store.dry_run if request.DryRun else env.store.update)(change)
