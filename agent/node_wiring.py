@@ -19,7 +19,6 @@ from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
 from agent.adapters.engine_overlay import EngineOverlay, ManagerAttachments
-from agent.adapters.engine_volumes import list_named_volumes
 from agent.adapters.host_firewall import check_host_firewall
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
@@ -31,6 +30,7 @@ from agent.core.addresses import split_host_port
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.data.env import DataEnv
+from agent.data.inventory import list_named_volumes
 from agent.data.runner import StepRunner
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from agent.adapters.engine_volumes import list_named_volumes
+from agent.data.inventory import list_named_volumes
 from agent.swarm.volume_reporter import VolumeReporter
 from engine.core.volume import ANONYMOUS_LABEL
 from engine.volumes.record import VolumeRecord
