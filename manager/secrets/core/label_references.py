@@ -7,6 +7,7 @@ cannot be removed, and cannot be rotated to data that is invalid for the label.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from typing import Final, TypeAlias
 
 from manager.outbound.credentials import parse_credentials
@@ -18,7 +19,7 @@ from manager.state.queries.secret_versions import find_secret
 from manager.volumes.core.spec import check_volume_secret
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.registry import LABELS
-from skep.api.labels.table.notifications import NOTIFY_SECRET
+from skep.api.labels.table.notifications import RECEIVERS
 from skep.api.labels.value_types import SECRET_NAME, unquote
 
 Labels: TypeAlias = Mapping[str, str]
@@ -34,9 +35,8 @@ def _parse_credentials(data: bytes, _: Labels) -> object:
 
 
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
-    label.name: parse_webhook_secret if label is NOTIFY_SECRET else _parse_credentials
-    for label in LABELS.values()
-    if label.type is SECRET_NAME
+    **{label.name: _parse_credentials for label in LABELS.values() if label.type is SECRET_NAME},
+    **{receiver.secret.name: partial(parse_webhook_secret, receiver) for receiver in RECEIVERS},
 }
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 

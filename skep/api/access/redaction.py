@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
-from skep.api.labels.table.notifications import NOTIFY
+from skep.api.labels.table.notifications import BACKUP_NOTIFY, NOTIFY
 from skep.api.labels.table.rollout_checks import ROLLOUT_WEBHOOK
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 HIDDEN: Final = "(hidden)"
 
 # A webhook URL is redacted entirely, since its path is often its only credential.
-_WEBHOOK_LABELS: Final = frozenset({NOTIFY.name, ROLLOUT_WEBHOOK.name})
+_WEBHOOK_LABELS: Final = frozenset({NOTIFY.name, BACKUP_NOTIFY.name, ROLLOUT_WEBHOOK.name})
 _CREDENTIAL_KEY: Final = re.compile(
     r"(?:password|passwd|[-_]pass|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z",
     re.IGNORECASE,
@@ -58,11 +58,12 @@ def hide_all(value: Any) -> Any:
 def hide_in_messages(value: str | Iterable[str]) -> str | list[str]:
     """Redact URL credentials and passwords in one message or several."""
     if isinstance(value, str):
-        return _hide_in_text(value)
-    return [_hide_in_text(text) for text in value]
+        return hide_in_text(value)
+    return [hide_in_text(text) for text in value]
 
 
-def _hide_in_text(text: str) -> str:
+def hide_in_text(text: str) -> str:
+    """Redact URL credentials and passwords in a message."""
     return _CREDENTIAL_IN_TEXT.sub(lambda match: f"{match[1] or match[2]}{HIDDEN}", text)
 
 
@@ -102,7 +103,7 @@ def hide_attributes(attributes: Mapping[str, str]) -> dict[str, str]:
     """Return an event's attributes, which include its object's labels, without credentials."""
     hidden = hide_credentials(attributes)
     if "error" in attributes:
-        hidden["error"] = _hide_in_text(attributes["error"])
+        hidden["error"] = hide_in_text(attributes["error"])
     return hidden | {key: HIDDEN for key in _USER_INPUT_ATTRIBUTES if attributes.get(key)}
 
 

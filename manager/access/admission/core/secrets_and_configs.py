@@ -44,7 +44,7 @@ from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
 from skep.api.labels.table.cluster import ACME_CA
 from skep.api.labels.table.http import HTTP_CERTIFICATE
-from skep.api.labels.table.notifications import NOTIFY_SECRET
+from skep.api.labels.table.notifications import BACKUP_NOTIFY_SECRET, NOTIFY_SECRET
 from skep.api.labels.table.vault import VAULT_CA
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
@@ -52,7 +52,7 @@ from skep.vault.core.sources import parse_source
 
 SecretOrConfig = Secret | Config
 
-_SWARM_LABELS: Final = (ACME_CA.name, VAULT_CA.name, NOTIFY_SECRET.name)
+_SWARM_LABELS: Final = (ACME_CA.name, VAULT_CA.name, NOTIFY_SECRET.name, BACKUP_NOTIFY_SECRET.name)
 """The swarm's labels that name a secret or config. A secret wins over a same-named config."""
 _CONFINED_DRIVERS: Final = ("generate", "vault")
 """The secret drivers that enforce scopes. Any other driver could return another scope's secrets."""

@@ -5,6 +5,7 @@ The queue is stored in the rollout object. The next rollout of the service inher
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -18,6 +19,7 @@ from manager.state.objects.rollout import FULL_SHARE, Notification, Rollout, Rol
 from manager.state.objects.service import Service
 from manager.state.queries.revisions import revisions_of
 from manager.state.queries.rollouts import has_progressed, is_halted
+from skep.api.labels.table.notifications import ROLLOUT_RECEIVER
 from skep.api.types.rollouts import RolloutResult, RolloutSide
 from skep.process.printable import sanitize_line
 from skep.process.times import to_api_time
@@ -36,7 +38,8 @@ def with_notification(tx: Transaction, service: Service, rollout: Rollout) -> Ro
         rollout = replace(rollout, notifications=stored.notifications, notify_error=error)
         if not has_progressed(stored, rollout):
             return rollout
-    if find_webhook_labels(tx, service) is None or tx.schema < FIELDS[Rollout]["notifications"]:
+    is_off = find_webhook_labels(tx, ROLLOUT_RECEIVER, service) is None
+    if is_off or tx.schema < FIELDS[Rollout]["notifications"]:
         return rollout
     queue = [*rollout.notifications, _build_notification(tx, rollout)]
     if len(queue) <= MAX_QUEUED:
@@ -105,11 +108,9 @@ def render(
     sides, checks = ([], []) if result is None else (result.Sides, result.Checks)
     text = _describe_as_text(service.spec.Name, notification)
     if body_format is Format.SLACK:
-        text = "\n".join(
+        return render_for_slack(
             [text, *(_describe_side(side) for side in sides if side.Requests or side.Connections)]
         )
-        # Escape the text, or a task's error message could inject a channel mention or a link.
-        return {"text": text.translate(_SLACK_ESCAPES), "mrkdwn": False}
     return {
         "ID": f"{service.id}-{notification.canary}-{notification.state}-{notification.time_ns}",
         "Event": f"rollout_{notification.state}",
@@ -130,6 +131,12 @@ def render(
         "Sides": to_builtins(sides),
         "Checks": to_builtins(checks),
     }
+
+
+def render_for_slack(lines: Iterable[str]) -> dict[str, object]:
+    """Return the body of a Slack message."""
+    # Escape the text, or a task's error message could inject a channel mention or a link.
+    return {"text": "\n".join(lines).translate(_SLACK_ESCAPES), "mrkdwn": False}
 
 
 def _describe_side(side: RolloutSide) -> str:

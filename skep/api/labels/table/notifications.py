@@ -1,9 +1,10 @@
-"""The labels that configure notifications about rollouts."""
+"""The labels that configure notifications about rollouts and backups."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
@@ -11,6 +12,14 @@ from skep.api.labels.table.rollouts import STORED_OFF_WORDS
 from skep.api.labels.value_types import SECRET_NAME, URL, choice, or_off
 
 NOTIFICATIONS: Final = Topic("notifications", "rollouts.md#notifications")
+BACKUP_NOTIFICATIONS: Final = Topic("notifications about backups", "monitoring.md#notifications")
+
+
+def _require_either(address: Label[str], secret: Label[str]) -> Prerequisite:
+    return Prerequisite(
+        f"{address} or {secret}", lambda labels: address.is_set(labels) or secret.is_set(labels)
+    )
+
 
 # An empty value counts as no label, because `skep cluster label` cannot remove labels.
 NOTIFY: Final = Label(
@@ -45,12 +54,38 @@ NOTIFY_FORMAT: Final = Label(
     access=Access.USER,
     default="json",
     default_note="for Slack's host `slack`",
-    needs=(
-        Prerequisite(
-            f"{NOTIFY} or {NOTIFY_SECRET}",
-            lambda labels: NOTIFY.is_set(labels) or NOTIFY_SECRET.is_set(labels),
-        ),
-    ),
+    needs=(_require_either(NOTIFY, NOTIFY_SECRET),),
     may_be_empty=True,
     help="The format of notifications.",
 )
+
+BACKUP_NOTIFY: Final = replace(
+    NOTIFY,
+    name="skep.backup.notify",
+    topic=BACKUP_NOTIFICATIONS,
+    since="0.4.0",
+    help="The address to which notifications about problems of backups are sent.",
+)
+BACKUP_NOTIFY_SECRET: Final = replace(
+    NOTIFY_SECRET, name="skep.backup.notify.secret", topic=BACKUP_NOTIFICATIONS, since="0.4.0"
+)
+BACKUP_NOTIFY_FORMAT: Final = replace(
+    NOTIFY_FORMAT,
+    name="skep.backup.notify.format",
+    topic=BACKUP_NOTIFICATIONS,
+    since="0.4.0",
+    needs=(_require_either(BACKUP_NOTIFY, BACKUP_NOTIFY_SECRET),),
+)
+
+
+class Receiver(Struct, frozen=True):
+    """The labels that configure the receiver of one kind of notification."""
+
+    address: Label[str]
+    secret: Label[str]
+    format: Label[str]
+
+
+ROLLOUT_RECEIVER: Final = Receiver(NOTIFY, NOTIFY_SECRET, NOTIFY_FORMAT)
+BACKUP_RECEIVER: Final = Receiver(BACKUP_NOTIFY, BACKUP_NOTIFY_SECRET, BACKUP_NOTIFY_FORMAT)
+RECEIVERS: Final = (ROLLOUT_RECEIVER, BACKUP_RECEIVER)
