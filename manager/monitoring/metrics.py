@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
+from manager.data.status.core.metrics import build_backup_gauges
 from manager.gateway.core.status import get_served_certificates
 from manager.orchestrator.core.updater import is_updating
 from manager.raft.core.managers import RaftMember
@@ -57,6 +58,7 @@ def _build_store_gauges(view: View, now_ns: int) -> list[Gauge]:
         *build_service_gauges(view),
         *build_certificate_gauges(view),
         *build_secret_gauges(view, now_ns),
+        *build_backup_gauges(view, now_ns),
         *build_ca_gauges(view, now_ns),
         build_down_node_gauge(view),
     ]

@@ -182,6 +182,12 @@ EARLY_PROBES: Final = BehaviorChange(
     "is first probed after 0.1 seconds, and then at growing intervals",
     level=CompatibilityLevel.V0_4,
 )
+BACKUP_ADVICE: Final = BehaviorChange(
+    "`skep status`, for a volume that has a home and no backup",
+    "says nothing",
+    "prints advice to the standard error, with the same exit code",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

@@ -81,6 +81,8 @@ CASES = [
     ("GatewayCertificateExpiring", range(7, 70), gateway_certificate(90 * DAY_S, 14 * DAY_S + 60)),
     ("GatewayCertificateExpiring", range(21, 70), gateway_certificate(3600, 1800)),
     ("SecretExpiring", range(5, 21), {"skep_secret_expiring{}": "1x20 0x50"}),
+    ("BackupProblem", range(5, 21), {'skep_backup_problem{level="error"}': "1x20 stale"}),
+    ("BackupWarning", range(15, 21), {'skep_backup_problem{level="warning"}': "1x20 stale"}),
     ("DiskLow", range(15, 21), disk("skep_disk", "9x20 11x50")),
     ("DiskFull", range(1, 11), disk("skep_raft_disk", "2x10 11x60")),
 ]  # fmt: skip

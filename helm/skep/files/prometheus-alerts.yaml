@@ -153,6 +153,26 @@ groups:
           summary: The {{ $labels.kind }} {{ $labels.name }} expires soon, or has expired.
           description: Rotate it. `skep status` shows the date.
 
+      - alert: SkepBackupProblem
+        expr: |
+          max by (job, kind, name) (skep_backup_problem{job=~"skep.*", level="error"}
+            and on (job, instance) instance:skep_raft_applied_index:top1{job=~"skep.*"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A backup, check, move or restore of the {{ $labels.kind }} {{ $labels.name }} is late, failing or stuck.
+          description: Run `skep status`, which names the cause and the next command.
+
+      - alert: SkepBackupWarning
+        expr: |
+          max by (job, kind, name) (skep_backup_problem{job=~"skep.*", level="warning"}
+            and on (job, instance) instance:skep_raft_applied_index:top1{job=~"skep.*"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup or prune of the {{ $labels.kind }} {{ $labels.name }} is empty or has failed.
+          description: Run `skep status`, which names the cause and the next command.
+
       - alert: SkepDiskLow
         expr: |
           min by (job, instance) (

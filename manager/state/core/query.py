@@ -11,6 +11,7 @@ from manager.state.core.state import StoreState
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
+    ALERTS,
     BACKUP_REPOSITORIES,
     CERTIFICATES,
     CLAIMS,
@@ -195,6 +196,7 @@ class View:
     volume_operations = _RowsAttribute(VOLUME_OPERATIONS)
     volume_backups = _RowsAttribute(VOLUME_BACKUPS)
     backup_repositories = _RowsAttribute(BACKUP_REPOSITORIES)
+    alerts = _RowsAttribute(ALERTS)
     local_images = _RowsAttribute(LOCAL_IMAGES)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)

@@ -20,6 +20,7 @@ from manager.state.core.query import Rows
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
+    ALERTS,
     BACKUP_REPOSITORIES,
     CERTIFICATES,
     CLAIMS,
@@ -183,6 +184,7 @@ class Transaction:
     volume_operations = _EditableRowsAttribute(VOLUME_OPERATIONS)
     volume_backups = _EditableRowsAttribute(VOLUME_BACKUPS)
     backup_repositories = _EditableRowsAttribute(BACKUP_REPOSITORIES)
+    alerts = _EditableRowsAttribute(ALERTS)
     local_images = _EditableRowsAttribute(LOCAL_IMAGES)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)

@@ -30,7 +30,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     """One entry of the overview: a problem, or a change in progress.
 
     Reason:   a stable, machine-readable code, such as `crash-loop`.
-    Kind:     `cluster`, `node`, `network`, `service`, `stack`, `secret`, `config` or `gateway`.
+    Kind:     `cluster`, `node`, `network`, `service`, `stack`, `secret`, `config`, `gateway`,
+              `volume` or `repository`.
     Name:     the object's name; "" for the cluster and the gateway.
     Command:  the command to run next.
     """
@@ -39,6 +40,15 @@ class Finding(Struct, frozen=True, kw_only=True):
     Reason: str
     Kind: str
     Name: str = ""
+    Message: str
+    Command: str
+
+
+class StatusAdvice(Struct, frozen=True, kw_only=True):
+    """A suggestion about the objects `Names`. Unlike a finding, it changes no exit code."""
+
+    Reason: str
+    Names: list[str]
     Message: str
     Command: str
 
@@ -58,6 +68,7 @@ class Overview(Struct, frozen=True, kw_only=True):
     Problems: list[Finding]
     Changes: list[Finding]
     Hazards: list[Hazard] = field(default_factory=list)
+    Advice: list[StatusAdvice] = field(default_factory=list)
 
 
 class NodeDiagnosis(Struct, frozen=True):

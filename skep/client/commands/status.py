@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextvars import copy_context
@@ -54,6 +55,9 @@ def _show_status(args: argparse.Namespace) -> int:
         if len(overview.Hazards) > _MAX_HAZARDS:
             print_error("There are more hazards: see `skep status --format json`.")
     print_object(args, overview, names if args.quiet else _format_overview(overview))
+    for advice in () if args.quiet or args.format else overview.Advice:
+        sys.stdout.flush()
+        print_error(f"\nAdvice: {advice.Message}.\n  $ {advice.Command}")
     if names:
         return ExitCode.FAILED
     return ExitCode.HALTED if overview.Counts[Level.WAITING] else ExitCode.OK

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from manager.access.admission.core import violations
 from manager.access.core.findings import check_access, check_audit_log, check_socket
 from manager.access.oidc.core.providers import check_providers
+from manager.data.status.core.findings import check_data, list_advice
 from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.findings import check_node_problems, check_paths
 from manager.identity.core.keyring import check_signing_keys
@@ -51,7 +52,10 @@ MAX_FINDINGS: Final = 100
 """The maximum length of each list in the overview."""
 _DOCKER_VERBS: Final = re.compile("^skep (?=node ls|service ps|service logs)")
 _LEVELS: Final = tuple(Level)
-_KINDS: Final = ("cluster", "node", "network", "stack", "service", "secret", "config", "gateway")
+_KINDS: Final = (
+    *("cluster", "node", "network", "stack", "service", "secret", "config", "gateway"),
+    *("volume", "repository"),
+)
 _CLUSTER: Final = FindingSubject("cluster")
 
 
@@ -101,6 +105,7 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Problems=findings[:problem_count][:MAX_FINDINGS],
         Changes=findings[problem_count:][:MAX_FINDINGS],
         Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
+        Advice=list_advice(view),
     )
 
 
@@ -156,6 +161,7 @@ def _iter_checks(
                 partial(_check_service, view, summaries, service, slot_counts, now_ns),
             )
     yield "volumes", partial(check_stranded_data, view)
+    yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
     yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)

@@ -16,6 +16,7 @@ from manager.state.core.snapshot import encode_snapshot
 from manager.state.core.state import StoreState
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
+from manager.state.objects.alert import Alert
 from manager.state.objects.backup import (
     BackupFailure,
     BackupRepository,
@@ -152,6 +153,7 @@ def _create(tx: Transaction, schema: int) -> None:
         )
         tx.volume_backups.create(VolumeBackup(id="vb1", last_good=good, failure=failure))
         tx.backup_repositories.create(BackupRepository(id="br1", check=Upkeep(failure=failure)))
+        tx.alerts.create(Alert(id="al1", kind="volume", name="data", is_announced=True))
         cleanups = [Cleanup(node_id="n1", volume="data")]
         tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
     tx.resources.create(

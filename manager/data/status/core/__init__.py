@@ -1,0 +1,1 @@
+"""Judge the state of backups, without I/O."""

@@ -1,0 +1,88 @@
+"""The part of `skep status` that is about backups, moves and restores."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from manager.data.status.core.problems import get_subject, is_stuck, list_problems
+from manager.reporting.finding import FindingSubject, join_names
+from manager.services.core.backup_settings import (
+    group_by_volume,
+    iter_labelled_mounts,
+    merge_labels,
+    select_own_mounts,
+)
+from manager.state.core.query import View
+from manager.state.objects.backup import backup_record_id
+from manager.state.objects.claim import Claim
+from manager.state.queries.compatibility import is_change_disabled
+from skep.api.compatibility import BACKUP_ADVICE
+from skep.api.labels.table.backups import BACKUP_SCHEDULE
+from skep.api.types.overview import Finding, StatusAdvice
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.volume_operations import VolumeOperationKind
+
+_MAX_NAMES: Final = 100
+_PROGRESS_REASONS: Final = {
+    VolumeOperationKind.MOVE: "moving",
+    VolumeOperationKind.RESTORE: "restoring",
+}
+
+
+def check_data(view: View, now_ns: int) -> Iterator[Finding]:
+    """Yield the problems of backups, the moves and restores, and undelivered notifications."""
+    yield from (problem.finding for problem in list_problems(view, now_ns))
+    for operation in view.volume_operations:
+        reason = _PROGRESS_REASONS.get(operation.kind)
+        if reason and operation.volumes and operation.is_active and not is_stuck(operation, now_ns):
+            message = f"the {operation.kind} is {operation.phase}"
+            message += f": {operation.message}" if operation.message else ""
+            subject = get_subject(operation.volumes[0])
+            yield subject.report(Level.PROGRESS, reason, message, "skep volume operations")
+    for alert in view.alerts:
+        if alert.error:
+            message = f"the notification about {alert.reason} was not delivered: {alert.error}"
+            command = "skep help labels skep.backup.notify"
+            subject = FindingSubject(alert.kind, alert.name)
+            yield subject.report(Level.WARNING, "notification-failed", message, command)
+
+
+def list_advice(view: View) -> list[StatusAdvice]:
+    """Return one piece of advice for all volumes that have a home and no backup."""
+    if is_change_disabled(view, BACKUP_ADVICE) or not (names := _list_unprotected(view)):
+        return []
+    advice = StatusAdvice(
+        Reason="no-backup",
+        Names=sorted(names)[:_MAX_NAMES],
+        Message=f"{join_names(names)} {'has' if len(names) == 1 else 'have'} a home node and no "
+        f"backup. Set the label {BACKUP_SCHEDULE} on the volume or its service, or set it to off "
+        "if the data needs no backup",
+        Command="skep volume ls --filter home=true --filter backup=false",
+    )
+    return [advice]
+
+
+def _list_unprotected(view: View) -> list[str]:
+    """Return the volumes in use that have no backup, and whose labels say nothing about one."""
+    names = {
+        name
+        for claim in view.claims
+        for name in claim.volumes
+        if claim.node_id and not name.startswith("/") and _is_mounted(view, claim, name)
+    }
+    whole = view.unfiltered
+    mounts = group_by_volume(iter_labelled_mounts(whole)) if names else {}
+    return [
+        name
+        for name in names
+        if not BACKUP_SCHEDULE.is_set(merge_labels(select_own_mounts(whole, mounts.get(name, []))))
+        and not ((record := whole.volume_backups.get(backup_record_id(name))) and record.last_good)
+    ]
+
+
+def _is_mounted(view: View, claim: Claim, name: str) -> bool:
+    """Return whether a service mounts a claimed volume, and so can carry its labels."""
+    services = view.services.by(name=claim.service_name) if claim.slot else []
+    services += view.services.by(mount=name)
+    return any(not service.is_removed for service in services)

@@ -1,0 +1,144 @@
+"""Find the backups that are failing, late or empty, the failed checks, and stuck operations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from manager.data.backups.core.schedule import compute_backup_due_ns
+from manager.orchestrator.core.cron_schedule import CronSchedule
+from manager.reporting.finding import FindingSubject, is_recent
+from manager.state.core.query import View
+from manager.state.objects.backup import CLUSTER_STATE, BackupRepository, VolumeBackup
+from manager.state.objects.volume_operation import VolumeOperation
+from skep.api.access.redaction import hide_in_text
+from skep.api.types.overview import Finding
+from skep.api.types.overview import FindingLevel as Level
+from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.process.times import HOUR_NS, MINUTE_NS, SECOND_NS, to_api_time
+
+LATE_AFTER_NS: Final = 30 * MINUTE_NS
+STUCK_AFTER_NS: Final = 2 * MINUTE_NS
+_MAX_RUN_NS: Final = 12 * HOUR_NS
+_FAILURES_OF_AN_ERROR: Final = 3
+_BACKUP_KINDS: Final = (VolumeOperationKind.BACKUP, VolumeOperationKind.CLUSTER_BACKUP)
+
+
+class DataProblem(Struct, frozen=True):
+    """A finding, and a key that stays the same for as long as its subject has any problem.
+
+    is_unattended:  no user has seen it as the result of a command.
+    """
+
+    key: str
+    finding: Finding
+    is_unattended: bool = True
+
+
+def list_problems(view: View, now_ns: int) -> list[DataProblem]:
+    """Return the problems of the visible backups, repositories and operations."""
+    backups = [
+        DataProblem(f"backup/{record.volume}", finding, is_unattended=bool(record.schedule))
+        for record in view.volume_backups
+        if (finding := check_backup(view, record, now_ns))
+    ]
+    repositories = [p for record in view.backup_repositories for p in _check_repository(record)]
+    operations = [
+        DataProblem(f"operation/{operation.id}", _report_stuck(operation))
+        for operation in view.volume_operations
+        if is_stuck(operation, now_ns)
+    ]
+    return [*backups, *repositories, *operations]
+
+
+def get_subject(volume: str) -> FindingSubject:
+    """Return the subject of the findings about a volume's backups, or about the cluster's."""
+    return FindingSubject("cluster" if volume == CLUSTER_STATE else "volume", volume)
+
+
+def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | None:
+    """Return the worst problem of a volume's backups. Without a schedule, it lasts for a day."""
+    subject, last, failure = get_subject(record.volume), record.last_good, record.failure
+    is_cluster, due_ns = record.volume == CLUSTER_STATE, compute_backup_due_ns(record)
+    back_up = (
+        "skep cluster backup --repository" if is_cluster else f"skep volume backup {record.volume}"
+    )
+    is_late = due_ns > 0 and now_ns > _compute_deadline_ns(view, record, due_ns)
+    if failure is not None and (record.schedule or is_recent(failure.time_ns, now_ns)):
+        is_error = is_late or (bool(record.schedule) and failure.count >= _FAILURES_OF_AN_ERROR)
+        failed = "the last backup has" if failure.count == 1 else f"{failure.count} backups have"
+        message = f"{failed} failed, and {describe_last_backup(record)}: "
+        message += hide_in_text(failure.message)
+        level = Level.ERROR if is_error else Level.WARNING
+        return subject.report(level, "backup-failed", message, back_up)
+    if is_late:
+        message = (
+            f"the backup of {_format_time(due_ns)} is late, and {describe_last_backup(record)}"
+        )
+        return subject.report(Level.ERROR, "backup-late", message, back_up)
+    is_relevant = last is not None and (record.schedule or is_recent(last.time_ns, now_ns))
+    if last is not None and is_relevant and last.is_empty and not is_cluster:
+        cause = "the dump command printed nothing" if last.is_dump else "the volume has no data"
+        message = f"the backup of {_format_time(last.time_ns)} is empty: {cause}"
+        command = f"skep volume backups {record.volume}"
+        return subject.report(Level.WARNING, "backup-empty", message, command)
+    return None
+
+
+def describe_last_backup(record: VolumeBackup) -> str:
+    """Return a clause with the time of the last good backup."""
+    if record.last_good is None:
+        return "there is no good one"
+    return f"the last good one is of {_format_time(record.last_good.time_ns)}"
+
+
+def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
+    """Return when a backup is late. One that began in time may run until the next is due."""
+    deadline_ns, operations = due_ns + LATE_AFTER_NS, view.unfiltered.volume_operations
+    is_running = any(
+        operation.is_active
+        and operation.kind in _BACKUP_KINDS
+        and (operation.volumes or [CLUSTER_STATE]) == [record.volume]
+        and operation.meta.created_ns <= deadline_ns
+        for operation in (operations.by(volume=record.volume) if record.volume else operations)
+    )
+    if not is_running:
+        return deadline_ns
+    next_ns = CronSchedule(cron=record.schedule, zone=record.zone).next_ns(due_ns)
+    return max(deadline_ns, min(next_ns, due_ns + _MAX_RUN_NS))
+
+
+def _check_repository(record: BackupRepository) -> Iterator[DataProblem]:
+    subject = FindingSubject("repository", record.secret)
+    command = f"skep volume check --repository {record.secret}"
+    if (failure := record.check.failure) is not None:
+        message = (
+            f"its check has failed, so a restore may fail too: {hide_in_text(failure.message)}"
+        )
+        finding = subject.report(Level.ERROR, "repository-check-failed", message, command)
+        yield DataProblem(f"check/{record.secret}", finding)
+    if (failure := record.prune.failure) is not None:
+        message = f"expired snapshots cannot be deleted: {hide_in_text(failure.message)}"
+        finding = subject.report(Level.WARNING, "repository-prune-failed", message, command)
+        yield DataProblem(f"prune/{record.secret}", finding)
+
+
+def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:
+    """Return whether an operation has kept tasks from running for too long."""
+    return operation.holds_claims and now_ns - operation.stopped_ns > STUCK_AFTER_NS
+
+
+def _report_stuck(operation: VolumeOperation) -> Finding:
+    message = f"its {operation.kind} has kept its tasks stopped since "
+    message += _format_time(operation.stopped_ns)
+    message += f": {hide_in_text(operation.message)}" if operation.message else ""
+    is_installing = operation.is_irreversible and operation.phase is VolumeOperationPhase.FINISHING
+    command = "skep volume " + ("operations" if is_installing else f"cancel {operation.id[:12]}")
+    subject = get_subject(next(iter(operation.volumes), CLUSTER_STATE))
+    return subject.report(Level.ERROR, "operation-stuck", message, command)
+
+
+def _format_time(time_ns: int) -> str:
+    return to_api_time(time_ns // SECOND_NS * SECOND_NS)
