@@ -29,6 +29,7 @@ from agent.core.description import build_node_description
 from agent.core.node_state import SavedNodeState
 from agent.core.swarm_status import is_control_available
 from agent.data import routes as data_routes
+from agent.data.sizes import VolumeMeter
 from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
@@ -38,6 +39,7 @@ from agent.routes import networks as network_routes
 from agent.routes import node as node_routes
 from agent.routes import openapi as openapi_routes
 from agent.routes import swarm as swarm_routes
+from agent.routes import volumes as volume_routes
 from agent.routes.manager_proxy import ManagerProxy, ManagerProxyEnv
 from agent.routes.metrics import NodeMetricsApp
 from agent.routes.task_proxy import TaskProxy
@@ -72,6 +74,7 @@ ROUTERS = (
     network_routes.router,
     openapi_routes.router,
     swarm_routes.router,
+    volume_routes.router,
 )
 
 
@@ -154,6 +157,7 @@ def install(swarm: SwarmWiring, app: Api, engine: Engine) -> SwarmEnv:
         swarm.tracker.list_needs,
         partial(asyncio.to_thread, read_space, settings.data_root),
     )
+    app.state.volume_meter = VolumeMeter(engine.containers.volumes.disk.usage, clock)
 
     async def new_node(state: SavedNodeState) -> SwarmNode:
         node = node_wiring.new_node(

@@ -15,6 +15,7 @@ from manager.access.oidc import routes as providers
 from manager.access.store import build_request_env
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
+from manager.data.listing import routes as volume_listing
 from manager.data.moves import routes as volume_moves
 from manager.data.operations import routes as volume_operations
 from manager.data.operations.queries import DataEnv
@@ -82,6 +83,7 @@ ROUTERS = (
     trust.router,
     volume_moves.router,
     volume_operations.router,
+    volume_listing.router,
     volumes.router,
     router,
 )

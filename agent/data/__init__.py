@@ -4,6 +4,7 @@
     runner.py      runs a step for as long as its stream is open, and rejects outdated steps
     handlers.py    the function for each type of step
     staging.py     creates, installs and discards staging volumes, and retires old data
+    inventory.py   lists the named volumes for the managers; sizes.py measures them
     sandbox/       runs rsync or restic on one volume, whose files cannot lead it elsewhere
 
 Invariants:

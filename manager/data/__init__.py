@@ -2,6 +2,8 @@
 
     operations/   the state machine that runs all of them, and the steps that nodes take
     moves/        `skep volume move`
+    listing/      `skep volume ls` and `skep volume prune`
+    status/       the findings, metrics and notifications about backups
     core/         finds a volume's node, and the volumes that must stay with it
     drivers.py    the driver of each kind of operation
 

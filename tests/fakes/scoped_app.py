@@ -38,7 +38,8 @@ class ScopedApp:
         )
         access = AccessControl(enforcer, self.recorder)
         self._app = create_test_app(cluster.env, access=access)
-        self._app.state.enforcer = enforcer
+        self.state = self._app.state
+        self.state.enforcer = enforcer
 
     async def set_policy(self, policy: AccessPolicy) -> None:
         """Turn access control on."""

@@ -282,6 +282,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "IDResponse": classify("ID"),
     },
     "skep.api.types.overview": {
+        "StatusAdvice": classify("Reason Names Command", Message=MESSAGE),
         "Finding": classify("Reason Kind Name Command", Message=MESSAGE),
     },
     "skep.api.types.providers": {
@@ -412,6 +413,14 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.volume_operations": {
         "VolumeOperationStatus": classify("ID Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
+    },
+    "skep.api.types.node_volumes": {
+        "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf"),
+    },
+    "skep.api.types.volume_listing": {
+        "ListedCopy": classify("Name Node NodeID KeptAt"),
+        "ListedVolume": classify("Name Stack Home Nodes Services LastBackup BackupProblem"),
+        "PrunedCopy": classify("ID Volume", Reason=MESSAGE),
     },
     "skep.api.types.volumes": {
         "Volume": classify("CreatedAt Driver Mountpoint Name Scope", Labels=CREDENTIALS, Options=VOLUME_OPTIONS, Status=OMITTED),

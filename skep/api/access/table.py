@@ -53,6 +53,7 @@ _BUILDS: Final = MinRelease("0.4.0", "builds in a deploy")
 _RUNS: Final = MinRelease("0.4.0", "one-off tasks and runs of jobs")
 _IMAGE_PRUNES: Final = MinRelease("0.4.0", "prunes of all nodes' images")
 _VOLUME_OPERATIONS: Final = MinRelease("0.4.0", "moves, backups and restores of volumes")
+_VOLUME_PRUNES: Final = MinRelease("0.4.0", "prunes of kept copies")
 _ADOPTED_VOLUMES: Final = MinRelease("0.4.0", "adopted volumes")
 
 # fmt: off
@@ -146,6 +147,11 @@ SKEP_OPERATIONS: Final = (
     Operation("VolumeStep", "POST /skep/volumes/step", "update", "volume", EVERY_NODE, STREAM),
     Operation("NodeImageList", "GET /skep/images", "list", "image", EVERY_NODE, level=FILTERED),
     Operation("NodeImagePrune", "POST /skep/images/prune", "delete", "image", EVERY_NODE, level=FILTERED),
+
+    Operation("ClusterVolumeList", "GET /cluster/volumes", "list", "volume", MANAGER, level=FILTERED),
+    Operation("ClusterVolumePrune", "POST /cluster/volumes/prune", "delete", "volume", MANAGER, level=FILTERED, since=_VOLUME_PRUNES),
+    Operation("NodeVolumeList", "GET /skep/volumes", "list", "volume", EVERY_NODE, level=FILTERED),
+    Operation("NodeVolumePrune", "POST /skep/volumes/prune", "delete", "volume", EVERY_NODE, level=FILTERED),
 
     Operation("ClaimList", "GET /cluster/claims", "list", "claim", MANAGER, level=FILTERED),
     Operation("ClaimAdopt", "POST /cluster/claims/adopt", "update", "claim", LEADER, level=FILTERED, since=_ADOPTED_VOLUMES),

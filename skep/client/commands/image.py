@@ -59,7 +59,7 @@ def _list(args: argparse.Namespace) -> None:
 
 
 def _format_row(image: ClusterImage) -> tuple[str, ...]:
-    name = _join([image.Name, *image.Tags[1:]]) if image.Name else "<none>"
+    name = join_names([image.Name, *image.Tags[1:]]) if image.Name else "<none>"
     needs = [*image.Services, *(f"rollback of {service}" for service in image.Rollbacks)]
     if image.Containers and not image.Services:
         needs.append(_count(image.Containers, "container"))
@@ -68,13 +68,14 @@ def _format_row(image: ClusterImage) -> tuple[str, ...]:
         short_id(image.Digest),
         format_bytes(image.Size),
         image.Source,
-        _join(image.Nodes),
-        _join(image.UserNodes),
-        _join(needs),
+        join_names(image.Nodes),
+        join_names(image.UserNodes),
+        join_names(needs),
     )
 
 
-def _join(names: Sequence[str]) -> str:
+def join_names(names: Sequence[str]) -> str:
+    """Join the first few names for a table's cell, and count the others."""
     more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
     return ", ".join(names[:_MAX_NAMES]) + more or "-"
 
@@ -129,11 +130,16 @@ def _format_report(report: NodePruneReport) -> tuple[str, ...]:
 
 
 def _raise_for_failures(prefix: str, failures: Sequence[NodeFailure]) -> None:
+    if failures:
+        raise Unavailable(f"{prefix} {describe_failures(failures)}")
+
+
+def describe_failures(failures: Sequence[NodeFailure]) -> str:
+    """Name the nodes that have failed, with each distinct error once."""
     names_by_error: dict[str, list[str]] = {}
     for failure in failures:
         names_by_error.setdefault(failure.Error, []).append(failure.Node)
-    if reasons := [f"{', '.join(names)} ({error})" for error, names in names_by_error.items()]:
-        raise Unavailable(f"{prefix} {'; '.join(reasons)}")
+    return "; ".join(f"{', '.join(names)} ({error})" for error, names in names_by_error.items())
 
 
 LS = Command(

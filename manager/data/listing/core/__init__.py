@@ -1,0 +1,1 @@
+"""The rows of the listing and the verdicts of a prune, without I/O."""

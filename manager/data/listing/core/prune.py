@@ -1,0 +1,78 @@
+"""Decide which kept copies a prune may delete."""
+
+from __future__ import annotations
+
+from manager.data.listing.core.rows import Answers, VolumeGroup, group_volumes
+from manager.orchestrator.claims.core.placement import get_hostname
+from manager.state.core.query import View
+from manager.state.objects.node import node_volume_id
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.volume_listing import CopyOutcome, CopyPruneRequest, ListedCopy, PrunedCopy
+from skep.process.printable import sanitize_line
+from skep.process.times import from_api_time
+
+
+def check_request(request: CopyPruneRequest) -> None:
+    """Reject a request that would delete more than its sender can have meant.
+
+    Errors:  InvalidArgument.
+    """
+    if request.OlderThan < 0:
+        raise InvalidArgument("the age of the copies must not be negative")
+    if request.Force and not request.Volumes:
+        raise InvalidArgument(
+            "a forced prune can delete the last data of a volume: name the volume"
+        )
+
+
+def plan_prune(
+    view: View, answers: Answers, request: CopyPruneRequest, now_ns: int
+) -> list[PrunedCopy]:
+    """Return the selected copies, each as removable or spared. Errors: NotFound."""
+    groups = group_volumes(view, answers)
+    names = {*request.Volumes}
+    known = {group.name for group in groups} | {c.Name for group in groups for c in group.copies}
+    if unknown := sorted(names - known):
+        raise NotFound(f"volume {sanitize_line(unknown[0])} not found: see `skep volume ls`")
+    verdicts = (
+        _judge(view, answers, group, copy, is_forced=request.Force)
+        for group in groups
+        for copy in sorted(group.copies, key=lambda copy: (copy.Node, copy.Name))
+        if copy.IsKept
+        and (not names or group.name in names or copy.Name in names)
+        and _is_old_enough(copy, request.OlderThan, now_ns)
+    )
+    ids = None if request.IDs is None else {*request.IDs}
+    return [verdict for verdict in verdicts if ids is None or verdict.ID in ids]
+
+
+def _is_old_enough(copy: ListedCopy, age_ns: int, now_ns: int) -> bool:
+    return not age_ns or 0 < from_api_time(copy.KeptAt) <= now_ns - age_ns
+
+
+def _judge(
+    view: View, answers: Answers, group: VolumeGroup, copy: ListedCopy, *, is_forced: bool
+) -> PrunedCopy:
+    reason = _find_need(view, answers, group)
+    return PrunedCopy(
+        ID=node_volume_id(copy.NodeID, copy.Name),
+        Volume=group.name,
+        Copy=copy,
+        Outcome=CopyOutcome.SPARED if reason and not is_forced else CopyOutcome.REMOVABLE,
+        Reason=reason,
+    )
+
+
+def _find_need(view: View, answers: Answers, group: VolumeGroup) -> str:
+    """Return why a volume's kept copies may still be needed; "" if they are not."""
+    for operation in view.unfiltered.volume_operations.by(volume=group.name):
+        if operation.is_active:
+            return f"a {operation.kind} of {group.name} is in progress"
+    if not answers.keys().isdisjoint(group.places):
+        return ""
+    if group.claim is None:
+        absence = "no node that answers has the volume"
+    else:
+        verb = "does not have the volume" if group.claim.node_id in answers else "does not answer"
+        absence = f"its home {get_hostname(view, group.claim)} {verb}"
+    return f"it may be the last data of {group.name}: {absence}"

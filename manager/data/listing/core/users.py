@@ -1,0 +1,38 @@
+"""Find the services that mount each named volume."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final, TypeAlias
+
+from manager.inventory.core.mounts import has_named_volumes, list_service_mounts
+from manager.orchestrator.core.replicated import get_replicas
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from manager.state.queries.mounts import list_mounts
+
+ServicesByVolume: TypeAlias = dict[str, list[Service]]
+
+_MAX_SLOTS: Final = 1000
+
+
+def index_users(view: View) -> ServicesByVolume:
+    """Return the visible services by the names of the volumes that their slots mount."""
+    users: ServicesByVolume = defaultdict(list)
+    for service in view.services.scan():
+        if not service.is_removed:
+            for name in _list_volumes(view, service):
+                users[name].append(service)
+    return users
+
+
+def _list_volumes(view: View, service: Service) -> set[str]:
+    spec = service.spec
+    # The specs do not name the unnamed volumes that carry over.
+    names = {c.source for c in view.claims.by(service=spec.Name) if c.source and c.slot}
+    if has_named_volumes(spec.TaskTemplate):
+        is_per_slot = any("{{" in (mount.Source or "") for mount in list_mounts(spec.TaskTemplate))
+        slot_count = min(max(get_replicas(spec), 1), _MAX_SLOTS) if is_per_slot else 1
+        for slot in range(1, slot_count + 1):
+            names.update(mount.name for mount in list_service_mounts(service, slot))
+    return names

@@ -1,0 +1,97 @@
+"""The volumes of all nodes, as `skep volume ls` and `prune` show them. Not in Docker's API."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct, field
+
+from skep.api.types.image_cleanup import NodeFailure
+from skep.api.types.node_volumes import ReportedVolume
+
+
+class MeasuredVolume(Struct, frozen=True, kw_only=True):
+    """A node's volume. `Size` is in bytes; None if it is not on the disk, or not known yet."""
+
+    Volume: ReportedVolume
+    Size: int | None = None
+
+
+class ListedCopy(Struct, frozen=True, kw_only=True):
+    """Data of a volume that no service uses any more.
+
+    IsKept:  a move or a restore has renamed it, at the time `KeptAt`. Otherwise it is a volume of
+             the same name on another node than the home.
+    """
+
+    Name: str
+    Node: str
+    NodeID: str
+    Size: int | None = None
+    IsKept: bool = False
+    KeptAt: str = ""
+
+
+class ListedVolume(Struct, frozen=True, kw_only=True):
+    """A named volume of the cluster. Nodes are given by name.
+
+    Home:           the node to which a claim pins it; "" without a claim.
+    Nodes:          the nodes that have it. With a home, that is only the home, unless it is lost.
+    Size:           the sum over `Nodes`; None if one of them has not given a size.
+    LastBackup:     the time of the last good backup; "" if there is none.
+    BackupProblem:  the reason of its finding in `skep status`, such as `backup-late`.
+    """
+
+    Name: str
+    Stack: str = ""
+    Home: str = ""
+    Nodes: list[str] = field(default_factory=list)
+    Size: int | None = None
+    Services: list[str] = field(default_factory=list)
+    Copies: list[ListedCopy] = field(default_factory=list)
+    LastBackup: str = ""
+    BackupProblem: str = ""
+
+
+class VolumeListing(Struct, frozen=True, kw_only=True):
+    """A page of the matching volumes, their number, and the nodes that have not given sizes."""
+
+    Items: list[ListedVolume]
+    Total: int
+    Failures: list[NodeFailure] = field(default_factory=list)
+
+
+class CopyPruneRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """Which kept copies to delete.
+
+    Volumes:    only the copies of these volumes, or the copies with these names.
+    OlderThan:  only the copies that have been kept for this many nanoseconds.
+    IDs:        only these copies, as a dry run has listed them.
+    Force:      also a copy that may be the last data of its volume, or that an operation may need.
+    """
+
+    Volumes: list[str] = field(default_factory=list)
+    OlderThan: int = 0
+    IDs: list[str] | None = None
+    Force: bool = False
+    DryRun: bool = False
+
+
+class CopyOutcome(StrEnum):
+    """What a prune does with a kept copy."""
+
+    REMOVABLE = "removable"
+    """Only in a dry run."""
+    REMOVED = "removed"
+    SPARED = "spared"
+    FAILED = "failed"
+
+
+class PrunedCopy(Struct, frozen=True, kw_only=True):
+    """A kept copy of `Volume`. Reason: why it is spared or has failed, or what is forced."""
+
+    ID: str
+    Volume: str
+    Copy: ListedCopy
+    Outcome: CopyOutcome
+    Reason: str = ""

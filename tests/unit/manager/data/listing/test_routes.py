@@ -1,0 +1,209 @@
+"""`skep volume ls` and `prune` on a manager, with nodes that answer, fail or are down."""
+
+from urllib.parse import parse_qs
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from manager.services.create import create_service
+from manager.state.objects.backup import GoodBackup, VolumeBackup, backup_record_id
+from manager.state.objects.claim import Claim
+from manager.state.objects.node import NodeVolume, node_volume_id
+from manager.state.objects.volume_operation import VolumeOperation
+from skep.api.access.principal import SYSTEM
+from skep.api.types.access import AccessPolicy, AccessScope, Grant
+from skep.api.types.containers import Mount
+from skep.api.types.node_volumes import ReportedVolume
+from skep.api.types.nodes import EngineDescription, NodeState
+from skep.api.types.volume_listing import MeasuredVolume
+from skep.api.wire_version import VERSION, build_version_plugins
+from skep.process.times import DAY_NS, to_api_time
+from tests.fakes.scoped_app import ScopedApp
+from tests.fakes.small_cluster import NOW_NS, small_cluster
+from tests.fakes.tunnels import FakeStream
+from tests.stateful.specs import KINDS, with_container
+
+
+class Swarm:
+    """Three workers with volumes. `asked` has the nodes that have listed theirs."""
+
+    def __init__(self, cluster):
+        self.cluster, self.app = cluster, ScopedApp(cluster)
+        self.app.state.open_stream = self._open_stream
+        self.volumes = {node.id: {} for node in cluster.store.view().nodes}
+        self.in_use, self.asked = set(), set()
+
+    async def create(self, table, item):
+        await self.cluster.store.update(lambda tx: getattr(tx, table).create(item))
+
+    async def add(self, node_id, name, size=1, *, owner="", is_home=False, age_days=0):
+        """Add a volume; one whose name has a dot is a kept copy."""
+        copy_of, created = name.rpartition(".")[0], to_api_time(NOW_NS - age_days * DAY_NS)
+        volume = ReportedVolume(Name=name, Owner=owner, CopyOf=copy_of, CreatedAt=created)
+        self.volumes[node_id][name] = MeasuredVolume(Volume=volume, Size=size)
+        fields = {"node_id": node_id, "owner": owner}
+        stored = NodeVolume(id=node_volume_id(node_id, name), name=name, copy_of=copy_of, **fields)
+        await self.create("node_volumes", stored)
+        if is_home:
+            await self.create("claims", Claim(id=name, source=name, volumes=[name], **fields))
+
+    async def set_node(self, node_id, state=NodeState.READY, version=VERSION):
+        engine = EngineDescription(Plugins=build_version_plugins(version))
+        await self.cluster.change_node(
+            node_id,
+            lambda node: replace(
+                node,
+                status=replace(node.status, State=state),
+                description=replace(node.description, Engine=engine),
+            ),
+        )
+
+    async def list(self, *fields, query="", user=SYSTEM):
+        listing = await self.app.request(user, "GET", f"/cluster/volumes?{query}")
+        return [tuple(row[field] for field in fields) for row in listing["Items"]]
+
+    async def prune(self, user=SYSTEM, **request):
+        copies = await self.app.request(user, "POST", "/cluster/volumes/prune", request)
+        return {copy["Copy"]["Name"]: copy["Outcome"] for copy in copies}
+
+    async def _open_stream(self, node_id, head):
+        if head.method == "GET":
+            self.asked.add(node_id)
+            return FakeStream(200, msgspec.json.encode([*self.volumes[node_id].values()]))
+        [name] = parse_qs(head.query.decode())["name"]
+        if name in self.in_use:
+            return FakeStream(409, b'{"message": "volume is in use"}')
+        del self.volumes[node_id][name]
+        return FakeStream(200, b"[]")
+
+
+@pytest.fixture
+async def swarm():
+    async with small_cluster(workers=3) as cluster:
+        swarm = Swarm(cluster)
+        for node_id in swarm.volumes:
+            await swarm.set_node(node_id)
+        await swarm.add("w1", "rows", 100, owner="shop", is_home=True)
+        await swarm.add("w2", "rows.moved-1", 90, owner="shop", age_days=10)
+        yield swarm
+
+
+async def test_row_has_the_homes_size_the_services_the_copies_and_the_backup(swarm):
+    await swarm.add("w3", "rows", 5)
+    mounts = [Mount(Type="volume", Source="rows", Target="/data")]
+    spec = replace(with_container(KINDS["plain"], Mounts=mounts), Name="db")
+    await create_service(swarm.cluster.env, spec)
+    good = GoodBackup(time_ns=NOW_NS, snapshot_id="s", size_bytes=9)
+    record = VolumeBackup(id=backup_record_id("rows"), volume="rows", last_good=good)
+    await swarm.create("volume_backups", record)
+
+    [(*row, copies)] = await swarm.list("Name", "Size", "Home", "Services", "LastBackup", "Copies")
+
+    assert row == ["rows", 100, "host-w1", ["db"], to_api_time(NOW_NS)]
+    assert [(c["Node"], c["Name"], c["Size"], c["IsKept"]) for c in copies] == [
+        ("host-w2", "rows.moved-1", 90, True),
+        ("host-w3", "rows", 5, False),
+    ]
+
+
+async def test_volume_without_a_home_is_one_row_for_all_its_nodes(swarm):
+    await swarm.add("w1", "cache", 1)
+    await swarm.add("w2", "cache", 2)
+
+    rows = await swarm.list("Nodes", "Size", "Copies", query='filters={"home":["false"]}')
+
+    assert rows == [(["host-w1", "host-w2"], 3, [])]
+
+
+@pytest.mark.parametrize("fault", [{"state": NodeState.DOWN}, {"version": 2}])
+async def test_node_that_is_down_or_old_shows_its_volumes_without_a_size(swarm, fault):
+    await swarm.set_node("w1", **fault)
+
+    assert await swarm.list("Name", "Nodes", "Size") == [("rows", ["host-w1"], None)]
+
+
+async def test_nodes_answer_overrides_its_stored_inventory(swarm):
+    swarm.volumes["w1"].clear()
+
+    assert await swarm.list("Home", "Nodes") == [("host-w1", [])]
+
+
+async def test_page_asks_only_its_own_nodes(swarm):
+    await swarm.add("w3", "uploads", 7)
+
+    assert await swarm.list("Name", "Size", query="limit=1&offset=1") == [("uploads", 7)]
+    assert swarm.asked == {"w3"}
+
+
+async def test_prune_deletes_only_kept_copies_that_are_old_enough(swarm):
+    await swarm.add("w3", "rows", 5, age_days=10)
+    await swarm.add("w1", "rows.replaced-2", age_days=1)
+
+    assert await swarm.prune(DryRun=True, OlderThan=7 * DAY_NS) == {"rows.moved-1": "removable"}
+    assert await swarm.prune(OlderThan=7 * DAY_NS) == {"rows.moved-1": "removed"}
+    assert await swarm.prune() == {"rows.replaced-2": "removed"}
+    assert [[*swarm.volumes[node_id]] for node_id in ("w1", "w2", "w3")] == [["rows"], [], ["rows"]]
+
+
+async def test_prune_deletes_no_copy_that_the_user_has_not_seen(swarm):
+    await swarm.add("w1", "rows.replaced-2")
+
+    outcomes = await swarm.prune(IDs=[node_volume_id("w2", "rows.moved-1")])
+
+    assert outcomes == {"rows.moved-1": "removed"}
+
+
+@pytest.mark.parametrize("need", ["home is down", "volume is gone", "operation"])
+async def test_copy_that_may_be_needed_is_deleted_only_by_force(swarm, need):
+    await swarm.add("w3", "rows")  # an outdated volume does not stand in for the home's
+    if need == "home is down":
+        await swarm.set_node("w1", NodeState.DOWN)
+    elif need == "volume is gone":
+        swarm.volumes["w1"].clear()
+    else:
+        await swarm.create("volume_operations", VolumeOperation(id="move", volumes=["rows"]))
+
+    assert await swarm.prune() == {"rows.moved-1": "spared"}
+    assert await swarm.prune(Volumes=["rows"], Force=True) == {"rows.moved-1": "removed"}
+
+
+async def test_copy_that_its_node_refuses_to_delete_fails_alone(swarm):
+    await swarm.add("w2", "rows.moved-2")
+    swarm.in_use.add("rows.moved-1")
+
+    assert await swarm.prune() == {"rows.moved-1": "failed", "rows.moved-2": "removed"}
+
+
+@pytest.mark.parametrize(
+    ("request_body", "status"),
+    [({"Volumes": ["rows", "rosw"]}, 404), ({"Force": True}, 400), ({"Volume": ["x"]}, 400)],
+)
+async def test_doubtful_prune_is_refused_as_a_whole(swarm, request_body, status):
+    response = await swarm.app.send(SYSTEM, "POST", "/cluster/volumes/prune", request_body)
+
+    assert (response.status, [*swarm.volumes["w2"]]) == (status, ["rows.moved-1"])
+
+
+async def test_team_prunes_only_the_copies_that_it_may_delete(swarm):
+    await swarm.add("w1", "posts", owner="blog", is_home=True)
+    await swarm.add("w2", "posts.moved-1", owner="blog")
+    scopes = [AccessScope(Name=name, Stacks=[name]) for name in ("shop", "blog")]
+    grants = [
+        Grant(User="unix:bo", Role="deployer", Scope="blog"),
+        Grant(User="unix:bo", Role="viewer", Scope="shop"),
+    ]
+    await swarm.app.set_policy(AccessPolicy(Scopes=scopes, Grants=grants))
+
+    assert await swarm.prune("bo") == {"posts.moved-1": "removed"}
+
+
+async def test_team_does_not_see_the_stored_volumes_of_another(swarm):
+    await swarm.add("w1", "posts", owner="blog", is_home=True)
+    for node_id in ("w1", "w2"):
+        await swarm.set_node(node_id, NodeState.DOWN)
+    scopes = [AccessScope(Name=name, Stacks=[name]) for name in ("shop", "blog")]
+    grants = [Grant(User="unix:bo", Role="viewer", Scope="blog")]
+    await swarm.app.set_policy(AccessPolicy(Scopes=scopes, Grants=grants))
+
+    assert await swarm.list("Name", "Home", user="bo") == [("posts", "host-w1")]
