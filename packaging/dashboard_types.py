@@ -25,6 +25,8 @@ from skep.api.types import (
     services,
     stacks,
     summaries,
+    volume_listing,
+    volume_operations,
 )
 
 TARGET = Path(__file__).parents[1] / "skep/dashboard/web/src/api/types.ts"
@@ -58,6 +60,8 @@ _RESPONSES = (
     summaries.ServiceSummary,
     summaries.StackSummary,
     summaries.TaskSummary,
+    volume_listing.VolumeListing,
+    volume_operations.VolumeOperationStatus,
     ClusterStatus,
 )
 _SCALARS: dict[type, str] = {

@@ -26,7 +26,7 @@ ALLOWED_OPERATIONS: Final = frozenset({
     "ServiceSummaryList", "ServiceStatsList", "ServiceInspect", "ServiceUpdate", "ServiceLogLines",
     "ServiceVolumeList", "RevisionList", "ServiceDiff", "RevisionRollback",
     "RolloutList", "RolloutInspect", "RolloutHistory", "RolloutSeries", "RolloutControl",
-    "TaskSummaryList", "TaskStatsList",
+    "TaskSummaryList", "TaskStatsList", "ClusterVolumeList", "VolumeOperationList",
     "SecretSummaryList", "SecretVersions", "SecretRotation",
     "SecretPlan", "SecretRotate", "SecretRollback",
     "ContainerExec", "ExecStart", "ExecResize", "ExecInspect",

@@ -82,6 +82,7 @@ PAGES = {
     "tasks": "no suitable node",
     "nodes": "host2",
     "nodes/host2": "shop_orders.1",
+    "volumes": "All volumes",
     "secrets": "api-key",
     "secrets/api-key": "unplaced.1",
     "events": "Details",

@@ -321,6 +321,27 @@ export interface Limit {
   Pids?: number;
 }
 
+export interface ListedCopy {
+  Name: string;
+  Node: string;
+  NodeID: string;
+  Size: number | null;
+  IsKept: boolean;
+  KeptAt: string;
+}
+
+export interface ListedVolume {
+  Name: string;
+  Stack: string;
+  Home: string;
+  Nodes: Array<string>;
+  Size: number | null;
+  Services: Array<string>;
+  Copies: Array<ListedCopy>;
+  LastBackup: string;
+  BackupProblem: string;
+}
+
 export interface ManagerReport {
   NodeID: string;
   Hostname: string;
@@ -407,6 +428,11 @@ export interface NodeDescription {
   CSIInfo?: Array<NodeCSIInfo>;
 }
 
+export interface NodeFailure {
+  Node: string;
+  Error: string;
+}
+
 export interface NodeSpec {
   Name?: string;
   Labels: Record<string, string>;
@@ -454,6 +480,7 @@ export interface Overview {
   Problems: Array<Finding>;
   Changes: Array<Finding>;
   Hazards: Array<Hazard>;
+  Advice: Array<StatusAdvice>;
 }
 
 export interface Placement {
@@ -857,6 +884,13 @@ export interface StackSummary {
   Revision: StackHistoryEntry | null;
 }
 
+export interface StatusAdvice {
+  Reason: string;
+  Names: Array<string>;
+  Message: string;
+  Command: string;
+}
+
 export interface TLSInfo {
   TrustRoot?: string;
   CertIssuerSubject?: string;
@@ -961,6 +995,28 @@ export interface UsageHistory {
 export interface VolumeDriverConfig {
   Name: string;
   Options: Record<string, string> | null;
+}
+
+export interface VolumeListing {
+  Items: Array<ListedVolume>;
+  Total: number;
+  Failures: Array<NodeFailure>;
+}
+
+export interface VolumeOperationStatus {
+  ID: string;
+  Kind: "move" | "backup" | "restore" | "check" | "prune" | "cluster backup";
+  Phase: "preparing" | "stopping" | "finishing" | "starting" | "completed" | "failed";
+  Volumes: Array<string>;
+  Services: Array<string>;
+  SourceNode: string;
+  TargetNode: string;
+  Message: string;
+  Notes: Array<string>;
+  DoneBytes: number;
+  TotalBytes: number;
+  CreatedAt: string;
+  UpdatedAt: string;
 }
 
 export interface VolumeOptions {

@@ -14,6 +14,7 @@ import { StackPage } from "~/pages/stacks/StackPage";
 import { StacksPage } from "~/pages/stacks/StacksPage";
 import { TaskPage } from "~/pages/tasks/TaskPage";
 import { TasksPage } from "~/pages/tasks/TasksPage";
+import { VolumesPage } from "~/pages/volumes/VolumesPage";
 import { useMay } from "~/state/context";
 import type { IconName } from "~/ui/Icon";
 import { Link } from "~/ui/Link";
@@ -34,6 +35,7 @@ export const SECTIONS: Section[] = [
   { name: "services", right: "list service", List: ServicesPage, Detail: ServicePage },
   { name: "tasks", right: "list task", List: TasksPage, Detail: TaskPage },
   { name: "nodes", right: "list node", List: NodesPage, Detail: NodePage },
+  { name: "volumes", right: "list volume", List: VolumesPage },
   { name: "secrets", right: "list secret", List: SecretsPage, Detail: SecretPage },
   { name: "events", right: "watch cluster", List: EventsPage },
   { name: "audit", right: "list audit", List: AuditPage },

@@ -16,7 +16,7 @@ const STATES: Partial<Record<Tone, string[]>> = {
   ],
   busy: [
     ..."progress new pending assigned accepted preparing starting stopping moving".split(" "),
-    ..."updating deploying rolling_out holding baking started".split(" "),
+    ..."updating deploying rolling_out holding baking started finishing".split(" "),
   ],
 };
 

@@ -7,6 +7,7 @@ const PATHS = {
   services: "M12 3l8 4.5v9L12 21l-8-4.5v-9zM4 7.5l8 4.5 8-4.5M12 12v9",
   tasks: "M4 6h1M9 6h11M4 12h1M9 12h11M4 18h1M9 18h11",
   nodes: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h.5M7.5 17h.5",
+  volumes: "M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0",
   secrets: "M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3M12 15v1",
   events: "M3 12h4l3-7 4 14 3-7h4",
   audit: "M6 3h12v18H6zM9.5 8h5M9.5 12h5M9.5 16h2",

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { BASE, path } from "~/core/url";
+import { BASE, path, withQuery } from "~/core/url";
 import { navigate } from "~/state/router";
 
 interface Props {
@@ -27,6 +27,8 @@ const KINDS_WITH_PAGES = ["stack", "service", "task", "node", "secret"];
 
 /** An object's name, linked to its page if the kind has one. */
 export function ObjectLink({ kind, name, id }: { kind: string; name: string; id?: string }) {
+  if (name && kind === "volume")
+    return <Link to={withQuery("/volumes", { search: name })}>{name}</Link>;
   if (!name || !KINDS_WITH_PAGES.includes(kind)) return <>{name}</>;
   return <Link to={path`/${kind}s/${id || name}`}>{name}</Link>;
 }

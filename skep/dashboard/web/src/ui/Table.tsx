@@ -54,10 +54,12 @@ interface PagedTableProps<Row> {
   list: Query<Paged<Row>>;
   columns: TableProps<Row>["columns"];
   empty: ComponentChildren;
+  getKey?: (row: Row) => string;
 }
 
 /** A list that the server searches and pages. */
 export function PagedTable<Row extends { ID?: string; Name: string }>(props: PagedTableProps<Row>) {
+  const { getKey = (row) => row.ID ?? row.Name } = props;
   const { search } = useParams();
   const empty = search ? (
     <Empty icon="search" title={`Nothing matches “${search}”`} />
@@ -71,7 +73,7 @@ export function PagedTable<Row extends { ID?: string; Name: string }>(props: Pag
           empty
         ) : (
           <>
-            <Table columns={props.columns} rows={Items} getKey={(row) => row.ID ?? row.Name} />
+            <Table columns={props.columns} rows={Items} getKey={getKey} />
             <Pager total={Total} />
           </>
         )
