@@ -15,6 +15,7 @@ from manager.access.oidc import routes as providers
 from manager.access.store import build_request_env
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
+from manager.data.backups import routes as volume_backups
 from manager.data.listing import routes as volume_listing
 from manager.data.moves import routes as volume_moves
 from manager.data.operations import routes as volume_operations
@@ -81,6 +82,7 @@ ROUTERS = (
     stats.router,
     summaries.router,
     trust.router,
+    volume_backups.router,
     volume_moves.router,
     volume_operations.router,
     volume_listing.router,

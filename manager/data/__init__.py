@@ -4,6 +4,8 @@
     moves/        `skep volume move`
     listing/      `skep volume ls` and `skep volume prune`
     status/       the findings, metrics and notifications about backups
+    backups/      `skep volume backup` and `check`, schedules and retention
+    repositories/ the restic repositories that secrets describe
     core/         finds a volume's node, and the volumes that must stay with it
     drivers.py    the driver of each kind of operation
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from manager.data.backups.driver import BackupDriver
+from manager.data.backups.upkeep import CheckDriver, PruneDriver
 from manager.data.moves.driver import MoveDriver
 from manager.data.operations.driver import Driver
 from skep.api.types.volume_operations import VolumeOperationKind
@@ -13,4 +15,7 @@ def create_drivers() -> Mapping[VolumeOperationKind, Driver]:
     """Return the drivers for one term of the leader."""
     return {
         VolumeOperationKind.MOVE: MoveDriver(),
+        VolumeOperationKind.BACKUP: BackupDriver(),
+        VolumeOperationKind.PRUNE: PruneDriver(),
+        VolumeOperationKind.CHECK: CheckDriver(),
     }

@@ -15,6 +15,7 @@ from manager.autoscale.loop import AutoscaleLoop
 from manager.ca.expire_join_tokens import JoinTokenLoop
 from manager.ca.issuer import Issuer
 from manager.ca.rotate_ca import RootRotationLoop
+from manager.data.backups.loop import BackupLoop
 from manager.data.drivers import create_drivers
 from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
@@ -183,6 +184,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "needed images": image_copies.needed_loop.run,
             "image copies": image_copies.run,
             "volume operations": volume_operations.run,
+            "backup schedules": BackupLoop(store, clock).run,
             **create_source_loops(SourceLoopEnv(store, clock, dispatch, secret_clients)),
             **create_service_loops(
                 store,

@@ -12,6 +12,7 @@ from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
 from manager.orchestrator.core.spec_versions import keep_count
 from manager.secrets.core.expiry import describe_expired_references
+from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.services import check_service_spec
 from manager.services.preauthorization import admit_image
 from manager.services.references import (
@@ -66,6 +67,7 @@ async def create_service(
         return [
             *admission_warnings,
             *list_create_warnings(tx, tx.services.require(service_id)),
+            *review_service_backups(tx, None, stored),
             *image.record(tx, service_id),
             *describe_ignored_count(sent, stored),
         ]

@@ -12,7 +12,7 @@ from manager.allocator.core.ports import get_port_key
 from manager.gateway.core.admission import check_hosts
 from manager.reporting.search import get_image
 from manager.routing.env import ClusterEnv
-from manager.secrets.core.label_references import check_named_secrets
+from manager.secrets.core.label_references import check_named_secrets, collect_referring_labels
 from manager.secrets.core.reload_admission import check_variable_templates
 from manager.secrets.core.variables import check_variable_values
 from manager.state.core.endpoint_keys import list_port_keys
@@ -81,7 +81,8 @@ def check_references(tx: Transaction, spec: ServiceSpec) -> None:
              or if an environment variable cannot be read from its secret.
     """
     stored = tx.services.find(name=spec.Name)
-    check_named_secrets(tx, spec.Labels, {} if stored is None else stored.spec.Labels)
+    stored_labels = {} if stored is None else collect_referring_labels(stored.spec)
+    check_named_secrets(tx, collect_referring_labels(spec), stored_labels)
     check_socket_grant(tx, spec, stored)
     if attachments := (*spec.TaskTemplate.Networks, *spec.Networks):
         _check_networks_exist(tx, attachments)

@@ -43,6 +43,7 @@ from manager.rollouts.core.changes import abort, record_service_change
 from manager.rollouts.env import RolloutsEnv
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.expiry import describe_expired_references
+from manager.services.core.backup_admission import review_service_backups
 from manager.services.core.services import check_service_spec
 from manager.services.preauthorization import admit_image, authorize_redacted_update
 from manager.services.references import (
@@ -147,6 +148,7 @@ async def update_service(
         collector = env.rollout_collector()
         update_warnings = store_update(tx, service, updated, principal.author, collector)
         update_warnings += list_update_warnings(tx, service, updated)
+        update_warnings += review_service_backups(tx, service.spec, updated.spec)
         return [*count_warnings, *run_warnings, *update_warnings, *image.record(tx, service.id)]
 
     warnings += await env.store.update(change)

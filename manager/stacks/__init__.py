@@ -8,6 +8,7 @@
     secrets_and_configs.py  write a stack's secrets and configs
     changeset.py            collect the changes, warnings and errors of those writes
     phases.py               split the writes into steps (core/phases.py, core/pulls.py)
+    core/backups.py         back up volumes before anything changes
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader
     core/hotfix.py          let a new deploy supersede the one in progress

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from manager.gateway.core.admission import GatewayPortTaken, HostTaken
 from manager.networks.operations import add_network, parse_network_request
 from manager.secrets.kinds import CONFIG, SECRET
+from manager.services.core.backup_admission import review_backups
 from manager.services.references import check_image_exists
 from manager.stacks.changeset import Changeset
 from manager.stacks.claims import check_new_services, prepare_volume_claims
@@ -77,6 +78,7 @@ def apply_spec(changeset: Changeset, request: StackDeployRequest) -> StackDeploy
         elif (kind, name) not in declared and kind == "service":
             changeset.warn(kind, name, ["it is not in the file, and stays: --prune removes it"])
     _check_dependencies(changeset)
+    _check_backups(changeset, [service.Name for service in spec.Services])
     return request
 
 
@@ -237,3 +239,11 @@ def _check_dependencies(changeset: Changeset) -> None:
         service = changeset.tx.services.require(watched.id)
         problems = iter_unsatisfiable_dependencies(changeset.tx, service)
         changeset.errors += [f"service {watched.name}: {problem}" for problem in problems]
+
+
+def _check_backups(changeset: Changeset, service_names: Collection[str]) -> None:
+    if not changeset.errors:  # a refused service would still have its old labels
+        removed_names = changeset.list_pruned_services()
+        errors, warnings = review_backups(changeset.tx, service_names, removed_names)
+        changeset.errors += errors
+        changeset.warnings += warnings

@@ -109,6 +109,10 @@ class Changeset:
         service = self.tx.services.require(service_id)
         self.watched.append(WatchedService(service.id, service.spec.Name, service.spec_version))
 
+    def list_pruned_services(self) -> list[str]:
+        """Return the names of the services that the deploy removes."""
+        return [s.spec.Name for s in filter(None, map(self.tx.services.get, self.pruned_ids))]
+
     def owns(self, labels: Mapping[str, str]) -> bool:
         """Return whether an object with these labels belongs to the stack."""
         return labels.get(NAMESPACE_LABEL) == self.stack

@@ -10,6 +10,7 @@ import structlog
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
+from manager.stacks.core.backups import has_unstarted_backups, start_backups
 from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import assess_deploy
@@ -18,12 +19,13 @@ from manager.stacks.task_output import read_failed_tasks
 from manager.stacks.transitions import advance_deploy
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
-from manager.state.core.tables import NODES, SERVICES, STACK_REVISIONS, TASKS
+from manager.state.core.tables import NODES, SERVICES, STACK_REVISIONS, TASKS, VOLUME_OPERATIONS
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.stack import StackRevision
 from manager.state.objects.task import Task
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.stacks import delete_history_if_empty, find_latest, list_services
 from manager.state.replicated_store import ReplicatedStore
 from manager.tunnel.tunnels import OpenStream
@@ -57,7 +59,7 @@ class StackLoop:
 
     async def run(self) -> None:
         """Advance deploys until cancelled."""
-        tables = STACK_REVISIONS, SERVICES, TASKS, NODES
+        tables = STACK_REVISIONS, SERVICES, TASKS, NODES, VOLUME_OPERATIONS
         await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
@@ -76,7 +78,7 @@ class StackLoop:
             case Task(service_labels=labels):
                 if self._active_stacks and labels.get(NAMESPACE_LABEL) in self._active_stacks:
                     self._queue.add(labels[NAMESPACE_LABEL])
-            case Node() | Service():
+            case Node() | Service() | VolumeOperation():
                 for stack in self._active_stacks:
                     self._queue.add(stack)
 
@@ -102,6 +104,8 @@ class StackLoop:
                 await self._expire(stack, revision.progress_ns + EMPTY_STACK_RETENTION_NS - now_ns)
             return
         self._active_stacks.add(stack)
+        if has_unstarted_backups(view, revision):
+            await self._store.update(partial(start_backups, stack=stack))
         services = assess_deploy(view, revision, now_ns)
         advanced, due_ns = advance(revision, services, now_ns)
         self._queue.cool_down(stack, started_s, self._clock.now_s())

@@ -18,6 +18,7 @@ from manager.orchestrator.core.dependencies import meets_condition
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks
 from manager.stacks.apply import write_objects
 from manager.stacks.changeset import Changeset
+from manager.stacks.core.backups import plan_backups
 from manager.stacks.core.hotfix import list_related_version_ids
 from manager.stacks.core.members import take_snapshot
 from manager.stacks.core.phases import DependencyGraph, build_graph, order_steps
@@ -72,13 +73,14 @@ def divide_into_steps(
         # to exist as soon as the deploy returns.
         return _to_planned_phases(tx, [DeployStep(DeployPhase.SERVICES, sorted(changed))], changed)
     pulls = _plan_image_step(changeset, changed.values(), baseline)
+    backups = _plan_backup_step(changeset, baseline)
     early = _list_early_services(graph, changed, baseline) | {*changeset.stopped_first}
-    displayed_steps = [*pulls, *_move_to_first_step(steps, early & changed.keys())]
+    displayed_steps = [*pulls, *backups, *_move_to_first_step(steps, early & changed.keys())]
     phases = _to_planned_phases(
         tx, displayed_steps, changed | {job.spec.Name: job for job in running}
     )
-    if pulls or len(steps) > 1:
-        steps = _add_writes(changeset, request, steps, changed, early)
+    if pulls or backups or len(steps) > 1:
+        steps = _add_writes(changeset, request, [*backups, *steps], changed, early)
         changeset.target = take_snapshot(tx, changeset.stack, without_ids=changeset.pruned_ids)
         _undo_changes(changeset, request, services.keys() - changed.keys())
         for job in running:
@@ -102,7 +104,7 @@ def write_step(
         if changeset.errors:
             tx.undo()
         admit()
-    revision = replace(revision, step=DeployStep(step.phase, step.services))
+    revision = replace(revision, step=DeployStep(step.phase, step.services, backups=step.backups))
     if changeset.errors:
         return revision, changeset.errors
     revision = _with_changes(revision, changeset, before)
@@ -132,6 +134,13 @@ def _plan_image_step(
     pulls = plan_pulls(changeset.tx, new)
     step = DeployStep(DeployPhase.IMAGES, [pull.service for pull in pulls], pulls=pulls)
     return [step] if pulls else []
+
+
+def _plan_backup_step(changeset: Changeset, baseline: StackSnapshot) -> list[DeployStep]:
+    if not baseline.services or not changeset.changes:
+        return []
+    backups = plan_backups(changeset.tx, changeset.stack, changeset.list_pruned_services())
+    return [DeployStep(DeployPhase.BACKUPS, [], backups=backups)] if backups else []
 
 
 def _list_early_services(
@@ -180,6 +189,8 @@ def _add_writes(
             if step is steps[-1]
             else unwritten & _collect_object_keys(changeset.tx, services)
         )
+        if step.backups:  # nothing may change yet, except the secrets that the backups need
+            keys = unwritten & {("secret", backup.repository) for backup in step.backups}
         checks = {
             name: changed[name].image_checks[-1]
             for kind, name in keys
@@ -255,9 +266,10 @@ def _to_planned_phases(
             Services=sorted(step.services),
             Jobs=[] if step.pulls else sorted(jobs.intersection(step.services)),
             Images=sorted({pull.image for pull in step.pulls}),
+            Volumes=[backup.volume for backup in step.backups],
         )
         for step in steps
-        if step.services
+        if step.services or step.backups
     ]
 
 

@@ -108,7 +108,11 @@ def _describe(
     services |= {service.id: service for service in filter(None, map(view.services.get, by_id))}
     described = [_describe_service(view, s, by_id.get(s.id), counts) for s in services.values()]
     if revision is not None:
-        described += [_describe_new_service(revision, p) for p in progress if not p.id]
+        described += [
+            _describe_new_service(revision, p)
+            for p in progress
+            if not p.id and p.name in revision.snapshot.services
+        ]
     return StackStatus(
         Name=stack,
         Revision=None if revision is None else to_history_entry(revision),

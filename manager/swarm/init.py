@@ -12,6 +12,7 @@ from manager.ca.issuer import Issuer
 from manager.inventory.core.changes import forget_node
 from manager.nodes.core.validate import check_availability
 from manager.nodes.operations import latest_expiry_ns
+from manager.services.core.backup_admission import check_backup_values
 from manager.state.core.swarm_spec import DEFAULTS, merge_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
@@ -51,6 +52,7 @@ def new_cluster(cluster_id: str, request: SwarmInitRequest, issuer: Issuer) -> C
     )
     check_swarm_spec(spec)
     check_and_log_labels(spec.Labels, LabelScope.SWARM)
+    check_backup_values(spec.Labels)
     check_address_pools(request.DefaultAddrPool, request.SubnetSize)
     check_data_path_port(request.DataPathPort)
     return Cluster(

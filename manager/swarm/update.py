@@ -16,6 +16,7 @@ from manager.gateway.core.ca_labels import check_ca_label_changes
 from manager.rollouts.core.changes import refresh_update_states
 from manager.routing.env import ClusterEnv
 from manager.secrets.core.label_references import check_named_secrets
+from manager.services.core.backup_admission import check_backup_values
 from manager.state.core.swarm_spec import merge_spec
 from manager.state.core.transaction import Transaction
 from manager.state.objects.cluster import Cluster
@@ -53,6 +54,7 @@ async def update_swarm(env: CaEnv, version: int, spec: SwarmSpec, rotations: Rot
     check_and_log_labels(
         new_spec.Labels, LabelScope.SWARM, [cluster.spec.Labels], level=get_level(env.store.view())
     )
+    check_backup_values(dict(new_spec.Labels.items() - cluster.spec.Labels.items()))
     check_ca_label_changes(env.store.view(), new_spec.Labels)
     ca_config = normalise_ca_config(env.issuer, new_spec.CAConfig)
     root = await apply_ca_config(env.issuer, env.external_issuer, cluster.root, ca_config)

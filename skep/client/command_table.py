@@ -152,6 +152,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("volume ls", "skep.client.commands.volume_listing:LS", "list the volumes with their sizes, copies and backups"),
         Entry("volume prune", "skep.client.commands.volume_listing:PRUNE", "delete the copies that moves and restores have kept"),
         Entry("volume move", "skep.client.commands.volume_move:MOVE", "move volumes and their services to another node"),
+        Entry("volume backup", "skep.client.commands.volume_backup:BACKUP", "back up volumes now"),
+        Entry("volume check", "skep.client.commands.volume_backup:CHECK", "check backup repositories, and read their data back"),
         Entry("volume operations", "skep.client.commands.volume_operations:OPERATIONS", "list the moves, backups and restores"),
         Entry("volume cancel", "skep.client.commands.volume_operations:CANCEL", "cancel a move, a backup or a restore"),
 

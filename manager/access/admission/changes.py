@@ -15,6 +15,7 @@ from manager.access.admission.core.services import admit_one_off, admit_service,
 from manager.orchestrator.claims.core.consumers import list_claim_services, uses_claim
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
+from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.claim import Claim
 from manager.state.objects.owners import get_owner
 from manager.state.objects.rollout import Rollout
@@ -116,6 +117,16 @@ def _admit_volume_operation(
         )
 
 
+def _admit_backup_record(
+    review: Review,
+    old: VolumeBackup | BackupRepository | None,
+    new: VolumeBackup | BackupRepository | None,
+) -> None:
+    """Accept the reset of a repository, which is a user's only way to change these records."""
+    for record in filter(None, (old, new)):
+        review.rights.require("update", "claim", get_owner(record))
+
+
 def _admit_stack_revision(
     review: Review, old: StackRevision | None, new: StackRevision | None
 ) -> None:
@@ -163,6 +174,8 @@ _RULES: Final[Mapping[str, Callable[[Review, Any, Any], None]]] = {
     "service": admit_service,
     "claim": _admit_claim,
     "volume_operation": _admit_volume_operation,
+    "volume_backup": _admit_backup_record,
+    "backup_repository": _admit_backup_record,
     "stack_revision": _admit_stack_revision,
     "revision": _admit_service_child,
     "rollout": _admit_service_child,

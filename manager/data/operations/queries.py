@@ -61,6 +61,7 @@ def render_operation(
         Phase=operation.phase,
         Volumes=operation.volumes,
         Services=sorted({task.service_name for task in tasks}),
+        Repository=operation.repository,
         SourceNode=get_node_name(state, operation.source_node_id),
         TargetNode=get_node_name(state, operation.target_node_id),
         Message=operation.message,

@@ -15,6 +15,7 @@ from manager.state.core.secret_references import clear_version_ids, list_secret_
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from skep.api.labels.backups import strip_backup_labels
 from skep.api.labels.publish_address import list_host_mode_subnets
 from skep.api.labels.table.networks import PUBLISH_ADDRESS
 from skep.api.labels.tasks import has_same_task_labels
@@ -50,7 +51,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     if task_spec is template or task_spec == template:
         return False
     constraints = (template.Placement or _NO_PLACEMENT).Constraints
-    if node is None or _without_placement(task_spec) != _without_placement(template):
+    if node is None or _without_manager_fields(task_spec) != _without_manager_fields(template):
         return True
     return not is_met(parse_constraints(constraints), node)
 
@@ -142,8 +143,9 @@ def differs_beyond_versions(canary: ServiceSpec, stable: ServiceSpec) -> bool:
         return True
     canary_spec = clear_version_ids(canary.TaskTemplate)
     stable_spec = clear_version_ids(stable.TaskTemplate)
-    return _without_placement(canary_spec) != _without_placement(stable_spec)
+    return _without_manager_fields(canary_spec) != _without_manager_fields(stable_spec)
 
 
-def _without_placement(spec: TaskSpec) -> TaskSpec:
-    return replace(spec, Placement=None)
+def _without_manager_fields(spec: TaskSpec) -> TaskSpec:
+    """Omit the placement and the backup labels, which no node reads."""
+    return replace(strip_backup_labels(spec), Placement=None)

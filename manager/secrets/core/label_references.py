@@ -15,12 +15,18 @@ from manager.rollouts.notifications.core.labels import parse_webhook_secret
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.secret import NO_DATA_REASON, Secret
+from manager.state.objects.service import Service
 from manager.state.queries.secret_versions import find_secret
 from manager.volumes.core.spec import check_volume_secret
+from skep.api.backup_repository import parse_repository
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.errors import InvalidArgument
+from skep.api.labels.backups import list_repository_names
 from skep.api.labels.registry import LABELS
+from skep.api.labels.table.backups import BACKUP_REPOSITORY
 from skep.api.labels.table.notifications import RECEIVERS
 from skep.api.labels.value_types import SECRET_NAME, unquote
+from skep.api.types.services import ServiceSpec
 
 Labels: TypeAlias = Mapping[str, str]
 Validator: TypeAlias = Callable[[bytes, Labels], object]
@@ -34,9 +40,17 @@ def _parse_credentials(data: bytes, _: Labels) -> object:
     return parse_credentials(data)
 
 
+def _parse_repository(data: bytes, _: Labels) -> object:
+    try:
+        return parse_repository(data)
+    except InvalidArgument as error:
+        raise ValueError(error.message) from None
+
+
 SECRET_LABELS: Final[Mapping[str, Validator]] = {
     **{label.name: _parse_credentials for label in LABELS.values() if label.type is SECRET_NAME},
     **{receiver.secret.name: partial(parse_webhook_secret, receiver) for receiver in RECEIVERS},
+    BACKUP_REPOSITORY.name: _parse_repository,
 }
 """The labels whose value is a secret's name, or a comma-separated list of names."""
 
@@ -46,6 +60,21 @@ SWARM_REFERRER: Final = "(the swarm)"
 def parse_secret_names(labels: Labels, label: str) -> list[str]:
     """Return the names of secrets in one label."""
     return [name for part in unquote(labels.get(label, "")).split(",") if (name := part.strip())]
+
+
+def collect_referring_labels(spec: ServiceSpec) -> Labels:
+    """Return a service's labels, with the repositories of its volumes added to its own."""
+    names = list_repository_names(spec)
+    return {**spec.Labels, BACKUP_REPOSITORY.name: ",".join(names)} if names else spec.Labels
+
+
+def list_referring_services(view: View | Transaction, *more_labels: str) -> list[Service]:
+    """Return the services whose labels, or whose volumes' labels, may name a secret."""
+    services = {
+        s.id: s for key in (*SECRET_LABELS, *more_labels) for s in view.services.by(label=key)
+    }
+    services |= {service.id: service for service in view.services.by(backup="labelled")}
+    return [service for service in services.values() if not service.is_removed]
 
 
 def check_named_secrets(view: View | Transaction, labels: Labels, stored: Labels) -> None:
@@ -108,8 +137,8 @@ def _iter_uses(view: View | Transaction, secret: Secret) -> Iterator[tuple[str, 
 
 def iter_label_uses(view: View | Transaction) -> Iterator[tuple[Secret, str, str, Labels]]:
     """Yield (secret, referrer name, label, all labels of the referrer) for all secrets."""
-    services = {s.id: s for label in SECRET_LABELS for s in view.services.by(label=label)}
-    referrers = [(s.spec.Name, s.spec.Labels) for s in services.values() if not s.is_removed]
+    services = list_referring_services(view)
+    referrers = [(s.spec.Name, collect_referring_labels(s.spec)) for s in services]
     referrers += [(SWARM_REFERRER, cluster.spec.Labels) for cluster in view.clusters]
     for referrer, labels in referrers:
         for label, name in _iter_references(labels):

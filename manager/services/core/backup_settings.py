@@ -68,6 +68,18 @@ class LabelledMount(Struct, frozen=True, kw_only=True):
     mount_labels: Labels
     service_labels: Labels
 
+    @property
+    def is_job(self) -> bool:
+        """Whether the service is a job."""
+        return self.spec.Mode.ReplicatedJob is not None or self.spec.Mode.GlobalJob is not None
+
+    @property
+    def priority(self) -> tuple[bool, bool, bool]:
+        """Ranks the services that could run the volume's commands; the lowest runs them."""
+        labels = {**self.service_labels, **self.mount_labels}
+        has_commands = any(label.is_set(labels) for label in COMMAND_LABELS)
+        return not has_commands, self.is_job, not self.is_written
+
 
 class BackupSettings(Struct, frozen=True, kw_only=True):
     """How a volume is backed up.
@@ -93,12 +105,17 @@ class BackupSettings(Struct, frozen=True, kw_only=True):
     slot: int = 0
     target: str = ""
 
+    @property
+    def has_commands(self) -> bool:
+        """Whether a backup runs commands in a task."""
+        return bool(self.dump or self.before or self.after)
+
 
 def find_backup_settings(state: State, volume: str) -> BackupSettings:
     """Return a volume's settings, which are the swarm's defaults if it has no labels."""
     state = state.unfiltered
     mounts = [mount for mount in iter_labelled_mounts(state) if mount.volume == volume]
-    return _build_settings(state, volume, select_own_mounts(state, mounts))
+    return build_settings(state, volume, select_own_mounts(state, mounts))
 
 
 def list_backup_settings(
@@ -110,7 +127,7 @@ def list_backup_settings(
     """
     state = state.unfiltered
     return {
-        volume: _build_settings(state, volume, own)
+        volume: build_settings(state, volume, own)
         for volume, mounts in group_by_volume(iter_labelled_mounts(state, planned)).items()
         if (own := select_own_mounts(state, mounts))
     }
@@ -209,7 +226,8 @@ def select_own_mounts(state: State, mounts: Sequence[LabelledMount]) -> list[Lab
     if not mounts:
         return []
     scope = find_stack_scope(state, _find_volume_owner(state, mounts[0].volume, mounts[0].owner))
-    return sorted((m for m in mounts if find_stack_scope(state, m.owner) is scope), key=_rank)
+    own = (mount for mount in mounts if find_stack_scope(state, mount.owner) is scope)
+    return sorted(own, key=lambda mount: (mount.priority, mount.spec.Name))
 
 
 def merge_labels(mounts: Sequence[LabelledMount]) -> dict[str, str]:
@@ -218,18 +236,8 @@ def merge_labels(mounts: Sequence[LabelledMount]) -> dict[str, str]:
     return {key: text for labels in reversed(levels) for key, text in labels.items()}
 
 
-def _rank(mount: LabelledMount) -> tuple[bool, bool, bool, str]:
-    mode = mount.spec.Mode
-    labels = {**mount.service_labels, **mount.mount_labels}
-    return (
-        not any(label.is_set(labels) for label in COMMAND_LABELS),
-        mode.ReplicatedJob is not None or mode.GlobalJob is not None,
-        not mount.is_written,
-        mount.spec.Name,
-    )
-
-
-def _build_settings(state: State, volume: str, mounts: Sequence[LabelledMount]) -> BackupSettings:
+def build_settings(state: State, volume: str, mounts: Sequence[LabelledMount]) -> BackupSettings:
+    """Return a volume's settings, given the result of `select_own_mounts`."""
     swarm_labels = get_swarm_labels(state)
     defaults = {key: swarm_labels[key] for key in _SWARM_DEFAULTS if key in swarm_labels}
     labels, first = defaults | merge_labels(mounts), next(iter(mounts), None)

@@ -19,6 +19,7 @@ from manager.orchestrator.core.updater import is_update_paused, is_updating
 from manager.orchestrator.core.wanted_slots import count_wanted_tasks, group_slots, is_outdated
 from manager.rollouts.core.failures import died_with_node
 from manager.services.core.spec_diff import is_same_release
+from manager.stacks.core.backups import iter_backup_progress
 from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavailable
 from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
@@ -71,7 +72,8 @@ def assess_deploy(
     if revision.state is DeployState.ROLLING_BACK:
         return [*services, *_iter_stopping_services(view, revision)]
     services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
-    return [*services, *_iter_pending_services(view, revision, now_ns)]
+    services += _iter_pending_services(view, revision, now_ns)
+    return _with_backups(view, revision, services) if revision.backups else services
 
 
 def has_stalled(view: View | Transaction, service: Service, now_ns: int) -> bool:
@@ -98,6 +100,19 @@ def _iter_pending_services(
             yield ServiceProgress(
                 pending.id, pending.name, state, sanitize_line(message), wake_ns=wake_ns
             )
+
+
+def _with_backups(
+    view: View | Transaction, revision: StackRevision, services: list[ServiceProgress]
+) -> list[ServiceProgress]:
+    """Show each unfinished backup as the state of its service, which the deploy need not change."""
+    by_name = {service.name: service for service in services}
+    for name, state, message in iter_backup_progress(view, revision):
+        shown, service = by_name.get(name), view.services.find(name=name)
+        if shown is None or shown.state not in (ServiceState.SUPERSEDED, ServiceState.FAILED):
+            service_id = "" if service is None else service.id
+            by_name[name] = ServiceProgress(service_id, name, state, sanitize_line(message))
+    return [*by_name.values()]
 
 
 def _is_inherited_job_running(

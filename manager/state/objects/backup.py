@@ -24,6 +24,7 @@ class GoodBackup(Struct, frozen=True, kw_only=True):
     time_ns: int
     snapshot_id: str
     repository: str = ""
+    repository_id: str = ""
     size_bytes: int = 0
     file_count: int = 0
     is_dump: bool = False
@@ -35,11 +36,12 @@ class GoodBackup(Struct, frozen=True, kw_only=True):
 
 
 class BackupFailure(Struct, frozen=True, kw_only=True):
-    """The most recent of `count` failures in a row."""
+    """The most recent of `count` failures in a row. A cancelled run is not retried."""
 
     time_ns: int
     message: str
     count: int = 1
+    is_cancelled: bool = False
 
 
 class VolumeBackup(StoredObject, frozen=True, kw_only=True):

@@ -91,6 +91,8 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     removed_nodes:  maps the id of each removed node to the expiry time of its certificate, in ns.
     unlock_key:     unlocks a restarted manager if autolock (`AutoLockManagers`) is enabled.
     compatibility_level:  None until schema 4; read it with `state/queries/compatibility.py`.
+    backup_writer_id:     marks the snapshots that this cluster may delete. A restored cluster gets
+                          a new one, since the original may still run.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)
@@ -105,6 +107,7 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     last_allocated: LastAllocated = field(default=LastAllocated(), name="last_given")
     trust_policy: TrustPolicy | None = None
     compatibility_level: CompatibilityLevel | None = None
+    backup_writer_id: str = ""
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

@@ -78,8 +78,16 @@ class ImagePull(Struct, frozen=True, kw_only=True, gc=False):
         return f"{self.service}-pull"
 
 
+class DeployBackup(Struct, frozen=True, kw_only=True, gc=False):
+    """A volume to back up before a deploy, the service that shows its progress, and its secret."""
+
+    volume: str
+    service: str
+    repository: str
+
+
 class DeployStep(Struct, frozen=True, gc=False):
-    """One step of a deploy. The step ends once its services are ready or their images are pulled.
+    """One step of a deploy. It ends once its services are ready, or its pulls or backups done.
 
     writes:        the part of the deploy request that this step applies; None once it is applied.
     pending:       the services in `writes` at the time of the request. New services have no id.
@@ -92,6 +100,7 @@ class DeployStep(Struct, frozen=True, gc=False):
     writes: StackDeployRequest | None = None
     pending: list[WatchedService] = field(default_factory=list)
     image_checks: dict[str, ImageCheck] = field(default_factory=dict)
+    backups: list[DeployBackup] = field(default_factory=list)
 
 
 class StackRevision(StoredObject, frozen=True, kw_only=True):
@@ -150,6 +159,11 @@ class StackRevision(StoredObject, frozen=True, kw_only=True):
     def pulls(self) -> list[ImagePull]:
         """The image pulls of the current step."""
         return [] if self.step is None else self.step.pulls
+
+    @property
+    def backups(self) -> list[DeployBackup]:
+        """The backups of the current step."""
+        return [] if self.step is None else self.step.backups
 
     @property
     def has_pending_writes(self) -> bool:

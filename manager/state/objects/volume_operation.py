@@ -84,6 +84,13 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
         return bool(self.claim_ids) and self.phase in holding
 
     @property
+    def repositories(self) -> list[str]:
+        """The secrets of the repositories that it uses."""
+        return [self.repository] if self.repository else []
+
+    @property
     def title(self) -> str:
         """A name for messages, such as `move of shop_rows`."""
-        return f"{self.kind} of {', '.join(self.volumes)}" if self.volumes else self.kind.value
+        is_upkeep = self.kind in (VolumeOperationKind.CHECK, VolumeOperationKind.PRUNE)
+        subject = self.repository if is_upkeep else ", ".join(self.volumes)
+        return f"{self.kind} of {subject}" if subject else self.kind.value

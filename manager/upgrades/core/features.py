@@ -21,9 +21,11 @@ from manager.rollouts.core import policy
 from skep.api.access.table import COMPATIBILITY_ROUTES, IDENTITY_ROUTES, OPERATIONS, find_operation
 from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
+from skep.api.labels.backups import map_mount_backup_labels
 from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_new_syntax
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
+from skep.api.labels.table.backups import BACKUPS
 from skep.api.labels.table.rollout_requests import ROLLOUT_COMPARE, STATUSES
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, ROLLOUTS
 from skep.api.labels.table.secrets import ROTATE
@@ -160,6 +162,7 @@ FEATURES: Final = (
     REVISION_NOTES,
     HOTFIXES,
     Feature(name="uses of volumes", schema=4, label=VOLUME_USE.name, is_used=map_volume_labels),
+    Feature(name=BACKUPS.name, schema=4, label=BACKUPS.prefix, is_used=map_mount_backup_labels),
 )
 
 

@@ -159,6 +159,9 @@ SKEP_OPERATIONS: Final = (
     Operation("ClaimRelease", "DELETE /cluster/claims/{name}", "delete", "claim", LEADER, level=TARGET, since=_CLAIMS),
 
     Operation("VolumeMove", "POST /cluster/volume-moves", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
+    Operation("VolumeBackup", "POST /cluster/volume-backups", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
+    Operation("RepositoryCheck", "POST /cluster/repositories/check", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
+    Operation("RepositoryReset", "POST /cluster/repositories/reset", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),
     Operation("VolumeOperationList", "GET /cluster/volume-operations", "list", "claim", LEADER, level=FILTERED),
     Operation("VolumeOperationInspect", "GET /cluster/volume-operations/{ref}", "list", "claim", LEADER, level=FILTERED),
     Operation("VolumeOperationCancel", "POST /cluster/volume-operations/{ref}/cancel", "update", "claim", LEADER, level=FILTERED, since=_VOLUME_OPERATIONS),

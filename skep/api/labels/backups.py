@@ -13,8 +13,10 @@ from skep.api.labels.table.backups import (
     BACKUP_BEFORE,
     BACKUP_DUMP,
     BACKUP_LOAD,
+    BACKUP_REPOSITORY,
     BACKUPS,
 )
+from skep.api.labels.table.notifications import BACKUP_NOTIFY
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -23,8 +25,12 @@ COMMAND_LABELS: Final = (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER)
 
 
 def select_backup_labels(labels: Mapping[str, str]) -> dict[str, str]:
-    """Return the backup labels among an object's labels."""
-    return {key: text for key, text in labels.items() if key.startswith(BACKUPS.prefix)}
+    """Return the backup labels among an object's labels, except those of notifications."""
+    return {
+        key: text
+        for key, text in labels.items()
+        if key.startswith(BACKUPS.prefix) and not key.startswith(BACKUP_NOTIFY.name)
+    }
 
 
 def get_mount_backup_labels(mount: Mount) -> dict[str, str]:
@@ -44,6 +50,12 @@ def list_backup_labels(spec: ServiceSpec) -> list[dict[str, str]]:
     return [
         *filter(None, [select_backup_labels(spec.Labels), *map_mount_backup_labels(spec).values()])
     ]
+
+
+def list_repository_names(spec: ServiceSpec) -> list[str]:
+    """Return the secrets that a service and its mounts name as repositories."""
+    names = (BACKUP_REPOSITORY.read(labels) for labels in list_backup_labels(spec))
+    return [*dict.fromkeys(filter(None, names))]
 
 
 def strip_backup_labels(template: TaskSpec) -> TaskSpec:

@@ -170,6 +170,8 @@ class DeployPhase(StrEnum):
 
     IMAGES = "images"
     """The nodes pull the new images, and nothing has changed yet."""
+    BACKUPS = "backups"
+    """The volumes with the label `skep.backup.on-deploy` are backed up."""
     DEPENDENCIES = "dependencies"
     """The services that the next jobs depend on are created or updated."""
     JOBS = "jobs"
@@ -179,12 +181,13 @@ class DeployPhase(StrEnum):
 
 
 class PlannedPhase(Struct, frozen=True, kw_only=True):
-    """A deploy phase: its services, the jobs to run among them, and the images to pull."""
+    """A deploy phase: its services, the jobs among them, the images to pull, volumes to back up."""
 
     Phase: DeployPhase
     Services: list[str]
     Jobs: list[str] = field(default_factory=list)
     Images: list[str] = field(default_factory=list)
+    Volumes: list[str] = field(default_factory=list)
 
 
 class StackBuild(Struct, frozen=True, kw_only=True):
@@ -278,6 +281,7 @@ class ServiceState(StrEnum):
     STOPPING = "stopping"
     WAITING = "waiting"
     """Its tasks wait for the services in `skep.depends_on`, or its update is in a later phase."""
+    BACKING_UP = "backing_up"
     CRASHING = "crashing"
     ROLLING_OUT = "rolling_out"
     PAUSED = "paused"

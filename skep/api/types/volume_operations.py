@@ -49,6 +49,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     Phase: VolumeOperationPhase
     Volumes: list[str] = field(default_factory=list)
     Services: list[str] = field(default_factory=list)
+    Repository: str = ""
     SourceNode: str = ""
     TargetNode: str = ""
     Message: str = ""

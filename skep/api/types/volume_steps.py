@@ -171,6 +171,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     """A complete backup of a volume. `Time` is by the leader's clock, in RFC 3339.
 
     IsDump:  it holds the output of a dump command, not the volume's files.
+    WriterID:  tells a restored cluster from its original, which has the same `ClusterID`.
     """
 
     ID: str
@@ -178,6 +179,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     Volume: str
     Owner: str = ""
     ClusterID: str = ""
+    WriterID: str = ""
     IsDump: bool = False
     SizeBytes: int = 0
     FileCount: int = 0
@@ -198,6 +200,7 @@ class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
     Owner: str
     ClusterID: str
     Time: str
+    WriterID: str = ""
     ContainerID: str = ""
     Dump: str = ""
     Before: str = ""

@@ -6,7 +6,11 @@ import argparse
 from collections.abc import Sequence
 from functools import partial
 
-from skep.api.types.volume_operations import VolumeOperationPhase, VolumeOperationStatus
+from skep.api.types.volume_operations import (
+    VolumeOperationKind,
+    VolumeOperationPhase,
+    VolumeOperationStatus,
+)
 from skep.client.command import Command
 from skep.client.commands.top_format import format_bytes
 from skep.client.connection.api_client import ApiClient, api_path, connect
@@ -55,7 +59,9 @@ def follow_operations(
 
 def describe_operation(status: VolumeOperationStatus) -> str:
     """Return a name such as `move of shop_rows`."""
-    return f"{status.Kind} of {', '.join(status.Volumes)}" if status.Volumes else status.Kind
+    is_upkeep = status.Kind in (VolumeOperationKind.CHECK, VolumeOperationKind.PRUNE)
+    subject = status.Repository if is_upkeep else ", ".join(status.Volumes)
+    return f"{status.Kind} of {subject}" if subject else status.Kind
 
 
 def _fetch(api: ApiClient, ref: str) -> VolumeOperationStatus:

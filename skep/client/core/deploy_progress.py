@@ -14,6 +14,7 @@ READY, ROLLED_BACK, REMOVED = "ready", "rolled back", "removed"
 DONE_STATES = (READY, ROLLED_BACK, REMOVED)
 FAILURE_STATES = ("failed", "crashing", "halted", "superseded")
 
+_BACKING_UP = "backing up"
 _SLOW_S = 45.0
 """A log explains a service that takes this long. A task without a node fails its deploy sooner."""
 _ROLLOUT_STEP = re.compile(r"step \d+/\d+ \(\d+ %\)")
@@ -79,7 +80,9 @@ class DeployTracker:
                 yield ServiceRow(name=name, tasks="-", state=REMOVED)
             elif service.State:
                 yield self._build_row(service, service.State)
-            elif state in (DeployState.DEPLOYED, DeployState.ROLLED_BACK):
+            elif state in (DeployState.DEPLOYED, DeployState.ROLLED_BACK) or (
+                self.rows[name].state == _BACKING_UP  # the deploy does not change this service
+            ):
                 yield self._build_row(service, ServiceState.READY)
 
     def _build_row(self, service: StackServiceStatus, state: ServiceState) -> ServiceRow:
@@ -93,7 +96,7 @@ class DeployTracker:
 
     def _describe(self, row: ServiceRow, elapsed_s: float) -> str:
         """Return a service's line for a log; "" while it is starting at a normal pace."""
-        if row.state in (*DONE_STATES, *FAILURE_STATES):
+        if row.state in (*DONE_STATES, *FAILURE_STATES, _BACKING_UP):
             return f"{row.name}: {row.state}"
         if step := _ROLLOUT_STEP.match(row.detail):
             return (

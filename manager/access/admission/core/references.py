@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
 from manager.access.admission.core.names import check_dns_names, check_volume_name
 from manager.orchestrator.core.dependencies import find_service, parse_dependencies
-from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
+from manager.secrets.core.label_references import (
+    SECRET_LABELS,
+    collect_referring_labels,
+    parse_secret_names,
+)
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.config import Config
@@ -35,7 +39,7 @@ def check_references(
         _check_secret_or_config(tx, rights, stack, item)
     if label := spec.Labels.get(NAMESPACE_LABEL):
         # Check the stack-prefixed name too, since such a secret takes precedence once it exists.
-        for name in _list_label_secret_names(spec.Labels):
+        for name in _list_label_secret_names(spec):
             check_name(rights, "secret", f"{label}_{name}", stack)
     _check_networks(tx, rights, stack, spec, old)
     for mount in _get_container(spec).Mounts:
@@ -89,16 +93,17 @@ def iter_secrets_and_configs(
     )
     yield from filter(None, secrets)
     yield from filter(None, configs)
-    yield from iter_label_secrets(state, spec.Labels)
+    yield from iter_label_secrets(state, spec)
 
 
-def iter_label_secrets(state: View | Transaction, labels: Mapping[str, str]) -> Iterator[Secret]:
+def iter_label_secrets(state: View | Transaction, spec: ServiceSpec) -> Iterator[Secret]:
     """Yield the stored secrets that a service's labels name."""
-    names = _list_label_secret_names(labels)
-    return filter(None, (find_secret(state, labels, name) for name in names))
+    names = _list_label_secret_names(spec)
+    return filter(None, (find_secret(state, spec.Labels, name) for name in names))
 
 
-def _list_label_secret_names(labels: Mapping[str, str]) -> list[str]:
+def _list_label_secret_names(spec: ServiceSpec) -> list[str]:
+    labels = collect_referring_labels(spec)
     certificate = get_certificate_settings(labels)
     names = [name for label in SECRET_LABELS for name in parse_secret_names(labels, label)]
     return names if certificate is None else [*names, *certificate.secrets]

@@ -22,7 +22,7 @@ from manager.access.admission.core.references import iter_label_secrets
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.services import require_existing_entitlements
 from manager.gateway.core.ca_labels import get_swarm_labels
-from manager.secrets.core.label_references import SECRET_LABELS, parse_secret_names
+from manager.secrets.core.label_references import list_referring_services, parse_secret_names
 from manager.secrets.core.usage import list_services_using
 from manager.state.core.secret_references import references_any
 from manager.state.core.tables import CONFIGS, SECRETS, SERVICES, Table
@@ -42,6 +42,7 @@ from skep.api.access.fields.rules import HARMLESS, FieldRule, apply_rules, requi
 from skep.api.access.operation import Resource
 from skep.api.access.rights import AdminRequired, MissingRight, Requirement
 from skep.api.labels.row import LabelScope
+from skep.api.labels.table.backups import BACKUP_REPOSITORY
 from skep.api.labels.table.cluster import ACME_CA
 from skep.api.labels.table.http import HTTP_CERTIFICATE
 from skep.api.labels.table.notifications import BACKUP_NOTIFY_SECRET, NOTIFY_SECRET
@@ -52,7 +53,13 @@ from skep.vault.core.sources import parse_source
 
 SecretOrConfig = Secret | Config
 
-_SWARM_LABELS: Final = (ACME_CA.name, VAULT_CA.name, NOTIFY_SECRET.name, BACKUP_NOTIFY_SECRET.name)
+_SWARM_LABELS: Final = (
+    ACME_CA.name,
+    VAULT_CA.name,
+    NOTIFY_SECRET.name,
+    BACKUP_NOTIFY_SECRET.name,
+    BACKUP_REPOSITORY.name,
+)
 """The swarm's labels that name a secret or config. A secret wins over a same-named config."""
 _CONFINED_DRIVERS: Final = ("generate", "vault")
 """The secret drivers that enforce scopes. Any other driver could return another scope's secrets."""
@@ -163,12 +170,11 @@ def _iter_services_using(
         for service in list_services_using(tx, ids)
         if any(references_any(spec, ids) for spec in task_specs_in_use(tx, service))
     }
-    for label in (HTTP_CERTIFICATE.name, *SECRET_LABELS) if isinstance(stored, Secret) else ():
+    if isinstance(stored, Secret):
         service_ids.update(
             service.id
-            for service in tx.services.by(label=label)
-            if not service.is_removed
-            and any(secret.id in ids for secret in iter_label_secrets(tx, service.spec.Labels))
+            for service in list_referring_services(tx, HTTP_CERTIFICATE.name)
+            if any(secret.id in ids for secret in iter_label_secrets(tx, service.spec))
         )
     return filter(None, (review.get_old(SERVICES, id_) for id_ in sorted(service_ids)))
 

@@ -6,6 +6,10 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from manager.access.admission.core.backups import (
+    check_backup_commands,
+    iter_repository_requirements,
+)
 from manager.access.admission.core.fields import list_service_requirements
 from manager.access.admission.core.limits import check_hosts, list_new_port_requirements
 from manager.access.admission.core.owners import (
@@ -130,6 +134,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
         _check_registry_auth(old, new)
     check_references(review.tx, review.rights, stack, new.spec, old_spec)
     _check_audience(review, stack, new)
+    check_backup_commands(review.rights, stack, new.spec)
     if not review.is_undo:
         ports = list_new_port_requirements(new.spec, old_spec, review.rights.get_scope(stack))
         review.require_entitlements(stack, f"service {new.spec.Name}", ports)
@@ -182,7 +187,9 @@ def _store_confinement(review: Review, stack: str, service: Service) -> Service:
 
 
 def _require_entitlements(review: Review, stack: str, spec: ServiceSpec) -> None:
-    requirements = list_service_requirements(spec, stack, review.rights.get_scope(stack))
+    scope = review.rights.get_scope(stack)
+    requirements = list_service_requirements(spec, stack, scope)
+    requirements += iter_repository_requirements(review.tx, spec, scope)
     review.require_entitlements(stack, f"service {spec.Name}", requirements)
 
 

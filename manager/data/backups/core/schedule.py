@@ -6,7 +6,7 @@ from typing import Final
 
 from manager.orchestrator.core.cron_schedule import CronSchedule
 from manager.state.objects.backup import BackupFailure, BackupRepository, VolumeBackup
-from skep.process.times import HOUR_NS, MINUTE_NS
+from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS
 
 _FIRST_RETRY_NS: Final = MINUTE_NS
 _MAX_RETRY_NS: Final = 4 * HOUR_NS
@@ -43,10 +43,23 @@ def compute_next_check_ns(record: BackupRepository, schedule: CronSchedule | Non
     return due_ns and _delay_retry(due_ns, record.check.failure, schedule)
 
 
-def count_failure(previous: BackupFailure | None, message: str, now_ns: int) -> BackupFailure:
+def compute_next_prune_ns(record: BackupRepository, written_ns: int) -> int:
+    """Return when to prune a repository whose newest backup is of `written_ns`; 0 for never.
+
+    It is pruned at most once a day, after a backup, and not while it may be damaged.
+    """
+    pruned_ns, damage = record.prune.succeeded_ns, record.check.failure
+    if written_ns <= pruned_ns or (damage is not None and not damage.is_cancelled):
+        return 0
+    return _delay_retry(max(pruned_ns, record.opened_ns) + DAY_NS, record.prune.failure, None)
+
+
+def count_failure(
+    previous: BackupFailure | None, message: str, now_ns: int, *, is_cancelled: bool = False
+) -> BackupFailure:
     """Return the failure that follows `previous`."""
     count = previous.count + 1 if previous else 1
-    return BackupFailure(time_ns=now_ns, message=message, count=count)
+    return BackupFailure(time_ns=now_ns, message=message, count=count, is_cancelled=is_cancelled)
 
 
 def _get_schedule(record: VolumeBackup) -> CronSchedule:
@@ -60,4 +73,6 @@ def _delay_retry(due_ns: int, failure: BackupFailure | None, schedule: CronSched
     delay_ns = min(_FIRST_RETRY_NS << min(failure.count - 1, _MAX_DOUBLINGS), _MAX_RETRY_NS)
     retry_ns = failure.time_ns + delay_ns
     scheduled_ns = schedule.next_ns(failure.time_ns) if schedule else 0
+    if failure.is_cancelled:
+        return max(due_ns, scheduled_ns or failure.time_ns + DAY_NS)
     return max(due_ns, min(retry_ns, scheduled_ns or retry_ns))

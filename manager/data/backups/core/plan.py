@@ -1,0 +1,76 @@
+"""Build the operation of a backup, and choose the task that runs its commands."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.data.core.locations import DataLocation
+from manager.data.repositories.core.access import find_settings_repository
+from manager.dispatcher.core.member_names import get_container_id
+from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_settings import BackupSettings
+from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
+from manager.state.queries.node_status import get_node_name
+from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.targets import is_target
+from skep.api.errors import Conflict, Unavailable
+from skep.api.labels.table.backups import BACKUP_STOP
+from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationKind
+
+
+def build_backup(
+    state: State, settings: BackupSettings, location: DataLocation, operation_id: str
+) -> VolumeOperation:
+    """Return the operation that backs up a volume.
+
+    Errors:  Conflict, and those of `find_settings_repository`.
+    """
+    name, owner = location.name, location.owner or settings.owner
+    if settings.service_name and (
+        find_stack_scope(state, owner) is not find_stack_scope(state, settings.owner)
+    ):
+        raise Conflict(f"another scope backs up a volume named {name}: use another name")
+    if settings.stops and not location.claims:
+        raise Conflict(
+            f"the label {BACKUP_STOP} needs a volume with a home: run `skep claim adopt {name}`"
+        )
+    return VolumeOperation(
+        id=operation_id,
+        kind=VolumeOperationKind.BACKUP,
+        owner=owner,
+        volumes=[name],
+        claim_ids=[claim.id for claim in location.claims] if settings.stops else [],
+        source_node_id=location.node_id,
+        repository=find_settings_repository(state, replace(settings, owner=owner)).secret,
+        backup=BackupParameters(
+            service_name=settings.service_name,
+            slot=settings.slot,
+            dump=settings.dump,
+            before=settings.before,
+            after=settings.after,
+        ),
+    )
+
+
+def find_command_container(state: State, operation: VolumeOperation) -> str:
+    """Return the container in which a backup runs its commands; "" if the service is stopped.
+
+    Errors:  Unavailable while the service should run, but has no healthy task at the volume.
+    """
+    assert operation.backup is not None
+    name, slot = operation.backup.service_name, operation.backup.slot
+    service = state.services.find(name=name)
+    tasks = [] if service is None else state.tasks.by(service=service.id)
+    tasks = [task for task in tasks if slot in (0, task.slot)]
+    healthy = [t for t in tasks if is_target(t) and t.node_id == operation.source_node_id]
+    if healthy:
+        return get_container_id(min(healthy, key=lambda task: (task.running_ns, task.id)))
+    replicated = None if service is None else service.spec.Mode.Replicated
+    is_scaled_down = service is None or bool(replicated and replicated.Replicas == 0)
+    if is_scaled_down and all(task.status.State > TaskState.RUNNING for task in tasks):
+        return ""
+    raise Unavailable(
+        f"the backup's commands need a healthy task of {name} on "
+        f"{get_node_name(state, operation.source_node_id)}: see `docker service ps {name}`"
+    )

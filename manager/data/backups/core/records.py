@@ -1,0 +1,97 @@
+"""Keep each volume's record of backups in step with its labels and with its backups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from msgspec.structs import replace
+
+from manager.data.backups.core.schedule import count_failure
+from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_settings import BackupSettings
+from manager.state.core.transaction import Transaction
+from manager.state.objects.backup import CLUSTER_STATE, GoodBackup, VolumeBackup, backup_record_id
+from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.secret_versions import find_secret
+
+
+def record_success(tx: Transaction, volume: str, owner: str, backup: GoodBackup) -> None:
+    """Store a volume's last good backup."""
+    _store(tx, replace(_get_record(tx, volume, owner), last_good=backup, failure=None))
+
+
+def record_failure(
+    tx: Transaction, volume: str, owner: str, message: str, *, is_cancelled: bool = False
+) -> None:
+    """Store why a volume's backup has failed."""
+    record = _get_record(tx, volume, owner)
+    failure = count_failure(record.failure, message, tx.now_ns, is_cancelled=is_cancelled)
+    _store(tx, replace(record, failure=failure))
+
+
+def needs_sync(state: State, settings: Mapping[str, BackupSettings]) -> bool:
+    """Return whether `sync_records` would change anything."""
+    return any(_iter_changes(state, settings, 0)) or any(_iter_unused_repository_ids(state))
+
+
+def sync_records(tx: Transaction, settings: Mapping[str, BackupSettings]) -> None:
+    """Store new, changed and ended schedules, and remove the records that say nothing any more."""
+    for old, new in [*_iter_changes(tx, settings, tx.now_ns)]:
+        if new is not None:
+            _store(tx, new)
+        elif old is not None:
+            tx.volume_backups.remove(old.id)
+    for record_id in [*_iter_unused_repository_ids(tx)]:
+        tx.backup_repositories.remove(record_id)
+
+
+def _iter_changes(
+    state: State, settings: Mapping[str, BackupSettings], now_ns: int
+) -> Iterator[tuple[VolumeBackup | None, VolumeBackup | None]]:
+    volumes = {*settings, *(record.volume for record in state.volume_backups.scan())}
+    for volume in sorted(volumes - {CLUSTER_STATE}):
+        old = state.volume_backups.get(backup_record_id(volume))
+        if (new := _apply_settings(state, old, settings.get(volume), now_ns)) != old:
+            yield old, new
+
+
+def _apply_settings(
+    state: State, old: VolumeBackup | None, settings: BackupSettings | None, now_ns: int
+) -> VolumeBackup | None:
+    if settings is not None and (schedule := settings.schedule) is not None:
+        record = _get_record(state, settings.volume, settings.owner)
+        if (record.schedule, record.zone) == (schedule.cron, schedule.zone):
+            return record
+        return replace(record, schedule=schedule.cron, zone=schedule.zone, scheduled_ns=now_ns)
+    if old is None:
+        return None
+    # Nothing retries a failure once the schedule has ended, so it would be reported forever.
+    record = replace(old, schedule="", scheduled_ns=0, failure=None) if old.schedule else old
+    if settings is not None or state.node_volumes.count(volume=old.volume):
+        return record if record.last_good or record.failure else None
+    # The volume is gone. A restore still finds its repository by the record.
+    last = record.last_good
+    return (
+        replace(record, failure=None) if last and find_secret(state, {}, last.repository) else None
+    )
+
+
+def _iter_unused_repository_ids(state: State) -> Iterator[str]:
+    records = state.backup_repositories.scan()
+    return (record.id for record in records if find_secret(state, {}, record.secret) is None)
+
+
+def _get_record(state: State, volume: str, owner: str) -> VolumeBackup:
+    """Return a volume's record, or a new one. Another scope does not inherit it with the name."""
+    new = VolumeBackup(id=backup_record_id(volume), volume=volume, owner=owner)
+    if (old := state.volume_backups.get(new.id)) is None:
+        return new
+    is_same_scope = find_stack_scope(state, old.owner) is find_stack_scope(state, owner)
+    return replace(old, owner=owner) if is_same_scope else replace(new, meta=old.meta)
+
+
+def _store(tx: Transaction, record: VolumeBackup) -> None:
+    if record.id in tx.volume_backups:
+        tx.volume_backups.update(record)
+    else:
+        tx.volume_backups.create(record)

@@ -1,0 +1,54 @@
+"""Choose the snapshots that have expired, by the rules of `restic forget`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Final
+from zoneinfo import ZoneInfo
+
+from skep.api.labels.table.backups import Retention
+from skep.api.types.volume_steps import Snapshot
+from skep.process.times import SECOND_NS, from_api_time
+
+_PERIOD_FORMATS: Final = {
+    "hourly": "%Y-%m-%d %H%z",
+    "daily": "%Y-%m-%d",
+    "weekly": "%G-%V",
+    "monthly": "%Y-%m",
+    "yearly": "%Y",
+}
+
+
+def select_expired(
+    snapshots: Sequence[Snapshot], retention: Retention, zone: str
+) -> list[Snapshot]:
+    """Return the snapshots of one volume that no rule keeps.
+
+    The rules count only periods that have a snapshot, and ages from the newest snapshot, so nothing
+    expires while backups fail. Empty snapshots are counted apart: they never displace data.
+    """
+    if retention.keeps_all:
+        return []
+    with_data = [snapshot for snapshot in snapshots if snapshot.SizeBytes]
+    empty = [snapshot for snapshot in snapshots if not snapshot.SizeBytes]
+    kept = _select_kept(with_data, retention, zone) | _select_kept(empty, retention, zone)
+    return [snapshot for snapshot in snapshots if snapshot.ID not in kept]
+
+
+def _select_kept(snapshots: Sequence[Snapshot], retention: Retention, zone: str) -> set[str]:
+    newest_first = sorted(((from_api_time(s.Time), s.ID) for s in snapshots), reverse=True)
+    kept = {id_ for _, id_ in newest_first[: max(retention.last, 1)]}
+    if retention.within_ns and newest_first:
+        oldest_ns = newest_first[0][0] - retention.within_ns
+        kept |= {id_ for time_ns, id_ in newest_first if time_ns >= oldest_ns}
+    for rule, period_format in _PERIOD_FORMATS.items():
+        count: int = getattr(retention, rule)
+        newest_by_period: dict[str, str] = {}
+        for time_ns, id_ in newest_first:
+            if len(newest_by_period) == count:
+                break
+            time = datetime.fromtimestamp(time_ns // SECOND_NS, ZoneInfo(zone))
+            newest_by_period.setdefault(time.strftime(period_format), id_)
+        kept.update(newest_by_period.values())
+    return kept

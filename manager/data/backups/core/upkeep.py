@@ -1,0 +1,72 @@
+"""Decide what the prunes and checks of a repository do, and record their results."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.data.backups.core.retention import select_expired
+from manager.data.backups.core.schedule import count_failure
+from manager.data.repositories.core.records import get_writer_id
+from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_settings import list_backup_settings
+from manager.state.core.transaction import Transaction
+from manager.state.objects.backup import BackupRepository, Upkeep, backup_record_id
+from manager.state.objects.volume_operation import VolumeOperation
+from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+from skep.api.types.volume_steps import Snapshot
+
+CHECK_PARTS: Final = 4
+
+
+def list_expired_ids(state: State, secret: str, snapshots: Sequence[Snapshot]) -> list[str]:
+    """Return the snapshots that a prune of the repository in `secret` deletes.
+
+    Only this cluster's snapshots expire, and only while their volume has backup labels that choose
+    this repository: the default must not replace the retention of a stack that was removed.
+    """
+    writer_id, groups = get_writer_id(state), defaultdict(list)
+    for snapshot in snapshots:
+        if writer_id and snapshot.WriterID == writer_id:
+            groups[snapshot.Volume, snapshot.Owner].append(snapshot)
+    last_ids = {r.last_good.snapshot_id for r in state.volume_backups.scan() if r.last_good}
+    return [
+        snapshot.ID
+        for volume, settings in list_backup_settings(state).items()
+        if settings.repository == secret
+        for snapshot in select_expired(
+            groups[volume, settings.owner], settings.retention, settings.zone
+        )
+        if snapshot.ID not in last_ids  # it is not the newest if the clock was set back
+    ]
+
+
+def choose_check_part(record: BackupRepository, *, reads_all_data: bool) -> tuple[int, int]:
+    """Return (part, parts) for the next check. A part that has failed is read again."""
+    return (1, 1) if reads_all_data else (record.check.runs % CHECK_PARTS + 1, CHECK_PARTS)
+
+
+def record_upkeep(tx: Transaction, operation: VolumeOperation) -> None:
+    """Store the result of a prune or a check that has ended."""
+    record = tx.backup_repositories.get(backup_record_id(operation.repository))
+    if record is None:
+        return
+    if operation.kind is VolumeOperationKind.CHECK:
+        record = replace(record, check=_with_result(record.check, operation, tx.now_ns))
+    else:
+        record = replace(record, prune=_with_result(record.prune, operation, tx.now_ns))
+    tx.backup_repositories.update(record)
+
+
+def _with_result(upkeep: Upkeep, operation: VolumeOperation, now_ns: int) -> Upkeep:
+    if operation.phase is VolumeOperationPhase.COMPLETED:
+        return Upkeep(succeeded_ns=now_ns, runs=upkeep.runs + 1)
+    failure = count_failure(
+        upkeep.failure, operation.message, now_ns, is_cancelled=operation.is_cancelled
+    )
+    if operation.is_cancelled and upkeep.failure is not None:  # the damage is still there
+        failure = replace(upkeep.failure, time_ns=now_ns, count=failure.count)
+    return replace(upkeep, failure=failure)

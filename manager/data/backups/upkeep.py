@@ -1,0 +1,67 @@
+"""The steps of prunes, which delete expired snapshots, and of checks, which read data back."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from manager.data.backups.core.upkeep import choose_check_part, list_expired_ids, record_upkeep
+from manager.data.operations.driver import Driver, OperationRun
+from manager.data.repositories.core.access import Repository
+from manager.data.repositories.core.nodes import choose_repository_node
+from manager.data.repositories.open import open_repository, wait_for_turn
+from manager.state.core.transaction import Transaction
+from manager.state.objects.volume_operation import VolumeOperation
+from skep.api.types.volume_steps import (
+    CheckRepository,
+    ForgetSnapshots,
+    ListSnapshots,
+    Snapshot,
+    StepDone,
+)
+
+_MAX_IDS_PER_STEP: Final = 500
+
+
+class _UpkeepDriver(Driver):
+    def on_end(self, tx: Transaction, operation: VolumeOperation) -> None:
+        """Record the result."""
+        record_upkeep(tx, operation)
+
+
+class PruneDriver(_UpkeepDriver):
+    """Deletes a repository's expired snapshots, and the data that only they have used."""
+
+    async def prepare(self, run: OperationRun) -> None:
+        """List the snapshots, and delete those that no retention keeps."""
+        repository, node_id = await _open(run)
+        name, access = repository.secret, repository.access
+        snapshots = await run.step(node_id, ListSnapshots(Repository=access), list[Snapshot])
+        ids = list_expired_ids(run.view(), name, snapshots)
+        await run.report(f"deleting the expired snapshots of {name}")
+        for start in range(0, max(len(ids), 1), _MAX_IDS_PER_STEP):
+            end = start + _MAX_IDS_PER_STEP
+            step = ForgetSnapshots(Repository=access, IDs=ids[start:end], Prune=end >= len(ids))
+            await run.step(node_id, step, StepDone)
+        await run.report(f"{name}: deleted {len(ids)} of {len(snapshots)} snapshots")
+
+
+class CheckDriver(_UpkeepDriver):
+    """Checks a repository's structure, and reads all of its data, or the next part."""
+
+    async def prepare(self, run: OperationRun) -> None:
+        """Run the check."""
+        repository, node_id = await _open(run)
+        assert repository.record is not None
+        reads_all_data = run.operation.reads_all_data
+        part, parts = choose_check_part(repository.record, reads_all_data=reads_all_data)
+        data = "all of its data" if reads_all_data else f"part {part} of {parts} of its data"
+        await run.report(f"checking {repository.secret}, and reading {data}")
+        step = CheckRepository(Repository=repository.access, Part=part, Parts=parts)
+        await run.step(node_id, step, StepDone)
+        await run.report(f"{repository.secret} has no errors; the check has read {data}")
+
+
+async def _open(run: OperationRun) -> tuple[Repository, str]:
+    repository = await wait_for_turn(run, run.operation.repository)
+    node_id = choose_repository_node(run.view(), repository).id
+    return await open_repository(run, repository, node_id), node_id

@@ -1,0 +1,190 @@
+"""Reject backup labels that cannot work, and warn of backups that would miss or damage data."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from typing import Final
+
+from manager.orchestrator.claims.core.consumers import State
+from manager.orchestrator.claims.core.mounts import DataKind, list_data_mounts
+from manager.orchestrator.core.cron_schedule import parse_cron, parse_zone
+from manager.services.core.backup_settings import (
+    BackupSettings,
+    LabelledMount,
+    build_settings,
+    group_by_volume,
+    is_data_volume,
+    iter_labelled_mounts,
+    list_volume_names,
+    select_own_mounts,
+)
+from manager.state.queries.mounts import list_mounts
+from manager.trust.core.checks import get_image
+from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.backups import (
+    get_mount_backup_labels,
+    list_backup_labels,
+    select_backup_labels,
+)
+from skep.api.labels.registry import list_labels
+from skep.api.labels.row import Labels
+from skep.api.labels.table.backups import (
+    BACKUP_AFTER,
+    BACKUP_BEFORE,
+    BACKUP_DUMP,
+    BACKUP_LOAD,
+    BACKUP_REPOSITORY,
+    BACKUP_STOP,
+    BACKUP_TIMEZONE,
+    BACKUPS,
+)
+from skep.api.types.services import ServiceSpec
+
+_DATABASE_IMAGE: Final = re.compile(
+    r"(?:^|/)(?:postgres(?:ql)?|postgis|pgvector|timescaledb(?:-ha)?|mysql(?:-server)?|mariadb|"
+    r"percona(?:-server)?|mongo(?:db)?|clickhouse-server|cassandra|couchdb|influxdb|neo4j|etcd|"
+    r"elasticsearch|opensearch|cockroach)(?:[:@][^/]*)?$"
+)
+_DATABASE_PATH: Final = re.compile(r"/(?:var/lib/(?:postgresql|mysql)|data/db)(?:/|$)")
+
+
+def check_backup_values(labels: Labels) -> None:
+    """Validate the backup labels of a service, a mount or the swarm. Errors: InvalidSpec."""
+    for label in list_labels(BACKUPS):
+        if label.is_set(labels):
+            value = label.parse_text(label.normalize(labels[label.name]))
+            if label.type.kind == "cron" and value:
+                parse_cron(label.name, value)
+            elif label is BACKUP_TIMEZONE:
+                parse_zone(label.name, value)
+
+
+def check_backup_labels(spec: ServiceSpec) -> list[str]:
+    """Validate the backup labels of a service by itself; return warnings. Errors: InvalidSpec."""
+    mounts = list_mounts(spec.TaskTemplate)
+    service_labels = select_backup_labels(spec.Labels)
+    check_backup_values(service_labels)
+    for mount in mounts:
+        labels = get_mount_backup_labels(mount)
+        try:
+            check_backup_values(labels)
+        except InvalidSpec as error:
+            raise InvalidSpec(f"the volume at {mount.Target}: {error.reason}") from None
+        if (labels or (service_labels and is_data_volume(mount))) and not list_volume_names(
+            spec, mount
+        ):
+            raise InvalidSpec(
+                f"the volume at {mount.Target} cannot be backed up, because each task or node has "
+                "another one: give it a fixed name, or put the backup labels on the other volumes"
+            )
+    if not service_labels:
+        return []
+    volumes = [mount.Target for mount in mounts if is_data_volume(mount)]
+    if BACKUP_DUMP.is_set(service_labels) and len(volumes) > 1:
+        raise BACKUP_DUMP.error(
+            f"a dump stands for one volume, but the service writes to {', '.join(volumes)}: put "
+            f"this label and {BACKUP_LOAD} on the volume that they are for"
+        )
+    warnings = [
+        f"the folder {mount.source} is not backed up: backups cover only volumes"
+        for mount in list_data_mounts(spec, 1)
+        if mount.kind is DataKind.BIND and mount.is_written
+    ]
+    if not volumes:
+        warnings.append(
+            "the service has backup labels, but writes to no volume; a volume of its image is "
+            "backed up only if `skep claim ls` lists it"
+        )
+    return warnings
+
+
+def review_service_backups(state: State, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
+    """Check a stored service's backup labels against the cluster; return warnings.
+
+    Errors:  InvalidSpec, if the labels are new or have changed.
+    """
+    if not list_backup_labels(new) or (old and list_backup_labels(old) == list_backup_labels(new)):
+        return []
+    # `docker stack deploy` writes one service at a time, so a stack's may disagree for a moment.
+    errors, warnings = review_backups(state, {new.Name}, is_stack_complete=False)
+    if errors:
+        raise InvalidSpec(errors[0])
+    return warnings
+
+
+def review_backups(
+    state: State,
+    service_names: Collection[str],
+    removed_names: Collection[str] = (),
+    *,
+    is_stack_complete: bool = True,
+) -> tuple[list[str], list[str]]:
+    """Return the errors and the warnings about the backups of these stored services' volumes."""
+    state, errors, warnings = state.unfiltered, list[str](), list[str]()
+    labelled = iter_labelled_mounts(state, dict.fromkeys(removed_names))
+    for volume, all_mounts in group_by_volume(labelled).items():
+        mounts = select_own_mounts(state, all_mounts)
+        if not any(mount.spec.Name in service_names for mount in mounts):
+            if any(mount.spec.Name in service_names for mount in all_mounts):
+                warnings.append(f"volume {volume}: only labels of its own scope set its backups")
+            continue
+        settings = build_settings(state, volume, mounts)
+        is_one_stack = bool(mounts[0].owner) and len({mount.owner for mount in mounts}) == 1
+        conflicts = errors if is_stack_complete or not is_one_stack else warnings
+        conflicts += [f"volume {volume}: {text}" for text in _iter_conflicts(mounts)]
+        errors += [f"volume {volume}: {text}" for text in _iter_errors(settings)]
+        warnings += [f"volume {volume}: {text}" for text in _iter_warnings(settings, mounts)]
+    return errors, warnings
+
+
+def _iter_conflicts(mounts: Sequence[LabelledMount]) -> Iterator[str]:
+    for label in list_labels(BACKUPS):
+        values = [(m.spec.Name, m.mount_labels.get(label.name)) for m in mounts]
+        if all(text is None for _, text in values):
+            values = [(m.spec.Name, m.service_labels.get(label.name)) for m in mounts]
+        set_values = [(name, text) for name, text in values if text is not None]
+        for name, text in set_values[1:]:
+            if not label.has_same_meaning(set_values[0][1], text):
+                yield (
+                    f"the services {set_values[0][0]} and {name} give the label {label} different "
+                    "values: keep only one"
+                )
+                break
+
+
+def _iter_errors(settings: BackupSettings) -> Iterator[str]:
+    if not settings.repository and (settings.schedule or settings.is_on_deploy):
+        yield (
+            f"its backups need a repository: add the label {BACKUP_REPOSITORY}, or set the "
+            f"swarm's with `skep cluster label {BACKUP_REPOSITORY}=SECRET`"
+        )
+    if settings.dump and not settings.load:
+        yield f"the label {BACKUP_DUMP} needs {BACKUP_LOAD}, the command that restores the dump"
+    if settings.stops and settings.has_commands:
+        yield (
+            f"the label {BACKUP_STOP} leaves no task in which {BACKUP_DUMP}, {BACKUP_BEFORE} or "
+            f"{BACKUP_AFTER} could run: remove it, or remove the commands"
+        )
+
+
+def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) -> Iterator[str]:
+    if not settings.stops and not settings.has_commands and any(map(_is_database, mounts)):
+        yield (
+            "a copy of a running database's files may be unusable: add the labels "
+            f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true"
+        )
+    if settings.has_commands and mounts[0].is_job:
+        yield f"its backup commands need a running task, but {settings.service_name} is a job"
+    rivals = [m for m in mounts if m.priority == mounts[0].priority]
+    if settings.has_commands and len({get_image(mount.spec) for mount in rivals}) > 1:
+        yield (
+            f"its backup commands run in {settings.service_name}: to choose another service, put "
+            "them into the labels of that service"
+        )
+
+
+def _is_database(mount: LabelledMount) -> bool:
+    return mount.is_written and bool(
+        _DATABASE_IMAGE.search(get_image(mount.spec)) or _DATABASE_PATH.match(mount.target)
+    )

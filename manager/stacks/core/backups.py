@@ -1,0 +1,118 @@
+"""The backups that a deploy takes before it runs a job or changes a service."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from hashlib import sha256
+
+from msgspec.structs import replace
+
+from manager.data.backups.core.plan import build_backup
+from manager.data.core.locations import UnknownVolume, locate_data
+from manager.data.operations.core.machine import find_conflict, start_operation
+from manager.inventory.core.locations import has_volume
+from manager.orchestrator.claims.core.consumers import State
+from manager.services.core.backup_settings import (
+    BackupSettings,
+    find_backup_settings,
+    iter_labelled_mounts,
+    list_backup_settings,
+)
+from manager.state.core.transaction import Transaction
+from manager.state.objects.stack import DeployBackup, StackRevision
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.stacks import find_latest
+from skep.api.errors import Conflict, SkepError
+from skep.api.labels.table.backups import BACKUP_ON_DEPLOY
+from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
+from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
+
+
+def plan_backups(tx: Transaction, stack: str, removed_names: list[str]) -> list[DeployBackup]:
+    """Return the backups before a deploy, whose services are written tentatively."""
+    removed = dict.fromkeys(removed_names)
+    own = {
+        mount.volume
+        for mount in iter_labelled_mounts(tx, removed)
+        if mount.spec.Labels.get(NAMESPACE_LABEL) == stack
+    }
+    return [
+        DeployBackup(volume=volume, service=settings.service_name, repository=settings.repository)
+        for volume, settings in sorted(list_backup_settings(tx, removed).items())
+        if volume in own and settings.is_on_deploy and _may_exist(tx, settings)
+    ]
+
+
+def has_unstarted_backups(state: State, revision: StackRevision) -> bool:
+    """Return whether a backup of the current step has yet to start, and its volume is free."""
+    return any(
+        _get_operation_id(revision, backup) not in state.volume_operations
+        and not any(other.is_active for other in state.volume_operations.by(volume=backup.volume))
+        for backup in revision.backups
+    )
+
+
+def start_backups(tx: Transaction, stack: str) -> None:
+    """Start the backups of a deploy's current step, by the labels that the deploy will store."""
+    revision = find_latest(tx, stack)
+    if revision is None or not revision.backups:
+        return
+    pruned = filter(None, map(tx.services.get, revision.pruned_ids))
+    planned = {name: saved.spec for name, saved in revision.snapshot.services.items()}
+    all_settings = list_backup_settings(tx, {**{s.spec.Name: None for s in pruned}, **planned})
+    for backup in revision.backups:
+        operation_id, volume = _get_operation_id(revision, backup), backup.volume
+        if operation_id in tx.volume_operations:
+            continue
+        settings = all_settings.get(volume) or find_backup_settings(tx, volume)
+        if tx.services.find(name=settings.service_name) is None:  # the deploy renames the service
+            settings = replace(settings, service_name=find_backup_settings(tx, volume).service_name)
+        try:
+            location = locate_data(tx, volume, owner=settings.owner)
+            operation = build_backup(tx, settings, location, operation_id)
+        except SkepError as error:
+            operation = VolumeOperation(
+                id=operation_id,
+                kind=VolumeOperationKind.BACKUP,
+                phase=VolumeOperationPhase.FAILED,
+                owner=settings.owner,
+                volumes=[volume],
+                message=error.message,
+            )
+        if find_conflict(tx, operation) is None:
+            start_operation(tx, operation)
+
+
+def iter_backup_progress(
+    state: State, revision: StackRevision
+) -> Iterator[tuple[str, ServiceState, str]]:
+    """Yield (service, state, message) for each backup of the current step that is not done."""
+    for backup in revision.backups:
+        operation = state.unfiltered.volume_operations.get(_get_operation_id(revision, backup))
+        subject = f"the backup of {backup.volume}"
+        if operation is None:
+            yield backup.service, ServiceState.BACKING_UP, f"{subject} waits for its turn"
+        elif operation.is_active:
+            detail = f": {operation.message}" if operation.message else " starts"
+            yield backup.service, ServiceState.BACKING_UP, subject + detail
+        elif operation.backup is None or operation.backup.result is None:
+            remedy = f"to deploy without it, set the label {BACKUP_ON_DEPLOY}=false"
+            message = f"{subject} has failed: {operation.message}; {remedy}"
+            yield backup.service, ServiceState.FAILED, message
+
+
+def _may_exist(state: State, settings: BackupSettings) -> bool:
+    """Return False for a volume that the deploy will create. In doubt, the backup must be tried."""
+    try:
+        location = locate_data(state, settings.volume, owner=settings.owner)
+    except UnknownVolume:
+        return False
+    except Conflict:
+        return True
+    is_mounted = any(location.name in claim.volumes for claim in location.claims)
+    return is_mounted or has_volume(state, location.node_id, location.name) is not False
+
+
+def _get_operation_id(revision: StackRevision, backup: DeployBackup) -> str:
+    key = f"{revision.id}/{revision.meta.created_ns}/{backup.volume}"
+    return sha256(key.encode()).hexdigest()[:25]
