@@ -40,6 +40,9 @@ else
     need curl has curl
     need ca-certificates test -d /etc/ssl/certs
     need haproxy has_server haproxy
+    need rsync has rsync
+    need restic has restic
+    need openssh-client has ssh
     if [ "$purpose" != run ]; then need slirp4netns has slirp4netns; fi
     if [ "$purpose" = cluster ]; then need openssl has openssl; fi
 fi
@@ -79,6 +82,7 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     need xfsprogs has_server mkfs.xfs
     need openssh-server has_server sshd
     need rclone has rclone
+    need sqlite3 has sqlite3
     need fuse3 has fusermount
     need zsh has zsh
     need fish has fish
@@ -120,8 +124,14 @@ if [ "$purpose" = test ] || [ "$purpose" = bench ]; then
     echo "Going on without them: what needs them will be skipped." >&2
     exit 0
 fi
-if [ "${missing[*]}" = haproxy ]; then
-    echo "Going on without it: only services with the label skep.http.port need it." >&2
-    exit 0
-fi
-exit 1
+for package in "${missing[@]}"; do
+    case $package in
+        haproxy) users="services with the label skep.http.port" ;;
+        rsync) users="moves of volumes" ;;
+        restic) users="backups to a repository" ;;
+        openssh-client) users="backups over SFTP" ;;
+        *) exit 1 ;;
+    esac
+    notes+=("Going on without $package: only $users need it.")
+done
+printf '%s\n' "${notes[@]}" >&2

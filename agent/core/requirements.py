@@ -24,6 +24,7 @@ def _packages(name: str, **overrides: str) -> Mapping[str, str]:
     return {"apt-get": name, "dnf": name, "zypper": name, "apk": name, "pacman": name, **overrides}
 
 
+_OPENSSH_CLIENT = {"apt-get": "openssh-client", "apk": "openssh-client"}
 PROGRAMS = (
     HostRequirement(("runc", "crun"), "runs containers", _packages("runc")),
     HostRequirement(
@@ -53,6 +54,14 @@ PROGRAMS = (
     ),
     HostRequirement(
         ("git",), "docker build from repositories", _packages("git"), is_required=False
+    ),
+    HostRequirement(("rsync",), "moves of volumes", _packages("rsync"), is_required=False),
+    HostRequirement(("restic",), "backups to a repository", _packages("restic"), is_required=False),
+    HostRequirement(
+        ("ssh",),
+        "backups over SFTP",
+        _packages("openssh-clients", pacman="openssh", **_OPENSSH_CLIENT),
+        is_required=False,
     ),
 )
 HAPROXY = HostRequirement(("haproxy",), "the HTTP gateway", _packages("haproxy"), is_required=False)

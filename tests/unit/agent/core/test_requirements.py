@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from agent.core.requirements import PROGRAMS, find_missing, format_install_command
 
+OPTIONAL = ("docker", "git", "rsync", "restic", "ssh")
+
 
 def test_one_of_several_programs_is_enough() -> None:
     available = {
@@ -13,15 +15,14 @@ def test_one_of_several_programs_is_enough() -> None:
         "setpriv",
         "ps",
         "tini-static",
-        "docker",
-        "git",
+        *OPTIONAL,
     }
 
     assert find_missing(PROGRAMS, available) == []
 
 
 def test_command_names_the_packages_of_this_system() -> None:
-    missing = find_missing(PROGRAMS, {"setpriv", "ps", "tini-static", "docker", "git"})
+    missing = find_missing(PROGRAMS, {"setpriv", "ps", "tini-static", *OPTIONAL})
 
     assert format_install_command(missing, "apt-get") == "apt-get install runc conmon libnftables1"
     assert format_install_command(missing, "apk") == "apk add runc conmon nftables"
@@ -29,8 +30,15 @@ def test_command_names_the_packages_of_this_system() -> None:
 
 
 def test_dynamically_linked_tini_is_no_init_program() -> None:
-    available = {"crun", "conmon", "libnftables.so.1", "setpriv", "ps", "tini", "docker", "git"}
+    available = {"crun", "conmon", "libnftables.so.1", "setpriv", "ps", "tini", *OPTIONAL}
 
     assert [requirement.purpose for requirement in find_missing(PROGRAMS, available)] == [
         "docker run --init"
     ]
+
+
+def test_programs_for_moves_and_backups_are_optional() -> None:
+    missing = find_missing(PROGRAMS, {"runc", "conmon", "libnftables.so.1", "setpriv", "ps"})
+
+    assert [requirement for requirement in missing if requirement.is_required] == []
+    assert format_install_command(missing, "dnf").endswith(" rsync restic openssh-clients")
