@@ -1,0 +1,1 @@
+"""Decisions about restic's snapshots, errors and settings, without I/O."""
