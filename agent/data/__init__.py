@@ -5,6 +5,7 @@
     handlers.py    the function for each type of step
     staging.py     creates, installs and discards staging volumes, and retires old data
     inventory.py   lists the named volumes for the managers; sizes.py measures them
+    restic/        backs up volumes to repositories, and fetches them
     sandbox/       runs rsync or restic on one volume, whose files cannot lead it elsewhere
 
 Invariants:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import asyncio
+from dataclasses import dataclass, field
+from pathlib import Path
 
 from agent.data.sandbox.process import VolumeMount
 from engine.containers.env import ContainersEnv
@@ -15,11 +17,17 @@ class DataEnv:
     """The engine, without any access restrictions: the leader has authorized the operation."""
 
     containers: ContainersEnv
+    hooks_recovered: asyncio.Event = field(default_factory=asyncio.Event, kw_only=True)
 
     @property
     def volumes(self) -> VolumesEnv:
         """The engine's volumes."""
         return self.containers.volumes
+
+    @property
+    def data_root(self) -> Path:
+        """The daemon's data root."""
+        return self.containers.settings.current.data_root
 
     def build_mount(self, name: str, *, is_writable: bool = False) -> VolumeMount:
         """Return a volume's mount for a sandbox. Errors: NoSuchVolume, UnsupportedVolume."""
@@ -34,3 +42,7 @@ class StepProgress:
 
     done_bytes: int = 0
     total_bytes: int = 0
+
+    def update(self, done_bytes: int, total_bytes: int) -> None:
+        """Set both fields."""
+        self.done_bytes, self.total_bytes = done_bytes, total_bytes

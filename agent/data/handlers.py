@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from agent.data import staging
 from agent.data.env import DataEnv, StepProgress
+from agent.data.restic import backup, fetch, repository
 from skep.api.types import volume_steps as steps
 
 StepHandler = Callable[[DataEnv, Any, StepProgress], Awaitable[object]]
@@ -17,4 +18,10 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.DiscardStaging: staging.discard_staging,
     steps.InstallVolume: staging.install_volume,
     steps.RetireVolume: staging.retire_volume,
+    steps.OpenRepository: repository.open_repository,
+    steps.BackUpVolume: backup.back_up_volume,
+    steps.ListSnapshots: repository.list_snapshots,
+    steps.FetchSnapshot: fetch.fetch_snapshot,
+    steps.ForgetSnapshots: repository.forget_snapshots,
+    steps.CheckRepository: repository.check_repository,
 }

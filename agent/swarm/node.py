@@ -88,6 +88,7 @@ class NodeEnv:
     usage: UsageSampler
     health: HealthMonitor
     watch_disks: Callable[[], Coroutine[Any, Any, None]]
+    recover_hooks: Callable[[], Coroutine[Any, Any, None]]
     access: AccessSync
     report_volumes: Callable[[DispatcherClient], Coroutine[Any, Any, None]]
     serve_images: Callable[[], Coroutine[Any, Any, None]]
@@ -301,6 +302,7 @@ class SwarmNode:
                 group.create_task(self._env.track_mtu(), name="swarm.mtu")
                 group.create_task(self._env.worker.run(), name="swarm.tasks")
                 group.create_task(self._env.watch_disks(), name="swarm.disks")
+                group.create_task(self._env.recover_hooks(), name="swarm.backup_hooks")
                 group.create_task(self._env.overlays.run(), name="swarm.overlays")
                 group.create_task(self._env.health.repeat_checks(), name="swarm.health")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")

@@ -26,6 +26,7 @@ ROOTLESS_OVERLAY_OPTIONS = ",userxattr,index=off"
 
 CLONE_FS = 0x200
 CLONE_NEWNS = 0x20000
+CLONE_NEWUTS = 0x4000000
 CLONE_NEWUSER = 0x10000000
 CLONE_NEWPID = 0x20000000
 CLONE_NEWNET = 0x40000000
@@ -71,6 +72,7 @@ F_SEAL_WRITE = 0x8
 P_PIDFD = 3
 
 _PR_SET_PDEATHSIG = 1
+_FALLOC_FL_KEEP_SIZE, _FALLOC_FL_PUNCH_HOLE = 0x1, 0x2
 _IS_X86_64 = os.uname().machine == "x86_64"
 _SYS_PIVOT_ROOT = 155 if _IS_X86_64 else 41
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_OPENAT2 = 428, 429, 437  # the same on every architecture
@@ -174,6 +176,12 @@ def syncfs(directory: StrPath) -> None:
         _check(_libc.syncfs(descriptor), directory)
     finally:
         os.close(descriptor)
+
+
+def punch_hole(fd: int, offset: int, length: int) -> None:
+    """Free a range of a file with `fallocate`; it then reads as zeros."""
+    mode = _FALLOC_FL_KEEP_SIZE | _FALLOC_FL_PUNCH_HOLE
+    _check(_libc.fallocate(fd, mode, ctypes.c_int64(offset), ctypes.c_int64(length)), "fallocate")
 
 
 def inotify_init1(flags: int) -> int:

@@ -135,6 +135,14 @@ async def run_concurrently(*coroutines: Coroutine[Any, Any, T]) -> list[T]:
     return [task.result() for task in tasks]
 
 
+async def run_both(
+    first: Coroutine[Any, Any, T], second: Coroutine[Any, Any, OtherT]
+) -> tuple[T, OtherT]:
+    """Like `run_concurrently`, for two results of different types."""
+    results: list[Any] = await run_concurrently(first, second)
+    return results[0], results[1]
+
+
 def unwrap_group(error: BaseException) -> BaseException:
     """Return a group's first error, at any depth; return other errors unchanged."""
     while isinstance(error, BaseExceptionGroup):

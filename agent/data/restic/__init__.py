@@ -5,7 +5,8 @@
     repository.py   the steps that open, list, prune and check a repository
     hooks.py        the commands before and after a backup, and their journal
     commands.py     runs a user's command in a container
-    survey.py       counts a volume's files and finds what restic would lose; runs in a sandbox
+    losses.py       warns of the names that restic cannot keep
+    survey.py       counts a volume's files, finds odd names and punches holes; runs in a sandbox
     client.py       `Restic`: restic's commands on one repository; also usable outside a step
     runner.py       bounds the wait for a lost server, and removes stale locks
     output.py       reads restic's JSON output

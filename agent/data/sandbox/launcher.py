@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
 import stat
 import sys
 from typing import Final, TypedDict
@@ -35,19 +36,26 @@ class SandboxPlan(TypedDict):
     is_writable: bool
     id_maps: str
     is_isolated: bool
+    target: str
+    hostname: str
 
 
 def _launch(plan: SandboxPlan, command: list[str]) -> None:
     linux.set_parent_death_signal(signal.SIGKILL)
     if os.getppid() != plan["daemon_pid"]:
         raise OSError("the daemon has exited")
+    if plan["hostname"]:
+        linux.unshare(linux.CLONE_NEWUTS)
+        socket.sethostname(plan["hostname"])
     program = os.path.realpath(command[0])
     if plan["is_isolated"]:
         prefix = os.path.dirname(os.path.dirname(program))  # as in /opt/rsync/bin/rsync
         _change_root(plan, [*_PROGRAM_PATHS, *([prefix] if prefix != "/" else [])])
         _isolate()
     elif plan["volume"]:
-        _change_root(plan, [f"/{name}" for name in os.listdir("/") if f"/{name}" != VOLUME_PATH])
+        hidden = plan["target"].split("/")[1]
+        _change_root(plan, [f"/{name}" for name in os.listdir("/") if name != hidden])
+        _add_mount_flags("/", linux.MS_RDONLY)
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
         signal.signal(number, signal.SIG_DFL)
     os.execv(program, command)  # noqa: S606 - the daemon has chosen the program
@@ -64,20 +72,20 @@ def _change_root(plan: SandboxPlan, host_paths: list[str]) -> None:
         if os.path.exists(path)
     }
     if plan["volume"]:
-        trees[VOLUME_PATH] = _clone_volume(plan["volume"], IdMaps.from_text(plan["id_maps"]))
+        trees[plan["target"]] = _clone_volume(plan["volume"], IdMaps.from_text(plan["id_maps"]))
     linux.mount("tmpfs", _NEW_ROOT, "tmpfs", linux.MS_NOSUID | linux.MS_NODEV, "mode=755,size=1m")
     for path, tree in trees.items():
         _attach(tree, _NEW_ROOT + path)
-        if plan["is_isolated"] and path != VOLUME_PATH:
+        if plan["is_isolated"] and path != plan["target"]:
             _add_mount_flags(_NEW_ROOT + path, linux.MS_RDONLY)
     os.chroot(_NEW_ROOT)
     os.chdir("/")
     if plan["volume"]:
         flags = linux.MS_NOSYMFOLLOW | linux.MS_NODEV | linux.MS_NOSUID | linux.MS_NOEXEC
-        _add_mount_flags(VOLUME_PATH, flags | (0 if plan["is_writable"] else linux.MS_RDONLY))
-        if not os.statvfs(VOLUME_PATH).f_flag & _ST_NOSYMFOLLOW:
+        _add_mount_flags(plan["target"], flags | (0 if plan["is_writable"] else linux.MS_RDONLY))
+        if not os.statvfs(plan["target"]).f_flag & _ST_NOSYMFOLLOW:
             raise OSError("this needs Linux 5.10 or newer")
-        os.chdir(VOLUME_PATH)
+        os.chdir(plan["target"])
 
 
 def _clone_volume(path: str, id_maps: IdMaps | None) -> int:

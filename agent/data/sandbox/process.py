@@ -22,7 +22,7 @@ from skep.process.commands import start_child
 from skep.process.tasks import run_to_completion
 
 VOLUME_PATH: Final = launcher.VOLUME_PATH
-"""The path of the volume in every sandbox."""
+"""The usual path of the volume in a sandbox."""
 
 _SYSTEM_PATH: Final = "/usr/local/bin:/usr/bin:/bin"
 _READ_BYTES: Final = 1 << 20
@@ -38,11 +38,15 @@ class ProgramMissing(Unsupported):
 
 @dataclass(frozen=True, slots=True)
 class VolumeMount:
-    """A volume's directory on the host, and the id maps of the node's containers."""
+    """A volume's directory on the host, and the id maps of the node's containers.
+
+    target:  its path in the sandbox, below a directory that the host does not have.
+    """
 
     path: Path
     is_writable: bool = False
     id_maps: IdMaps | None = None
+    target: str = VOLUME_PATH
 
 
 @asynccontextmanager
@@ -56,14 +60,16 @@ async def run_in_sandbox(
     stdout: int = PIPE,
     pass_fds: Sequence[int] = (),
     grace_s: float = 0.0,
+    hostname: str = "",
 ) -> AsyncIterator[Process]:
     """Run a command during the block, or until the daemon dies. Its stderr is a pipe.
 
     If the sandbox cannot be built, the process writes the reason to stderr and exits with 125.
-    volume:       appears at `VOLUME_PATH`, which is also the working directory.
+    volume:       appears at its target, which is also the working directory.
     is_isolated:  hide the host's network, processes and files, apart from its programs.
     variables:    the whole environment, apart from a default for PATH.
     grace_s:      after the block, send SIGINT and wait this long before SIGKILL.
+    hostname:     replaces the node's.
     Errors:       ProgramMissing, OSError.
     """
     if (program := shutil.which(command[0])) is None:
@@ -74,6 +80,8 @@ async def run_in_sandbox(
         "is_writable": volume is not None and volume.is_writable,
         "id_maps": volume.id_maps.to_text() if volume and volume.id_maps else "",
         "is_isolated": is_isolated,
+        "target": volume.target if volume else "",
+        "hostname": hostname,
     }
     process = await start_child(
         *build_command(launcher.__name__, [json.dumps(plan), program, *command[1:]]),

@@ -30,8 +30,10 @@ class StepEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     IsRetryable: bool = False
 
 
-class StepDone(Struct, frozen=True):
-    """The result of a step that returns nothing else."""
+class StepDone(Struct, frozen=True, omit_defaults=True):
+    """The result of a step that returns nothing else. `Warnings` are for the user."""
+
+    Warnings: list[str] = field(default_factory=list)
 
 
 class VolumeDefinition(Struct, frozen=True, kw_only=True):
@@ -170,8 +172,9 @@ class RepositoryInfo(Struct, frozen=True):
 class Snapshot(Struct, frozen=True, kw_only=True):
     """A complete backup of a volume. `Time` is by the leader's clock, in RFC 3339.
 
-    IsDump:  it holds the output of a dump command, not the volume's files.
     WriterID:  tells a restored cluster from its original, which has the same `ClusterID`.
+    IsDump:    it holds the output of a dump command, not the volume's files.
+    Warnings:  what restic could not keep; only in the result of `BackUpVolume`.
     """
 
     ID: str
@@ -183,6 +186,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     IsDump: bool = False
     SizeBytes: int = 0
     FileCount: int = 0
+    Warnings: list[str] = field(default_factory=list)
 
 
 class BackUpVolume(Struct, frozen=True, kw_only=True, tag=True):
@@ -241,11 +245,15 @@ class CreateStaging(Struct, frozen=True, kw_only=True, tag=True):
 
 
 class ForgetSnapshots(Struct, frozen=True, kw_only=True, tag=True):
-    """Delete snapshots; with `Prune`, also unfinished ones and unused data. Result: `StepDone`."""
+    """Delete snapshots; with `Prune`, also unfinished ones and unused data. Result: `StepDone`.
+
+    ClusterID:  the cluster whose unfinished snapshots to delete; others may still finish theirs.
+    """
 
     Repository: RepositoryAccess
     IDs: list[str]
     Prune: bool = False
+    ClusterID: str = ""
 
 
 class CheckRepository(Struct, frozen=True, kw_only=True, tag=True):

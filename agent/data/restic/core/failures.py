@@ -87,7 +87,9 @@ class ErrorLog:
                 self._lines.append(text.removeprefix("Fatal: ").removeprefix("subprocess ssh: "))
         return count
 
-    def to_error(self, command: str, exit_code: int | None) -> SkepError:
+    def to_error(  # noqa: PLR0911 - one for each cause
+        self, command: str, exit_code: int | None
+    ) -> SkepError:
         """Return the error of a run; `exit_code` is None if it was ended during its retries."""
         text, subject = "\n".join(self._lines), f"the repository {self._address}"
         lines = list(dict.fromkeys(self._lines))[-_SHOWN_LINES:]

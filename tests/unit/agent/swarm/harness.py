@@ -116,6 +116,7 @@ class SwarmHarness:
                 launcher=self.launcher,
                 relays=FakeRelays(),
                 watch_disks=follow_no_events,
+                recover_hooks=follow_no_events,
                 dispatchers=FakeDispatchers(dict.fromkeys((SELF, LOCAL, REMOTE), self.leader)),
                 clock=FakeClock(),
                 random=lambda: 0.0,

@@ -60,6 +60,7 @@ class NodeHarness:
                 launcher=self.launcher,
                 relays=FakeRelays(),
                 watch_disks=follow_no_events,
+                recover_hooks=follow_no_events,
                 dispatchers=FakeDispatchers({REMOTE: self.leader, "127.0.0.1:2377": self.leader}),
                 clock=self.clock,
                 random=lambda: 0.0,

@@ -1,0 +1,125 @@
+"""The step that backs up a volume.
+
+open ──► Before ──► snapshot of the files, or of a dump ──► After ──► receipt
+"""
+
+from __future__ import annotations
+
+import secrets
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from agent.data.env import DataEnv, StepProgress
+from agent.data.restic.client import BackupSummary, Restic
+from agent.data.restic.commands import CommandFailed
+from agent.data.restic.core.failures import IncompleteSnapshot
+from agent.data.restic.core.snapshots import (
+    RECEIPT_FILE,
+    SnapshotSpec,
+    build_backup_spec,
+    build_receipt_spec,
+)
+from agent.data.restic.hooks import BackupCommands, run_hooks
+from agent.data.restic.losses import list_backup_losses
+from agent.data.restic.process import Write
+from engine.volumes.staging import check_not_mounted, get_plain_volume
+from skep.api.errors import Conflict
+from skep.api.types.volume_steps import DUMP_FILE, BackUpVolume, Snapshot
+from skep.process.tasks import run_both
+from skep.process.times import to_api_time
+
+_ATTEMPTS: Final = 3
+"""A file that vanishes while restic reads its folder spoils a snapshot. A repetition is short."""
+
+
+async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgress) -> Snapshot:
+    """Write a snapshot, and its receipt if it is complete. A warm-up has no receipt and no id."""
+    restic, token = Restic(step.Repository, env.data_root), secrets.token_hex(8)
+    spec = build_backup_spec(step, token)
+    snapshot = Snapshot(
+        ID="",
+        Time=to_api_time(spec.time_ns),
+        Volume=step.Volume,
+        Owner=step.Owner,
+        ClusterID=step.ClusterID,
+        IsDump=bool(step.Dump),
+    )
+    await restic.open()
+    if step.IsWarmUp:
+        with suppress(IncompleteSnapshot):
+            await restic.back_up_folder(env.build_mount(step.Volume), spec, progress.update)
+        return snapshot
+    warnings: list[str] = []
+    async with run_hooks(env, step) as commands:
+        if step.Dump:
+            summary = await _save_dump(restic, commands, step, spec, progress)
+        else:
+            summary, warnings = await _save_files(env, restic, step, spec, progress)
+    size_bytes, file_count = summary.total_bytes_processed, summary.total_files_processed
+    receipt = build_receipt_spec(step, token, size_bytes, file_count)
+    _, snapshot_id = await run_both(
+        _save_receipt(restic, receipt, summary.snapshot_id),
+        restic.find_full_id(summary.snapshot_id),
+    )
+    progress.update(size_bytes, size_bytes)
+    return replace(
+        snapshot, ID=snapshot_id, SizeBytes=size_bytes, FileCount=file_count, Warnings=warnings
+    )
+
+
+async def _save_files(
+    env: DataEnv, restic: Restic, step: BackUpVolume, spec: SnapshotSpec, progress: StepProgress
+) -> tuple[BackupSummary, list[str]]:
+    """Return the summary of a complete snapshot, and the warnings."""
+    record, mount = get_plain_volume(env.volumes, step.Volume), env.build_mount(step.Volume)
+
+    async def save() -> BackupSummary:
+        for _ in range(_ATTEMPTS - 1):
+            with suppress(IncompleteSnapshot):
+                return await restic.back_up_folder(mount, spec, progress.update)
+        try:
+            return await restic.back_up_folder(mount, spec, progress.update)
+        except IncompleteSnapshot as error:
+            advice = "If the service keeps deleting files, back it up with a dump, hooks or a stop"
+            raise IncompleteSnapshot(f"{error.message}. {advice}") from None
+
+    if step.IsStopped:
+        check_not_mounted(env.volumes, step.Volume)
+    result = await run_both(save(), list_backup_losses(mount))
+    if step.IsStopped:
+        check_not_mounted(env.volumes, step.Volume)
+    if (
+        current := env.volumes.store.find(step.Volume)
+    ) is None or current.created != record.created:
+        raise Conflict(f"the volume {step.Volume} was removed during its backup")
+    return result
+
+
+async def _save_dump(
+    restic: Restic,
+    commands: BackupCommands,
+    step: BackUpVolume,
+    spec: SnapshotSpec,
+    progress: StepProgress,
+) -> BackupSummary:
+    async def produce(write: Write) -> None:
+        async def count(chunk: bytes) -> None:
+            await write(chunk)
+            progress.done_bytes += len(chunk)
+
+        progress.done_bytes = 0
+        await commands.dump(step.Dump, count)
+        if not progress.done_bytes:
+            raise CommandFailed("the dump command printed nothing: it must write to stdout")
+
+    summary = await restic.back_up_stream(DUMP_FILE, produce, spec)
+    return replace(summary, total_files_processed=1, total_bytes_processed=progress.done_bytes)
+
+
+async def _save_receipt(restic: Restic, spec: SnapshotSpec, snapshot_id: str) -> None:
+    """Write a receipt. Its content, the snapshot's id, is for users of plain restic."""
+    await restic.back_up_stream(
+        RECEIPT_FILE, lambda write: write(f"{snapshot_id}\n".encode()), spec
+    )

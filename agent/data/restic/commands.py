@@ -1,0 +1,103 @@
+"""Run a user's shell command in a container, as a health check does: it dies with its caller."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
+
+from agent.data.restic.process import Write
+from engine.containers.env import ContainersEnv
+from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
+from engine.containers.exec_instance import ExecInstance
+from engine.containers.secret_env import read_secret_env
+from engine.core.containers.secret_env import mask_values
+from engine.ports.runtime import MonitorStream
+from skep.api.errors import Internal, SkepError
+from skep.api.frames import Stream
+from skep.api.ids import new_id
+from skep.api.types.exec import ExecCreateRequest
+from skep.process.printable import sanitize_line
+from skep.process.tasks import run_to_completion
+
+_KEPT_BYTES: Final = 256 << 10
+"""More than a secret variable can have, so that the shown end cuts none in half."""
+_SHOWN_CHARACTERS: Final = 500
+
+
+class CommandFailed(Internal):
+    """A dump command or a hook has failed."""
+
+
+@dataclass(frozen=True, slots=True)
+class ShellCommand:
+    """A command; `name` is its subject in messages.
+
+    timeout_s:  the limit of its run; with `write`, the limit of its silence.
+    write:      takes its stdout, which otherwise only explains a failure.
+    on_start:   takes its pid.
+    """
+
+    name: str
+    script: str
+    timeout_s: float
+    write: Write | None = None
+    on_start: Callable[[int], Awaitable[None]] | None = None
+
+
+async def run_in_container(env: ContainersEnv, container_id: str, command: ShellCommand) -> None:
+    """Run a command as the container's user. Errors: CommandFailed, and those of `write`."""
+    request = ExecCreateRequest(
+        Cmd=["sh", "-c", command.script], AttachStdout=True, AttachStderr=True
+    )
+    instance = ExecInstance(id=new_id(), container_id=container_id, request=request)
+    output = bytearray()
+    try:
+        try:
+            record = env.store.get(container_id)
+            check_can_exec(record)
+            secrets = await read_secret_env(env, record)
+            publish_exec_event(env, record, instance, f"exec_start: {' '.join(instance.command)}")
+            spec = await prepare_process(env, record, instance, None)
+            monitored, stream = await env.monitor.exec(spec)
+        except SkepError as error:
+            raise CommandFailed(f"{command.name} cannot start: {error.message}") from error
+        exit_code = None
+        try:
+            if command.on_start is not None:
+                await command.on_start(monitored.pid)
+            await _copy_output(stream, command, output)
+            exit_code = (await env.monitor.wait(monitored)).exit_code
+            outcome = "was killed" if exit_code is None else f"exited with code {exit_code}"
+        except TimeoutError:
+            state = "printed nothing for" if command.write else "did not end within"
+            outcome = f"{state} {command.timeout_s:g} s"
+        finally:
+            if exit_code is None:
+                env.runtime.kill_process_group(monitored.pid)
+            if stream is not None:
+                stream.close()
+            code = str(137 if exit_code is None else exit_code)
+            publish_exec_event(env, record, instance, "exec_die", exitCode=code)
+    finally:
+        await run_to_completion(env.bundles.remove_exec(container_id, instance.id))
+    if exit_code != 0:
+        text = mask_values(bytes(output), secrets, is_truncated=exit_code is None)
+        last = sanitize_line(text.decode(errors="replace")[-_SHOWN_CHARACTERS:])
+        raise CommandFailed(f"{command.name} {outcome}" + (f": {last}" if last else ""))
+
+
+async def _copy_output(
+    stream: MonitorStream | None, command: ShellCommand, output: bytearray
+) -> None:
+    async with asyncio.timeout(command.timeout_s) as timeout:
+        while stream is not None and (chunk := await stream.read()) is not None:
+            stream_id, payload = chunk
+            if command.write is not None and stream_id == Stream.STDOUT:
+                timeout.reschedule(None)  # a slow repository is not the command's fault
+                await command.write(payload)
+                timeout.reschedule(asyncio.get_running_loop().time() + command.timeout_s)
+            else:
+                output += payload
+                del output[:-_KEPT_BYTES]
