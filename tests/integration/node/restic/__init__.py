@@ -1,0 +1,1 @@
+"""The steps of backups, with real restic and real servers."""
