@@ -1,36 +1,41 @@
 """Wiring of a swarm node: create the node with its real adapters, and clean up after it leaves."""
 
 from __future__ import annotations
-from agent.access.replica import AccessReplica
-from agent.access.replica import AccessSync
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
+from random import SystemRandom
+
+import structlog
+from msgspec.structs import replace
+from starlette.types import ASGIApp
+
+from agent.access.replica import AccessReplica, AccessSync
 from agent.adapters.ca_client import GrpcCaClient
 from agent.adapters.certificate_files import DiskCertificates
 from agent.adapters.dispatcher_client import GrpcDispatchers
 from agent.adapters.engine_executor import EngineExecutor
 from agent.adapters.engine_logs import EngineLogs
-from agent.adapters.engine_overlay import EngineOverlay
-from agent.adapters.engine_overlay import ManagerAttachments
+from agent.adapters.engine_overlay import EngineOverlay, ManagerAttachments
 from agent.adapters.host_firewall import check_host_firewall
 from agent.adapters.interfaces import list_interfaces
 from agent.adapters.limited_sockets import LimitedSockets
 from agent.adapters.overlay_journal import OverlayJournal
 from agent.adapters.relay_client import GrpcRelays
 from agent.adapters.task_database import TaskDatabase
-from agent.adapters.task_tmpfs import TmpfsCredentialFiles
-from agent.adapters.task_tmpfs import TmpfsTaskFiles
+from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.core.addresses import split_host_port
 from agent.core.node_state import SavedNodeState
-from agent.core.task_to_container import LABEL_PREFIX
-from agent.core.task_to_container import TemplateNodeInfo
+from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
 from agent.data.env import DataEnv
 from agent.data.inventory import list_named_volumes
 from agent.data.restic.hooks import recover_hooks
 from agent.data.runner import StepRunner
 from agent.health.disks import DiskSpaceMonitor
 from agent.health.monitor import HealthMonitor
-from agent.health.tasks import check_disconnected_tasks
-from agent.health.tasks import check_paused_tasks
-from agent.health.tasks import check_stopped_processes
+from agent.health.tasks import check_disconnected_tasks, check_paused_tasks, check_stopped_processes
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.sharing import ImageSharing
 from agent.images.tracker_client import TrackerClient
@@ -39,29 +44,22 @@ from agent.overlay.gateway import check_gateway
 from agent.overlay.mtu import MtuTracker
 from agent.overlay.sync import OverlaySync
 from agent.plugins import controller as plugin_controller
-from agent.ports.manager import LocalManagerClient
-from agent.ports.manager import ManagerLauncher
+from agent.ports.manager import LocalManagerClient, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.secrets.credentials import remove_credentials
 from agent.startup.origin import follow_cluster_level
-from agent.stats.kernel_counters import KernelCounters
-from agent.stats.kernel_counters import list_task_processes
+from agent.stats.kernel_counters import KernelCounters, list_task_processes
 from agent.stats.sampler import UsageSampler
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
-from agent.swarm.node import NodeEnv
-from agent.swarm.node import SwarmNode
+from agent.swarm.node import NodeEnv, SwarmNode
 from agent.swarm.unlock import fetch_unlock_key
 from agent.swarm.volume_reporter import VolumeReporter
-from agent.tasks.worker import TaskWorker
-from agent.tasks.worker import WorkerEnv
+from agent.tasks.worker import TaskWorker, WorkerEnv
 from agent.tunnel.dialer import serve_tunnel
 from agent.tunnel.server import TunnelServer
-from agent.volume_wiring import create_volumes
-from agent.volume_wiring import unmount_volumes
+from agent.volume_wiring import create_volumes, unmount_volumes
 from agent.volumes.node_volumes import NodeVolumes
-from collections.abc import Awaitable
-from collections.abc import Callable
 from engine.containers.connect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
@@ -70,27 +68,16 @@ from engine.overlay.gateway import close_gateway
 from engine.paths.report import probe_paths
 from engine.ports.cluster import NoAttachments
 from engine.wiring import Engine
-from functools import cache
-from functools import partial
-from msgspec.structs import replace
-from random import SystemRandom
-from skep.api.errors import NotFound
-from skep.api.errors import SkepError
+from skep.api.errors import NotFound, SkepError
 from skep.api.http.app import Api
 from skep.api.types.cluster_networks import HostNetworks
 from skep.api.types.networks import NetworkDisconnectRequest
 from skep.api.types.nodes import NodeDescription
-from skep.pki.channels import Credentials
-from skep.pki.channels import open_session_channel
-from skep.pki.channels import open_upload_channel
+from skep.pki.channels import Credentials, open_session_channel, open_upload_channel
 from skep.pki.manager_channel import open_local_session_channel
 from skep.process.backoff import RandomSource
 from skep.process.clock import Clock
 from skep.transport.any_stub import AnyChannel
-from starlette.types import ASGIApp
-import asyncio
-import os
-import structlog
 
 log = structlog.get_logger(__name__)
 

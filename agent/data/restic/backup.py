@@ -44,6 +44,7 @@ async def back_up_volume(env: DataEnv, step: BackUpVolume, progress: StepProgres
         Volume=step.Volume,
         Owner=step.Owner,
         ClusterID=step.ClusterID,
+        WriterID=step.WriterID,
         IsDump=bool(step.Dump),
     )
     await restic.open()

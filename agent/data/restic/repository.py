@@ -45,7 +45,7 @@ async def forget_snapshots(
     found = await restic.list_snapshots()
     ids = await asyncio.to_thread(snapshots.select_forgotten, found, step.IDs)
     if step.Prune:
-        ids += await asyncio.to_thread(snapshots.select_unfinished, found, step.ClusterID)
+        ids += await asyncio.to_thread(snapshots.select_unfinished, found, step.WriterID)
     await restic.forget(sorted(set(ids)))
     if step.Prune:
         await restic.prune()

@@ -8,6 +8,7 @@ from manager.data.backups.core.upkeep import choose_check_part, list_expired_ids
 from manager.data.operations.driver import Driver, OperationRun
 from manager.data.repositories.core.access import Repository
 from manager.data.repositories.core.nodes import choose_repository_node
+from manager.data.repositories.core.records import get_writer_id
 from manager.data.repositories.open import open_repository, wait_for_turn
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
@@ -40,7 +41,12 @@ class PruneDriver(_UpkeepDriver):
         await run.report(f"deleting the expired snapshots of {name}")
         for start in range(0, max(len(ids), 1), _MAX_IDS_PER_STEP):
             end = start + _MAX_IDS_PER_STEP
-            step = ForgetSnapshots(Repository=access, IDs=ids[start:end], Prune=end >= len(ids))
+            step = ForgetSnapshots(
+                Repository=access,
+                IDs=ids[start:end],
+                Prune=end >= len(ids),
+                WriterID=get_writer_id(run.view()),
+            )
             await run.step(node_id, step, StepDone)
         await run.report(f"{name}: deleted {len(ids)} of {len(snapshots)} snapshots")
 

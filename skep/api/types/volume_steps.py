@@ -247,13 +247,13 @@ class CreateStaging(Struct, frozen=True, kw_only=True, tag=True):
 class ForgetSnapshots(Struct, frozen=True, kw_only=True, tag=True):
     """Delete snapshots; with `Prune`, also unfinished ones and unused data. Result: `StepDone`.
 
-    ClusterID:  the cluster whose unfinished snapshots to delete; others may still finish theirs.
+    WriterID:  the cluster whose unfinished snapshots to delete; others may still finish theirs.
     """
 
     Repository: RepositoryAccess
     IDs: list[str]
     Prune: bool = False
-    ClusterID: str = ""
+    WriterID: str = ""
 
 
 class CheckRepository(Struct, frozen=True, kw_only=True, tag=True):

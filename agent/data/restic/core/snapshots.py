@@ -23,6 +23,7 @@ RECEIPT_FILE: Final = "receipt"
 
 _VOLUME: Final = "skep.volume"
 _CLUSTER: Final = "skep.cluster"
+_WRITER: Final = "skep.writer"
 _OWNER: Final = "skep.owner"
 _CONTENT: Final = "skep.content"
 _BACKUP: Final = "skep.backup"
@@ -96,7 +97,7 @@ def select_forgotten(snapshots: Sequence[ResticSnapshot], ids: Collection[str]) 
     return [*forgotten, *(entry.id for entry in snapshots if entry.get_tag(_RECEIPT) in tokens)]
 
 
-def select_unfinished(snapshots: Sequence[ResticSnapshot], cluster_id: str) -> list[str]:
+def select_unfinished(snapshots: Sequence[ResticSnapshot], writer_id: str) -> list[str]:
     """Return a cluster's snapshots without a receipt, and its receipts without a snapshot.
 
     Another cluster may be about to write the receipt of its snapshot.
@@ -106,9 +107,7 @@ def select_unfinished(snapshots: Sequence[ResticSnapshot], cluster_id: str) -> l
     return [
         entry.id
         for entry, backup, receipt in tokens
-        if (backup or receipt) not in paired
-        and cluster_id
-        and entry.get_tag(_CLUSTER) == cluster_id
+        if (backup or receipt) not in paired and writer_id and entry.get_tag(_WRITER) == writer_id
     ]
 
 
@@ -116,7 +115,7 @@ def _build_spec(step: BackUpVolume, tags: dict[str, str]) -> SnapshotSpec:
     return SnapshotSpec(
         host=f"{step.Volume}@{step.ClusterID}",
         time_ns=from_api_time(step.Time),
-        tags={_VOLUME: step.Volume, _CLUSTER: step.ClusterID, **tags},
+        tags={_VOLUME: step.Volume, _CLUSTER: step.ClusterID, _WRITER: step.WriterID, **tags},
     )
 
 
@@ -130,6 +129,7 @@ def _to_snapshot(entry: ResticSnapshot, receipt: ResticSnapshot) -> Snapshot:
         Volume=volume,
         Owner=entry.get_tag(_OWNER),
         ClusterID=entry.get_tag(_CLUSTER),
+        WriterID=entry.get_tag(_WRITER),
         IsDump=entry.get_tag(_CONTENT) == "dump",
         SizeBytes=int(size),
         FileCount=int(files),

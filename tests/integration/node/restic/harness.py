@@ -53,7 +53,8 @@ class BackupNode:
     async def back_up(self, **fields) -> steps.Snapshot:
         """Back up the volume, a minute after its last backup."""
         time = f"2026-01-01T00:{next(self._minutes):02}:00.25Z"
-        defaults = {"Volume": "data", "Owner": "shop", "ClusterID": "c1", "Time": time}
+        defaults = {"Volume": "data", "Owner": "shop", "Time": time}
+        defaults |= {"ClusterID": "c1", "WriterID": "w1"}
         return await self.take(steps.BackUpVolume, OperationID="op", **(defaults | fields))
 
     async def fetch(self, snapshot: steps.Snapshot) -> tuple[Path, list[str]]:

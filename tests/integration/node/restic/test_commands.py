@@ -14,6 +14,7 @@ from agent.data.restic.core.failures import RepositoryLocked
 from skep.api.errors import Unavailable
 from skep.api.types import volume_steps as steps
 from skep.process.tasks import cancel
+from tests.integration.cluster.lan import run
 from tests.integration.node.restic.harness import list_children
 from tests.support.s3_server import PASSWORD
 from tests.support.waiting import until
@@ -112,8 +113,7 @@ async def test_hook_that_hangs_is_killed(node, container, monkeypatch):
 async def test_interruption_ends_the_dump_and_runs_the_second_hook(node, container):
     task = await start_endless_backup(node, container)
     (pid,) = list_children("restic")
-    with open(f"/proc/{pid}/cmdline") as arguments:
-        assert PASSWORD not in arguments.read()
+    assert PASSWORD not in run("ps", "-ww", "-o", "args=", str(pid))
 
     await cancel(task)
 

@@ -124,7 +124,7 @@ async def test_names_that_restic_changes_get_a_warning(node):
 async def test_prune_deletes_the_unfinished_snapshots_of_its_own_cluster(node):
     await node.create_repository()
     node.run_restic("backup", __file__)
-    await node.back_up(IsWarmUp=True, ClusterID="other")
+    await node.back_up(IsWarmUp=True, WriterID="other")
     foreign = node.list_files("snapshots")
     expired = await node.back_up()
     # No system call takes the path of the deepest folder.
@@ -140,7 +140,7 @@ async def test_prune_deletes_the_unfinished_snapshots_of_its_own_cluster(node):
         await node.back_up()
 
     assert await node.list_complete() == [expired]
-    await node.take(steps.ForgetSnapshots, IDs=[expired.ID, "0" * 64], Prune=True, ClusterID="c1")
+    await node.take(steps.ForgetSnapshots, IDs=[expired.ID, "0" * 64], Prune=True, WriterID="w1")
     assert (node.list_files("snapshots"), node.list_files("locks")) == (foreign, [])
 
 
