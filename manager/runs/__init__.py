@@ -12,5 +12,5 @@ Invariants:
 - Its desired state goes from READY, in which the client attaches, to COMPLETE. It is never RUNNING,
   so the task never receives load-balanced traffic.
 - The client holds a lease on its task. Leases are kept only in the leader's memory, so a new leader
-  renews all of them.
+  renews all of them. A task that loads a dump needs no lease: it lives as long as its restore.
 """

@@ -10,7 +10,7 @@ from functools import partial
 import structlog
 
 from manager.loops.controller import NEVER, isolate, run_controller
-from manager.runs.core.one_off import clean_up
+from manager.runs.core.one_off import clean_up, has_lost_owner
 from manager.state.core.apply import StoreEvent
 from manager.state.core.query import View
 from manager.state.core.tables import TASKS
@@ -72,7 +72,7 @@ class OneOffLoop:
         if task is None:
             del self._remaining_s[task_id]
             return
-        is_abandoned = self._remaining_s[task_id] <= 0
+        is_abandoned = has_lost_owner(view, task, has_lease=self._remaining_s[task_id] > 0)
         cleaned = clean_up(view, task, is_abandoned=is_abandoned)
         if cleaned != task:
             log.info("one_off.cleaned_up", task=task.name, is_abandoned=is_abandoned)

@@ -33,6 +33,27 @@ def parse_since(text: str) -> str:
     return f"{max(since_s, 0):.6f}"
 
 
+def parse_point_in_time(text: str) -> str:
+    """Convert a time, or a duration before now, to RFC 3339. Errors: ArgumentTypeError.
+
+    A time without a zone is local. One without a fraction stands for the end of its second, so
+    that a time copied from a listing includes the listed object.
+    """
+    stripped = text.strip()
+    try:
+        if (duration_ns := parse_duration(stripped.removesuffix(" ago"))) is not None:
+            moment = datetime.fromtimestamp(time.time() - duration_ns / 1e9, UTC)
+        elif _UNIX_TIME.fullmatch(stripped) and len(stripped) > len("YYYYMMDD"):
+            moment = datetime.fromtimestamp(float(stripped), UTC)
+        else:
+            moment = datetime.fromisoformat(re.sub(" UTC$", "Z", stripped))
+        return moment.replace(microsecond=moment.microsecond or 999_999).astimezone(UTC).isoformat()
+    except (ValueError, OverflowError, OSError):
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not a time: write 2h, 3d, '2026-01-31 12:00' or 2026-01-31T12:00:00Z"
+        ) from None
+
+
 def parse_lifetime_s(text: str) -> int:
     """Convert a duration such as 90m or 30d to whole seconds. Errors: ArgumentTypeError."""
     if (lifetime_s := (parse_duration(text) or 0) // SECOND_NS) < 1:

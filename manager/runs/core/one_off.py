@@ -180,8 +180,17 @@ def clean_up(view: View, task: Task, *, is_abandoned: bool) -> Task | None:
         return None if _may_delete(view, task) else replace(task, desired_state=TaskState.REMOVE)
     is_live = task.desired_state <= TaskState.COMPLETE and task.status.State <= TaskState.RUNNING
     if is_live and (reason := _find_stop_reason(view, task)):
-        return replace(task, desired_state=TaskState.SHUTDOWN, one_off=OneOff(stop_reason=reason))
+        one_off = replace(task.one_off or OneOff(), stop_reason=reason)
+        return replace(task, desired_state=TaskState.SHUTDOWN, one_off=one_off)
     return task
+
+
+def has_lost_owner(view: View, task: Task, *, has_lease: bool) -> bool:
+    """Return whether a one-off task has lost its client, or the restore that it works for."""
+    if task.one_off is None or not task.one_off.operation_id:
+        return not has_lease
+    operation = view.volume_operations.get(task.one_off.operation_id)
+    return operation is None or not operation.is_active
 
 
 def _may_delete(view: View, task: Task) -> bool:

@@ -55,9 +55,13 @@ class CrashCount(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class OneOff(Struct, frozen=True, kw_only=True, gc=False):
-    """Marks a task of `skep run`. `stop_reason` is set if the managers have stopped it."""
+    """Marks a task of `skep run`. `stop_reason` is set if the managers have stopped it.
+
+    operation_id:  the restore for which it loads a dump. Such a task has no client, and no claims.
+    """
 
     stop_reason: str = ""
+    operation_id: str = ""
 
 
 _NO_PORTS = PortStatus()

@@ -6,6 +6,7 @@ from msgspec import Struct, field
 
 from manager.state.objects.backup import GoodBackup
 from manager.state.objects.meta import StoredObject
+from manager.state.objects.restore import Restore
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 from skep.api.types.volume_steps import VolumeDefinition
 
@@ -71,6 +72,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     repository: str = ""
     backup: BackupParameters | None = None
     reads_all_data: bool = False
+    restore: Restore | None = None
 
     @property
     def is_active(self) -> bool:

@@ -99,7 +99,7 @@ def get_service_consumer(state: State, service: Service) -> VolumeConsumer | Non
 def get_task_consumer(state: State, task: Task) -> VolumeConsumer | None:
     """Return the `VolumeConsumer` of a task's slot, built from the task's own spec."""
     service = state.services.get(task.service_id) if task.slot or task.one_off else None
-    if service is None:
+    if service is None or (task.one_off and task.one_off.operation_id):
         return None
     # A one-off task lacks the label `skep.stateful`, but uses the data of its service's slot.
     labels = task.service_labels if task.one_off is None else service.spec.Labels

@@ -1,0 +1,119 @@
+"""Restores of volumes, and the recovery of lost nodes. Not in Docker's API."""
+
+from __future__ import annotations
+
+from msgspec import Struct, field
+
+from skep.api.types.volume_operations import VolumeOperationStatus
+
+
+class SnapshotStatus(Struct, frozen=True, kw_only=True):
+    """A backup of a volume.
+
+    Repository:  the name of the repository's secret.
+    Cluster:     the id of the cluster that took the backup; "" if this cluster did.
+    AgeSeconds:  by the leader's clock.
+    """
+
+    ID: str
+    Time: str
+    AgeSeconds: int
+    Volume: str
+    Stack: str = ""
+    Repository: str = ""
+    Cluster: str = ""
+    IsDump: bool = False
+    IsEmpty: bool = False
+    SizeBytes: int = 0
+
+
+class SnapshotList(Struct, frozen=True, kw_only=True):
+    """Snapshots, oldest first. `Failures` names the repositories that could not be read."""
+
+    Snapshots: list[SnapshotStatus] = field(default_factory=list)
+    Failures: list[str] = field(default_factory=list)
+
+
+class RestoreRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The volume to restore, by default from its newest snapshot, and the place for its data.
+
+    At:        take the newest snapshot that is not after this time, in RFC 3339.
+    Snapshot:  take the snapshot whose id begins with this text.
+    Copy:      take this kept copy instead of a snapshot.
+    Cluster:   choose among the snapshots of the cluster whose id begins with this text.
+    As:        the name of the restored volume, if it is not `Volume`.
+    Replace:   the restored volume may exist. Its data is kept as a copy.
+    Raw:       do not load a dump, but put it into a new volume as a file.
+    """
+
+    Volume: str
+    At: str = ""
+    Snapshot: str = ""
+    Copy: str = ""
+    Cluster: str = ""
+    Repository: str = ""
+    Node: str = ""
+    As: str = ""
+    Replace: bool = False
+    Raw: bool = False
+    DryRun: bool = False
+
+
+class PlannedVolume(Struct, frozen=True, kw_only=True):
+    """A volume and the source of its data: a snapshot, or a kept copy.
+
+    LoadedBy:  the service whose one-off task loads the dump.
+    Replaces:  the names of the nodes whose volume of this name becomes a kept copy.
+    """
+
+    Name: str
+    Snapshot: SnapshotStatus | None = None
+    Copy: str = ""
+    LoadedBy: str = ""
+    Replaces: list[str] = field(default_factory=list)
+
+
+class RestorePlan(Struct, frozen=True, kw_only=True):
+    """The restore of volumes that share a node.
+
+    Services:   the services that mount the volumes. They stop for the switch, and start on `Node`.
+    Problems:   why a recovery cannot restore these volumes.
+    Operation:  None for a dry run, and if there are problems.
+    """
+
+    Volumes: list[PlannedVolume] = field(default_factory=list)
+    Node: str = ""
+    Services: list[str] = field(default_factory=list)
+    Warnings: list[str] = field(default_factory=list)
+    Problems: list[str] = field(default_factory=list)
+    Operation: VolumeOperationStatus | None = None
+
+
+class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The lost node whose volumes are restored; "" with `All`.
+
+    To:       the node that gets the volumes; by default the managers choose for each group.
+    Without:  the volumes and folders that are given up, so that their services start without them.
+    Force:    recover a node that is not known to be lost.
+    """
+
+    Node: str = ""
+    All: bool = False
+    To: str = ""
+    Repository: str = ""
+    Without: list[str] = field(default_factory=list)
+    Force: bool = False
+    DryRun: bool = False
+
+
+class RecoveryPlan(Struct, frozen=True, kw_only=True):
+    """The restores of a recovery, with one for each group of volumes that share a node.
+
+    Undecided:  the nodes that have no session, but are not down yet. While there are any, nothing
+                is planned, and the client repeats its request.
+    """
+
+    Nodes: list[str] = field(default_factory=list)
+    Groups: list[RestorePlan] = field(default_factory=list)
+    Warnings: list[str] = field(default_factory=list)
+    Undecided: list[str] = field(default_factory=list)
