@@ -20,6 +20,7 @@ from manager.data.listing import routes as volume_listing
 from manager.data.moves import routes as volume_moves
 from manager.data.operations import routes as volume_operations
 from manager.data.operations.queries import DataEnv
+from manager.data.restores import routes as volume_restores
 from manager.gateway import routes as gateway
 from manager.identity import routes as identity
 from manager.images.cleanup import routes as images
@@ -85,6 +86,7 @@ ROUTERS = (
     volume_backups.router,
     volume_moves.router,
     volume_operations.router,
+    volume_restores.router,
     volume_listing.router,
     volumes.router,
     router,

@@ -16,6 +16,7 @@ StepHandler = Callable[[DataEnv, Any, StepProgress], Awaitable[object]]
 HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.CreateStaging: staging.create_staging,
     steps.DiscardStaging: staging.discard_staging,
+    steps.CheckInstall: staging.check_install,
     steps.InstallVolume: staging.install_volume,
     steps.RetireVolume: staging.retire_volume,
     steps.OpenRepository: repository.open_repository,

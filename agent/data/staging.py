@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from agent.data.env import DataEnv, StepProgress
 from engine.volumes import rename, staging
+from skep.api.errors import Conflict
 from skep.api.types.volume_steps import (
+    CheckInstall,
     CreateStaging,
     DiscardStaging,
     InstallVolume,
@@ -12,6 +16,7 @@ from skep.api.types.volume_steps import (
     RetireVolume,
     StepDone,
 )
+from skep.process import linux
 
 
 async def create_staging(env: DataEnv, step: CreateStaging, _progress: StepProgress) -> StepDone:
@@ -23,6 +28,21 @@ async def create_staging(env: DataEnv, step: CreateStaging, _progress: StepProgr
 async def discard_staging(env: DataEnv, step: DiscardStaging, _progress: StepProgress) -> StepDone:
     """Delete an operation's staging volumes. The runner has ended its other steps."""
     await staging.discard_staging(env.volumes, step.OperationID)
+    return StepDone()
+
+
+async def check_install(env: DataEnv, step: CheckInstall, _progress: StepProgress) -> StepDone:
+    """Check that a volume can be installed, and sync the files that a task has written to it."""
+    staging.get_plain_volume(env.volumes, step.Source)
+    staging.check_not_mounted(env.volumes, step.Source)
+    if env.volumes.store.find(step.Name) is not None:
+        if not step.MayReplace:
+            raise Conflict(f"a volume named {step.Name} exists by now: add --replace")
+        staging.get_plain_volume(env.volumes, step.Name)
+        if step.IsFinal:
+            staging.check_not_mounted(env.volumes, step.Name)
+    if not step.IsFinal:
+        await asyncio.to_thread(linux.syncfs, env.volumes.disk.mountpoint(step.Source))
     return StepDone()
 
 

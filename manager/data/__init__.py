@@ -6,6 +6,7 @@
     status/       the findings, metrics and notifications about backups
     backups/      `skep volume backup` and `check`, schedules and retention
     repositories/ the restic repositories that secrets describe
+    restores/     `skep volume backups` and `restore`, and `skep node recover`
     core/         finds a volume's node, and the volumes that must stay with it
     drivers.py    the driver of each kind of operation
 

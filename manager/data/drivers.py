@@ -8,6 +8,7 @@ from manager.data.backups.driver import BackupDriver
 from manager.data.backups.upkeep import CheckDriver, PruneDriver
 from manager.data.moves.driver import MoveDriver
 from manager.data.operations.driver import Driver
+from manager.data.restores.driver import RestoreDriver
 from skep.api.types.volume_operations import VolumeOperationKind
 
 
@@ -18,4 +19,5 @@ def create_drivers() -> Mapping[VolumeOperationKind, Driver]:
         VolumeOperationKind.BACKUP: BackupDriver(),
         VolumeOperationKind.PRUNE: PruneDriver(),
         VolumeOperationKind.CHECK: CheckDriver(),
+        VolumeOperationKind.RESTORE: RestoreDriver(),
     }

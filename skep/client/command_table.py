@@ -147,6 +147,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("node ls", "skep.client.commands.listings:NODE_LS", "list the nodes"),
         Entry("node drain", "skep.client.commands.node:DRAIN", "move all tasks off nodes, and wait for them"),
         Entry("node activate", "skep.client.commands.node:ACTIVATE", "make nodes schedulable again"),
+        Entry("node recover", "skep.client.commands.node_recover:RECOVER", "restore the volumes of a lost node on other nodes"),
 
         Entry("volume", "", "list, move, back up and restore the volumes of all nodes"),
         Entry("volume ls", "skep.client.commands.volume_listing:LS", "list the volumes with their sizes, copies and backups"),
@@ -154,6 +155,8 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("volume move", "skep.client.commands.volume_move:MOVE", "move volumes and their services to another node"),
         Entry("volume backup", "skep.client.commands.volume_backup:BACKUP", "back up volumes now"),
         Entry("volume check", "skep.client.commands.volume_backup:CHECK", "check backup repositories, and read their data back"),
+        Entry("volume backups", "skep.client.commands.volume_restore:BACKUPS", "list the snapshots of volumes"),
+        Entry("volume restore", "skep.client.commands.volume_restore:RESTORE", "bring a volume back from a snapshot or a kept copy"),
         Entry("volume operations", "skep.client.commands.volume_operations:OPERATIONS", "list the moves, backups and restores"),
         Entry("volume cancel", "skep.client.commands.volume_operations:CANCEL", "cancel a move, a backup or a restore"),
 

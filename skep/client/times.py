@@ -61,6 +61,16 @@ def parse_lifetime_s(text: str) -> int:
     return lifetime_s
 
 
+def format_age_s(age_s: int) -> str:
+    """Format an age with its two largest units, such as `3h 12m`."""
+    days, hours, minutes = age_s // 86400, age_s // 3600 % 24, age_s // 60 % 60
+    if days:
+        return f"{days}d {hours}h"
+    if hours:
+        return f"{hours}h {minutes}m"
+    return f"{minutes}m {age_s % 60}s" if minutes else f"{age_s}s"
+
+
 def format_unix_time(time_s: int) -> str:
     """Format a Unix timestamp as `format_time` does."""
     return format_time(datetime.fromtimestamp(time_s, UTC).isoformat())

@@ -11,7 +11,12 @@ from manager.access.admission.core.networks import admit_cluster, admit_network
 from manager.access.admission.core.quota import check_quotas
 from manager.access.admission.core.review import Review
 from manager.access.admission.core.secrets_and_configs import admit_secret_or_config
-from manager.access.admission.core.services import admit_one_off, admit_service, choose_confinement
+from manager.access.admission.core.services import (
+    admit_one_off,
+    admit_service,
+    choose_confinement,
+    require_existing_entitlements,
+)
 from manager.orchestrator.claims.core.consumers import list_claim_services, uses_claim
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.core.transaction import Transaction
@@ -109,6 +114,11 @@ def _admit_volume_operation(
     ]
     for owned in (operation, *claims, *services):
         review.rights.require("update", "claim", get_owner(owned), operation.title)
+    for volume in operation.restore.volumes if operation.restore and old is None else ():
+        if volume.load is not None:  # a dump can make its load command do anything
+            loader = tx.services.require(volume.load.service_id)
+            review.rights.require("exec", "container", get_owner(loader), loader.spec.Name)
+            require_existing_entitlements(review, loader)
     scope, node = review.rights.get_scope(operation.owner), tx.nodes.get(operation.target_node_id)
     if old is None and scope is not None and node is not None and not may_run_on(scope, node):
         raise PermissionDenied(

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from manager.data.operations.core.machine import request_cancellation
 from manager.data.operations.core.tasks import list_tasks
 from manager.data.operations.loop import OperationLoop
@@ -13,6 +15,7 @@ from manager.routing.env import ClusterEnv
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
+from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.volume_operations import VolumeOperationStatus
 from skep.api.types.volume_steps import StepEvent
@@ -76,7 +79,10 @@ def render_operation(
 def _render_with_progress(env: DataEnv, operation: VolumeOperation) -> VolumeOperationStatus:
     loop = env.operation_loop()
     progress = None if loop is None else loop.get_progress(operation.id)
-    return render_operation(env.store.view(), operation, progress)
+    status = render_operation(env.store.view(), operation, progress)
+    may_read_logs = env.rights is UNRESTRICTED or env.rights.allows("logs", "task", operation.owner)
+    output = operation.restore.output if operation.restore and may_read_logs else []
+    return replace(status, Output=output)
 
 
 def _resolve(state: State, ref: str) -> VolumeOperation:

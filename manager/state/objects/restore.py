@@ -24,8 +24,9 @@ class DumpLoad(Struct, frozen=True, kw_only=True):
 class RestoredVolume(Struct, frozen=True, kw_only=True):
     """A volume and the source of its data: a snapshot in a repository, or a kept copy.
 
-    repository:  the name of the repository's secret.
-    is_staged:   the staging volume has the complete data.
+    repository:   the name of the repository's secret.
+    may_replace:  the target node may have a volume of this name, which it then keeps as a copy.
+    is_staged:    the staging volume has the complete data.
     """
 
     name: str
@@ -35,6 +36,7 @@ class RestoredVolume(Struct, frozen=True, kw_only=True):
     snapshot: Snapshot | None = None
     copy: str = ""
     load: DumpLoad | None = None
+    may_replace: bool = False
     is_staged: bool = False
 
 
@@ -43,10 +45,16 @@ class Restore(Struct, frozen=True, kw_only=True):
 
     new_claim_ids:   the claims that the restore has created. A failure removes them.
     given_up:        the volumes and folders that leave their claims, and so start empty.
+    recovered_node:  the name of the source node, if the restore is part of its recovery.
     is_source_lost:  the restore relies on the loss of its source node, and fails if that returns.
+    is_installing:   the target node may have installed some of the volumes.
+    output:          the last lines of a load command that has failed.
     """
 
     volumes: list[RestoredVolume] = field(default_factory=list)
     new_claim_ids: list[str] = field(default_factory=list)
     given_up: list[str] = field(default_factory=list)
+    recovered_node: str = ""
     is_source_lost: bool = False
+    is_installing: bool = False
+    output: list[str] = field(default_factory=list)

@@ -88,7 +88,8 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     @property
     def repositories(self) -> list[str]:
         """The secrets of the repositories that it uses."""
-        return [self.repository] if self.repository else []
+        restored = [volume.repository for volume in self.restore.volumes] if self.restore else []
+        return [name for name in dict.fromkeys([self.repository, *restored]) if name]
 
     @property
     def title(self) -> str:

@@ -296,6 +296,13 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "NamedGenericResource": classify("Kind Value"),
         "DiscreteGenericResource": classify("Kind"),
     },
+    "skep.api.types.restores": {
+        "SnapshotStatus": classify("ID Time Volume Stack Repository Cluster"),
+        "SnapshotList": classify(Failures=MESSAGE),
+        "PlannedVolume": classify("Name Copy LoadedBy Replaces"),
+        "RestorePlan": classify("Stack Node Services OperationID", Warnings=MESSAGE, Problems=MESSAGE),
+        "RecoveryPlan": classify("Nodes Undecided", Warnings=MESSAGE, Problems=MESSAGE),
+    },
     "skep.api.types.revisions": {
         "ServiceRevision": classify("CreatedAt Author"),
     },
@@ -412,7 +419,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
     "skep.api.types.volume_operations": {
-        "VolumeOperationStatus": classify("ID Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
+        "VolumeOperationStatus": classify("ID Output Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
     },
     "skep.api.types.node_volumes": {
         "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf"),

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
-from skep.api.types.volume_operations import VolumeOperationStatus
-
 
 class SnapshotStatus(Struct, frozen=True, kw_only=True):
     """A backup of a volume.
@@ -76,17 +74,18 @@ class PlannedVolume(Struct, frozen=True, kw_only=True):
 class RestorePlan(Struct, frozen=True, kw_only=True):
     """The restore of volumes that share a node.
 
-    Services:   the services that mount the volumes. They stop for the switch, and start on `Node`.
-    Problems:   why a recovery cannot restore these volumes.
-    Operation:  None for a dry run, and if there are problems.
+    Services:     the services that mount them. They stop for the switch, and start on `Node`.
+    Problems:     why a recovery cannot restore these volumes.
+    OperationID:  "" for a dry run, and if there are problems.
     """
 
     Volumes: list[PlannedVolume] = field(default_factory=list)
+    Stack: str = ""
     Node: str = ""
     Services: list[str] = field(default_factory=list)
     Warnings: list[str] = field(default_factory=list)
     Problems: list[str] = field(default_factory=list)
-    Operation: VolumeOperationStatus | None = None
+    OperationID: str = ""
 
 
 class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -115,5 +114,6 @@ class RecoveryPlan(Struct, frozen=True, kw_only=True):
 
     Nodes: list[str] = field(default_factory=list)
     Groups: list[RestorePlan] = field(default_factory=list)
+    Problems: list[str] = field(default_factory=list)
     Warnings: list[str] = field(default_factory=list)
     Undecided: list[str] = field(default_factory=list)

@@ -42,6 +42,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     Services: the services that it stops, while it is in progress.
     Message:  what the operation does or waits for; once it has ended, its result or its error.
     Notes:    what else the user should know, such as the name of a copy that was kept.
+    Output:   the last lines of a load command that has failed, if the user may read logs.
     """
 
     ID: str
@@ -54,6 +55,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     TargetNode: str = ""
     Message: str = ""
     Notes: list[str] = field(default_factory=list)
+    Output: list[str] = field(default_factory=list)
     DoneBytes: int = 0
     TotalBytes: int = 0
     CreatedAt: str = ""

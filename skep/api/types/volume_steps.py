@@ -96,6 +96,20 @@ class CopyResult(Struct, frozen=True, kw_only=True):
 # Switching volumes
 
 
+class CheckInstall(Struct, frozen=True, kw_only=True, tag=True):
+    """Fail if `InstallVolume` would, without changing anything. Result: `StepDone`.
+
+    MayReplace:  a volume may already have the new name.
+    IsFinal:     also fail if a container runs with that volume. Otherwise sync `Source` to disk.
+    """
+
+    OperationID: str
+    Source: str
+    Name: str
+    MayReplace: bool = False
+    IsFinal: bool = False
+
+
 class InstallVolume(Struct, frozen=True, kw_only=True, tag=True):
     """Rename the volume `Source`, a staging volume or a kept copy. Result: `KeptCopy`.
 
@@ -267,6 +281,7 @@ class CheckRepository(Struct, frozen=True, kw_only=True, tag=True):
 VolumeStep: TypeAlias = (
     OfferVolumes
     | CopyVolumes
+    | CheckInstall
     | InstallVolume
     | RetireVolume
     | DiscardStaging

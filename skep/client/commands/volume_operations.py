@@ -46,6 +46,8 @@ def follow_operations(
                 progress.log(status.Message, *status.Notes)
             elif status.Phase is VolumeOperationPhase.FAILED:
                 progress.warn(f"the {describe_operation(status)} has failed: {status.Message}")
+                if status.Output:
+                    progress.warn("\n  ".join(["its last output:", *status.Output]))
                 progress.log(*status.Notes)
         active = [status for status in statuses.values() if not status.Phase.is_final]
         progress.update(*(_format_progress(s, progress.is_live) for s in active if s.Message))

@@ -16,6 +16,8 @@ from manager.runs.core.placement import TaskLocation
 from manager.state.objects.restore import DumpLoad
 from manager.state.objects.service import Service
 from manager.state.objects.task import OneOff, Task
+from skep.api.errors import Conflict
+from skep.api.frames import HEADER
 from skep.api.mount_targets import clean_target
 from skep.api.types.cluster_networks import NetworkAttachmentConfig
 from skep.api.types.containers import Mount
@@ -23,6 +25,9 @@ from skep.api.types.objects import Driver
 from skep.api.types.runs import OneOffRequest
 from skep.api.types.tasks import TaskState
 from skep.api.types.volume_steps import DUMP_FILE
+from skep.process.printable import sanitize_line
+
+OUTPUT_LINES: Final = 15
 
 _DUMP_FOLDER: Final = "/.skep-restore"
 # The arguments are the command, the dump and the volume's path. Only the shell's own commands are
@@ -74,6 +79,26 @@ def build_load_task(
         log_driver=_LOG_DRIVER,
         one_off=OneOff(operation_id=operation_id),
     )
+
+
+def explain_load(task: Task | None) -> str:
+    """Return what a load task does; "" once it has ended. Errors: Conflict if it cannot start."""
+    if task is None or max(task.status.State, task.desired_state) > TaskState.COMPLETE:
+        return ""
+    if task.status.State is TaskState.PENDING and task.status.Err:
+        raise Conflict(f"the task that loads the dump cannot start: {task.status.Err}")
+    return "" if task.status.State is TaskState.COMPLETE else "loading the dump"
+
+
+def format_output(frames: bytes) -> list[str]:
+    """Return the last lines of a container's multiplexed log."""
+    payloads, offset = [], 0
+    while offset + HEADER.size <= len(frames):
+        start = offset + HEADER.size
+        offset = start + HEADER.unpack_from(frames, offset)[1]
+        payloads.append(frames[start:offset])
+    lines = b"".join(payloads).decode(errors="replace").splitlines()
+    return [sanitize_line(line) for line in lines[-OUTPUT_LINES:]]
 
 
 def _is_at(mount: Mount, load: DumpLoad) -> bool:

@@ -6,7 +6,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from manager.data.repositories.core.records import get_writer_id
 from manager.orchestrator.claims.core.consumers import State
 from manager.state.queries.scopes import find_stack_scope
 from manager.state.refs import get_cluster
@@ -27,11 +29,15 @@ class NoSuchSnapshot(NotFound):
 
 
 class StoredSnapshot(Struct, frozen=True):
-    """A snapshot, with the name and the stack of its repository's secret."""
+    """A snapshot, with the name and the stack of its repository's secret.
+
+    origin:  identifies the cluster that has taken it; "" for this cluster.
+    """
 
     snapshot: Snapshot
     repository: str
     repository_owner: str = ""
+    origin: str = ""
 
     @property
     def time_ns(self) -> int:
@@ -78,10 +84,38 @@ def select_permitted(
     ]
 
 
-def render_snapshot(state: State, stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
+def mark_origins(state: State, snapshots: Sequence[StoredSnapshot]) -> list[StoredSnapshot]:
+    """Return the snapshots in order of time, each with its origin.
+
+    A cluster that was restored from a backup has the id of its original, which may still run. The
+    two write under different marks. A volume's history is that of this cluster's mark, or else of
+    the mark on its last known backup, and includes all that came before that mark's first snapshot.
+    """
+    cluster, writer_id = get_cluster(state.clusters), get_writer_id(state)
+    snapshots = sorted(snapshots, key=lambda stored: stored.time_ns)
+    known_ids = {
+        record.last_good.snapshot_id for record in state.volume_backups if record.last_good
+    }
+    writers = {
+        s.snapshot.Volume: s.snapshot.WriterID for s in snapshots if s.snapshot.ID in known_ids
+    }
+    writers |= {s.snapshot.Volume: writer_id for s in snapshots if s.snapshot.WriterID == writer_id}
+    marked, begun = [], set[str]()
+    for stored in snapshots:
+        snapshot, origin = stored.snapshot, ""
+        if snapshot.ClusterID != cluster.id:
+            origin = snapshot.ClusterID or "unknown"
+        elif snapshot.WriterID == writers.get(snapshot.Volume):
+            begun.add(snapshot.Volume)
+        elif snapshot.Volume in begun:
+            origin = snapshot.WriterID
+        marked.append(replace(stored, origin=origin))
+    return marked
+
+
+def render_snapshot(stored: StoredSnapshot, now_ns: int) -> SnapshotStatus:
     """Return a snapshot as clients see it."""
     snapshot = stored.snapshot
-    is_foreign = snapshot.ClusterID != get_cluster(state.clusters).id
     return SnapshotStatus(
         ID=snapshot.ID,
         Time=snapshot.Time,
@@ -89,7 +123,7 @@ def render_snapshot(state: State, stored: StoredSnapshot, now_ns: int) -> Snapsh
         Volume=snapshot.Volume,
         Stack=snapshot.Owner,
         Repository=stored.repository,
-        Cluster=(snapshot.ClusterID or "unknown") if is_foreign else "",
+        Cluster=stored.origin,
         IsDump=snapshot.IsDump,
         IsEmpty=stored.is_empty,
         SizeBytes=snapshot.SizeBytes,
@@ -108,15 +142,22 @@ def choose_snapshot(
         key=lambda stored: stored.time_ns,
     )
     if request.Snapshot:
-        chosen, warnings = _find_by_id(request, snapshots), []
+        chosen, warnings = _find_by_id(request, snapshots), list[str]()
     else:
-        candidates = _select_cluster(state, request, snapshots)
+        candidates = _select_cluster(request, snapshots)
         if not request.Cluster:
             candidates = _select_scope(state, request.Volume, candidates, owner)
         chosen, warnings = _choose_newest(_select_until(request, candidates))
+        newest = snapshots[-1]
+        is_twin = newest.origin and newest.snapshot.ClusterID == chosen.snapshot.ClusterID
+        if is_twin and not (request.At or request.Cluster):
+            warnings.append(
+                f"a restored copy or the original of this cluster has the newer snapshot "
+                f"{newest.short_id} of {request.Volume}, which was passed over"
+            )
     if chosen.is_empty:
         warnings.append(f"the snapshot {chosen.short_id} of {request.Volume} holds no data")
-    if chosen.snapshot.ClusterID != get_cluster(state.clusters).id:
+    if chosen.origin:
         warnings.append(f"another cluster has taken the snapshot {chosen.short_id}")
     return SnapshotChoice(chosen, warnings)
 
@@ -136,22 +177,25 @@ def _find_by_id(request: RestoreRequest, snapshots: Sequence[StoredSnapshot]) ->
 
 
 def _select_cluster(
-    state: State, request: RestoreRequest, snapshots: Sequence[StoredSnapshot]
+    request: RestoreRequest, snapshots: Sequence[StoredSnapshot]
 ) -> list[StoredSnapshot]:
     if not snapshots:
         raise NoSuchSnapshot(f"the volume {request.Volume} has no backup")
-    cluster_ids = sorted({stored.snapshot.ClusterID for stored in snapshots})
-    prefix = request.Cluster or get_cluster(state.clusters).id
-    matches = [cluster_id for cluster_id in cluster_ids if cluster_id.startswith(prefix)]
-    if len(matches) > 1:
+    prefix = request.Cluster
+    matches = [s for s in snapshots if (s.origin.startswith(prefix) if prefix else not s.origin)]
+    if len({stored.origin for stored in matches}) > 1:
         raise InvalidArgument(f"the ids of several clusters begin with {prefix}: give more letters")
+    if not matches and prefix:
+        raise NoSuchSnapshot(
+            f"no other cluster with the id {prefix} has backed up the volume {request.Volume}: see "
+            f"`skep volume backups {request.Volume}`"
+        )
     if not matches:
         raise NoSuchSnapshot(
-            f"the volume {request.Volume} has no backup by "
-            f"{f'the cluster {prefix}' if request.Cluster else 'this cluster'}: to restore that of "
-            f"another, use `skep volume restore {request.Volume} --cluster {cluster_ids[0]}`"
+            f"only another cluster has backed up the volume {request.Volume}: for its data, use "
+            f"`skep volume restore {request.Volume} --cluster {snapshots[-1].origin[:12]}`"
         )
-    return [stored for stored in snapshots if stored.snapshot.ClusterID == matches[0]]
+    return matches
 
 
 def _select_scope(

@@ -1,0 +1,19 @@
+"""Restores: `skep volume backups`, `skep volume restore` and `skep node recover`.
+
+    snapshots.py        lists the snapshots of repositories, through a node
+    restore.py          starts the restore of one volume, as core/plan.py decides
+    recover.py          starts a restore for each group of a lost node's volumes, as
+                        core/lost_nodes.py and core/recovery.py decide
+    driver.py           fetches snapshots into staging volumes, and installs them
+    load.py             loads a dump, in the one-off task of core/load_task.py
+    core/snapshots.py   decides who sees a snapshot, and chooses one
+    core/volumes.py     gives a restored volume its owner, labels, claim and load command
+    core/targets.py     chooses the node
+    core/start.py       stores the operation
+
+Invariants:
+- A restore chooses its snapshots and its node at the start. A new leader continues with these.
+- Until the switch, a restore writes only to staging volumes.
+- A recovery moves a claim only together with all data that the claim's services mount, except the
+  data that the user has given up by name.
+"""

@@ -1,0 +1,219 @@
+"""Plan the recovery of a lost node's data, for one group of volumes at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from manager.data.core.groups import DataGroup
+from manager.data.core.locations import DataLocation
+from manager.data.restores.core.lost_nodes import is_gone
+from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot, choose_snapshot
+from manager.data.restores.core.start import start_restore
+from manager.data.restores.core.targets import Demand, choose_node
+from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
+from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
+from manager.orchestrator.claims.core.mounts import describe_data
+from manager.state.core.transaction import Transaction
+from manager.state.objects.backup import backup_record_id
+from manager.state.objects.node import Node
+from manager.state.objects.restore import Restore, RestoredVolume
+from manager.state.queries.node_status import get_node_name, is_up
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import Conflict
+from skep.api.types.node_volumes import VolumeStorage
+from skep.api.types.restores import RestorePlan, RestoreRequest
+
+
+class NodeData(Struct, frozen=True, kw_only=True):
+    """The data of a lost node that a recovery takes care of, and the volumes that it leaves."""
+
+    locations: list[DataLocation] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+
+class GroupRequest(Struct, frozen=True, kw_only=True):
+    """The recovery of one group.
+
+    snapshots:  the snapshots of each volume, or the reason why they could not be listed.
+    arrivals:   the replicas that earlier groups bring, by the node's id.
+    """
+
+    operation_id: str
+    node_name: str
+    group: DataGroup
+    owner: str
+    snapshots: Mapping[str, Sequence[StoredSnapshot] | str]
+    target: Node | None
+    without: Collection[str]
+    is_forced: bool
+    arrivals: Mapping[str, Sequence[VolumeConsumer]]
+
+
+def list_node_data(
+    state: State, rights: Rights | Unrestricted, node_id: str, without: Collection[str]
+) -> NodeData:
+    """Return the data on a node that the user may restore."""
+
+    def is_permitted(owner: str) -> bool:
+        return rights is UNRESTRICTED or rights.allows("update", "claim", owner)
+
+    data, left = NodeData(), []
+    for claim in sorted(state.claims, key=lambda claim: claim.name):
+        if claim.node_id == node_id and is_permitted(claim.owner):
+            name = next(iter(claim.sources), claim.name)
+            data.locations.append(
+                DataLocation(name=name, owner=claim.owner, node_id=node_id, claims=[claim])
+            )
+    for copy in sorted(state.node_volumes.by(node=node_id), key=lambda copy: copy.name):
+        name, is_local = copy.name, copy.storage == VolumeStorage.LOCAL
+        is_settled = copy.copy_of or name in without or state.claims.count(source=name)
+        if is_settled or not is_local or not is_permitted(copy.owner):
+            continue
+        record = state.volume_backups.get(backup_record_id(name))
+        copies = state.node_volumes.by(volume=name)
+        others = [c for c in copies if c.node_id != node_id and is_up(state.nodes.get(c.node_id))]
+        has_backup = record is not None and record.last_good is not None
+        if has_backup and others:
+            data.problems.append(_explain_duplicate(name, get_node_name(state, others[0].node_id)))
+        elif has_backup:
+            data.locations.append(
+                DataLocation(name=name, owner=copy.owner, node_id=node_id, claims=[])
+            )
+        elif _is_written(state, name):
+            data.problems.append(
+                f"the volume {name} had no home and has no backup, so its service may be running "
+                f"on an empty one; `--without {name}` gives it up"
+            )
+        else:
+            left.append(name)
+    if left:
+        data.warnings.append(
+            f"these volumes of {get_node_name(state, node_id)} have neither a home nor a backup, "
+            f"so no service waits for them, and they are not restored: {', '.join(left)}"
+        )
+    return data
+
+
+def list_wanted_volumes(group: DataGroup, without: Collection[str]) -> list[str]:
+    """Return the group's volumes that have had data, and are not given up."""
+    return [
+        source
+        for source in _list_data(group)
+        if not source.startswith("/") and source not in without
+    ]
+
+
+def plan_group(tx: Transaction, request: GroupRequest) -> tuple[RestorePlan, str]:
+    """Store the restore of a group, unless its services would start without some of their data.
+
+    Returns the plan, and the id of the target node.
+    Errors:  Conflict, PermissionDenied.
+    """
+    group = request.group
+    _check_unchanged(tx, request)
+    volumes, plan = _choose_volumes(tx, request)
+    if plan.Problems:
+        return plan, ""
+    names = [volume.name for volume in volumes]
+    demand = Demand(
+        volumes=names,
+        owner=request.owner,
+        source_id=group.node_id,
+        slots=group.slots,
+        loaders=list_loaders(tx, volumes),
+        arrivals=request.arrivals,
+    )
+    nodes = [request.target] if request.target else tx.nodes
+    node = choose_node(tx, demand, [node for node in nodes if node.id != group.node_id])
+    check_no_other_users(tx, node.id, names)
+    restore = Restore(
+        volumes=volumes,
+        given_up=[source for source in group.sources if source in request.without],
+        recovered_node=request.node_name,
+        is_source_lost=not request.is_forced,
+    )
+    started = start_restore(tx, request.operation_id, restore, group, node)
+    return replace(started, Warnings=[*plan.Warnings, *started.Warnings]), node.id
+
+
+def _check_unchanged(tx: Transaction, request: GroupRequest) -> None:
+    group = request.group
+    if not request.is_forced and not is_gone(tx.nodes.get(group.node_id)):
+        raise Conflict(f"{request.node_name} has come back")
+    for claim in group.claims:
+        if claim.node_id != group.node_id:
+            raise Conflict(
+                f"its services also need {claim.name}, whose home is {claim.hostname}: restore "
+                "each volume with `skep volume restore`"
+            )
+        if tx.claims.get(claim.id) != claim:
+            raise Conflict(f"the claim {claim.name} has just changed: try again")
+
+
+def _choose_volumes(
+    state: State, request: GroupRequest
+) -> tuple[list[RestoredVolume], RestorePlan]:
+    group, volumes = request.group, []
+    plan = RestorePlan(Services=sorted({slot.name for slot in group.slots}))
+    for source in _list_data(group):
+        if source in request.without:
+            plan.Warnings.append(f"{describe_data(source)} is given up, and starts empty")
+            continue
+        snapshots = request.snapshots.get(source, ())
+        if isinstance(snapshots, str):
+            plan.Problems.append(f"the backups of {source} cannot be listed: {snapshots}")
+            continue
+        owner = next((c.owner for c in group.claims if source in c.sources), request.owner)
+        try:
+            choice = choose_snapshot(state, RestoreRequest(Volume=source), snapshots, owner)
+        except NoSuchSnapshot as error:
+            reason = error.message if snapshots else f"{describe_data(source)} has no backup"
+            if _is_needed(group, source):
+                plan.Problems.append(f"{reason}; `--without {source}` gives it up")
+            else:
+                plan.Warnings.append(f"{reason}; no service mounts it any more")
+            continue
+        volume = define_volume(state, source, owner, group, choice.stored)
+        volumes.append(replace(volume, may_replace=True))
+        plan.Warnings.extend(choice.warnings)
+    return volumes, plan
+
+
+def _list_data(group: DataGroup) -> list[str]:
+    """Return the group's sources, except those that no container has mounted yet."""
+    bound = {source for claim in group.claims for source in claim.volumes}
+    slot_names = {claim.name for claim in group.claims if not claim.source}
+    return [
+        s for s in group.sources if s in bound or (s in group.unclaimed and s not in slot_names)
+    ]
+
+
+def _is_needed(group: DataGroup, source: str) -> bool:
+    """Return whether a source is more than an earlier volume of a stateful slot."""
+    return (
+        not group.slots
+        or any(claim.source == source for claim in group.claims)
+        or any(mount.source == source for slot in group.slots for mount in slot.mounts)
+    )
+
+
+def _explain_duplicate(volume: str, node_name: str) -> str:
+    return (
+        f"the volume {volume} had no home, and {node_name} has another of that name, perhaps an "
+        f"empty one: to replace that, use `skep claim adopt {volume} {node_name}` and "
+        f"`skep volume restore {volume} --replace`"
+    )
+
+
+def _is_written(state: State, volume: str) -> bool:
+    """Return whether a service keeps data in a volume, other than a cache or one for each node."""
+    consumers = (
+        get_service_consumer(state, service) for service in state.services.by(mount=volume)
+    )
+    mounts = (mount for consumer in consumers if consumer for mount in consumer.mounts)
+    return any(mount.source == volume and mount.is_written for mount in mounts)

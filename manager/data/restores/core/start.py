@@ -1,0 +1,91 @@
+"""Store a planned restore as an operation, and describe it to the client."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from manager.data.core.groups import DataGroup
+from manager.data.operations.core.machine import start_operation
+from manager.data.restores.core.snapshots import StoredSnapshot, render_snapshot
+from manager.data.restores.core.volumes import build_new_claim
+from manager.orchestrator.claims.core.binding import store_claim
+from manager.orchestrator.claims.core.consumers import State
+from manager.state.core.transaction import Transaction
+from manager.state.objects.node import Node, node_volume_id
+from manager.state.objects.restore import Restore, RestoredVolume
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import get_node_name
+from skep.api.types.restores import PlannedVolume, RestorePlan
+from skep.api.types.volume_operations import VolumeOperationKind
+
+
+def start_restore(
+    tx: Transaction, operation_id: str, restore: Restore, group: DataGroup, target: Node
+) -> RestorePlan:
+    """Store the operation, with a claim for each volume that has none. Errors: VolumeBusy.
+
+    The claims come first, because only a claim's tasks can be stopped, and kept from starting.
+    """
+    home = tx.nodes.get(group.node_id) or target
+    new_claims = [
+        store_claim(tx, build_new_claim(volume, group, home))
+        for volume in restore.volumes
+        if not any(volume.name in claim.sources for claim in group.claims)
+    ]
+    operation = VolumeOperation(
+        id=operation_id,
+        kind=VolumeOperationKind.RESTORE,
+        owner=restore.volumes[0].owner if restore.volumes else group.claims[0].owner,
+        volumes=[volume.name for volume in restore.volumes],
+        claim_ids=[claim.id for claim in (*group.claims, *new_claims)],
+        source_node_id=group.node_id,
+        target_node_id=target.id,
+        restore=replace(restore, new_claim_ids=[claim.id for claim in new_claims]),
+    )
+    plan = describe_restore(tx, start_operation(tx, operation), tx.now_ns)
+    return replace(
+        plan,
+        Services=sorted({slot.name for slot in group.slots}),
+        Warnings=[*_iter_warnings(tx, restore, group)],
+    )
+
+
+def describe_restore(state: State, operation: VolumeOperation, now_ns: int) -> RestorePlan:
+    """Return the volumes and the node of a stored restore."""
+    volumes = operation.restore.volumes if operation.restore else []
+    return RestorePlan(
+        Volumes=[_describe_volume(state, operation, volume, now_ns) for volume in volumes],
+        Stack=operation.owner,
+        Node=get_node_name(state, operation.target_node_id),
+        OperationID=operation.id,
+    )
+
+
+def _describe_volume(
+    state: State, operation: VolumeOperation, volume: RestoredVolume, now_ns: int
+) -> PlannedVolume:
+    stored = volume.snapshot and StoredSnapshot(volume.snapshot, volume.repository)
+    loader = volume.load and state.services.get(volume.load.service_id)
+    return PlannedVolume(
+        Name=volume.name,
+        Snapshot=render_snapshot(stored, now_ns) if stored else None,
+        Copy=volume.copy,
+        LoadedBy=loader.spec.Name if loader else "",
+        Replaces=[
+            get_node_name(state, node_id)
+            for node_id in dict.fromkeys((operation.source_node_id, operation.target_node_id))
+            if node_volume_id(node_id, volume.name) in state.node_volumes
+        ],
+    )
+
+
+def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Iterator[str]:
+    for volume in restore.volumes:
+        loader = volume.load and tx.services.get(volume.load.service_id)
+        if loader and all(slot.name != loader.spec.Name for slot in group.slots):
+            yield (
+                f"no service of {volume.name} can load the dump, so {loader.spec.Name} does: the "
+                "new database gets the users and passwords that this service would give it"
+            )

@@ -1,0 +1,173 @@
+"""Recover lost nodes: start a restore for each group of their volumes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from manager.data.core.groups import DataGroup, find_group
+from manager.data.core.locations import DataLocation
+from manager.data.repositories.core.access import Repository
+from manager.data.restores.core.lost_nodes import find_lost_nodes, is_gone
+from manager.data.restores.core.recovery import (
+    GroupRequest,
+    list_node_data,
+    list_wanted_volumes,
+    plan_group,
+)
+from manager.data.restores.core.snapshots import StoredSnapshot
+from manager.data.restores.core.start import describe_restore
+from manager.data.restores.snapshots import find_repository, read_snapshots
+from manager.orchestrator.claims.core.consumers import VolumeConsumer
+from manager.routing.env import ClusterEnv
+from manager.services.core.backup_settings import find_backup_settings
+from manager.state.core.query import View
+from manager.state.core.tables import NODES
+from manager.state.objects.backup import backup_record_id
+from manager.state.objects.node import Node
+from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.refs import resolve
+from manager.tunnel.tunnels import OpenStream
+from skep.api.access.unrestricted import UNRESTRICTED
+from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError
+from skep.api.ids import new_object_id
+from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
+
+_MAX_GIVEN_UP: Final = 1000
+
+
+async def recover_nodes(
+    env: ClusterEnv, open_stream: OpenStream, request: RecoveryRequest
+) -> RecoveryPlan:
+    """Start the restores that have not started yet, and return them with those in progress.
+
+    A group that cannot be restored is reported in the plan, and does not hold up the others.
+    Errors:  InvalidArgument, NotFound, Conflict.
+    """
+    if bool(request.Node) == request.All:
+        raise InvalidArgument("name the lost node, or use --all")
+    if len(request.Without) > _MAX_GIVEN_UP:
+        raise InvalidArgument(f"give up at most {_MAX_GIVEN_UP} volumes at a time")
+    view = await env.store.read_current()
+    lost = find_lost_nodes(view, request)
+    if lost.undecided:
+        return RecoveryPlan(Undecided=lost.undecided)
+    target = _resolve_target(view, request.To) if request.To else None
+    plan = RecoveryPlan(Nodes=sorted({*lost.names.values()}), Problems=[*lost.problems])
+    running = _list_running(env, view, lost.names)
+    plan.Groups.extend(describe_restore(view, o, env.store.now_ns()) for o in running)
+    groups = await _find_groups(env, view, lost.names, running, request, plan)
+    volumes = [name for _, group in groups for name in list_wanted_volumes(group, request.Without)]
+    snapshots = await _read_all(env, open_stream, volumes, request.Repository)
+    arrivals = defaultdict[str, list[VolumeConsumer]](list)
+    for location, group in groups:
+        group_request = GroupRequest(
+            operation_id=new_object_id(),
+            node_name=lost.names[group.node_id],
+            group=group,
+            owner=location.owner,
+            snapshots=snapshots,
+            target=target,
+            without=request.Without,
+            is_forced=not is_gone(view.nodes.get(group.node_id)),
+            arrivals=arrivals,
+        )
+        group_plan, node_id = await _start_group(env, group_request, is_dry_run=request.DryRun)
+        arrivals[node_id] += group.slots
+        plan.Groups.append(group_plan)
+    return plan
+
+
+def _resolve_target(view: View, ref: str) -> Node:
+    """Return the named node; of several with that name, the one that is not lost."""
+    nodes = [node for node in view.nodes.by(name=ref) if not is_gone(node)]
+    return nodes[0] if len(nodes) == 1 else resolve(NODES, view.nodes, ref)
+
+
+def _list_running(env: ClusterEnv, view: View, node_ids: Iterable[str]) -> list[VolumeOperation]:
+    return [
+        operation
+        for operation in sorted(view.volume_operations, key=lambda operation: operation.sequence)
+        if operation.is_active and operation.restore and operation.source_node_id in node_ids
+        if env.rights is UNRESTRICTED or env.rights.allows("list", "claim", operation.owner)
+    ]
+
+
+async def _find_groups(
+    env: ClusterEnv,
+    view: View,
+    node_ids: Iterable[str],
+    running: Sequence[VolumeOperation],
+    request: RecoveryRequest,
+    plan: RecoveryPlan,
+) -> list[tuple[DataLocation, DataGroup]]:
+    """Return the groups that no restore works on, and add the other data's problems to `plan`."""
+    groups = []
+    seen_claim_ids = {claim_id for operation in running for claim_id in operation.claim_ids}
+    for node_id in node_ids:
+        data, seen = list_node_data(view, env.rights, node_id, request.Without), set[str]()
+        for location in data.locations:
+            ids = {claim.id for claim in location.claims}
+            is_seen = ids <= seen_claim_ids if ids else location.name in seen
+            if not is_seen:
+                group = find_group(view, location)
+                groups.append((location, group))
+                seen.update(group.sources)
+                seen_claim_ids.update(claim.id for claim in group.claims)
+                await asyncio.sleep(0)  # the search reads all services
+        plan.Problems.extend(data.problems)
+        plan.Warnings.extend(data.warnings)
+    return groups
+
+
+async def _read_all(
+    env: ClusterEnv, open_stream: OpenStream, volumes: Sequence[str], named: str
+) -> dict[str, Sequence[StoredSnapshot] | str]:
+    """Return each volume's snapshots or an error message. Each repository is listed once."""
+    view, results = env.store.view(), dict[str, Sequence[StoredSnapshot] | str]()
+    repositories, users = dict[str, Repository](), defaultdict[str, list[str]](list)
+    for volume in volumes:
+        if named or _has_repository(view, volume):
+            try:
+                repository = find_repository(view, env.rights, volume, named)
+            except SkepError as error:
+                results[volume] = error.message
+            else:
+                repositories[repository.secret] = repository
+                users[repository.secret].append(volume)
+
+    async def read(repository: Repository) -> None:
+        names = users[repository.secret]
+        try:
+            snapshots = await read_snapshots(env, open_stream, repository, "", "export")
+        except Conflict as error:
+            results.update(dict.fromkeys(names, error.message))
+        else:
+            results.update({n: [s for s in snapshots if s.snapshot.Volume == n] for n in names})
+
+    await asyncio.gather(*map(read, repositories.values()))
+    return results
+
+
+def _has_repository(view: View, volume: str) -> bool:
+    record = view.volume_backups.get(backup_record_id(volume))
+    return bool((record and record.last_good) or find_backup_settings(view, volume).repository)
+
+
+async def _start_group(
+    env: ClusterEnv, request: GroupRequest, *, is_dry_run: bool
+) -> tuple[RestorePlan, str]:
+    """Return a group's plan, and the id of its target node; "" if it has problems."""
+    try:
+        write = env.store.dry_run if is_dry_run else env.store.update
+        plan, node_id = await write(partial(plan_group, request=request))
+    except (Conflict, NotFound, PermissionDenied) as error:
+        problem = f"cannot restore {', '.join(request.group.sources)}: {error.message}"
+        services = sorted({slot.name for slot in request.group.slots})
+        return RestorePlan(Services=services, Problems=[problem]), ""
+    return (replace(plan, OperationID="") if is_dry_run else plan), node_id

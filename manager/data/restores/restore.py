@@ -1,0 +1,37 @@
+"""Start the restore of one volume."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from manager.data.restores.core.plan import check_request, plan_restore
+from manager.data.restores.core.snapshots import StoredSnapshot
+from manager.data.restores.snapshots import find_repository, read_snapshots
+from manager.routing.env import ClusterEnv
+from manager.state.core.transaction import Transaction
+from manager.tunnel.tunnels import OpenStream
+from skep.api.ids import new_object_id
+from skep.api.types.restores import RestorePlan, RestoreRequest
+
+
+async def restore_volume(
+    env: ClusterEnv, open_stream: OpenStream, request: RestoreRequest
+) -> RestorePlan:
+    """Choose a volume's data and its node, and start the restore unless it is a dry run.
+
+    Errors:  InvalidArgument, NotFound, Conflict, PermissionDenied.
+    """
+    check_request(request)
+    snapshots: list[StoredSnapshot] = []
+    if not request.Copy:
+        view = await env.store.read_current()
+        repository = find_repository(view, env.rights, request.Volume, request.Repository)
+        snapshots = await read_snapshots(env, open_stream, repository, request.Volume, "export")
+    operation_id = new_object_id()
+
+    def change(tx: Transaction) -> RestorePlan:
+        return plan_restore(tx, env.rights, request, snapshots, operation_id)
+
+    if request.DryRun:
+        return replace(await env.store.dry_run(change), OperationID="")
+    return await env.store.update(change)

@@ -1,0 +1,141 @@
+"""List the snapshots of repositories, as far as a user may see them."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from manager.data.operations.steps import run_step
+from manager.data.repositories.core.access import (
+    Repository,
+    find_named_repository,
+    find_settings_repository,
+    get_swarm_repository_name,
+    load_repository,
+)
+from manager.data.repositories.core.nodes import choose_repository_node
+from manager.data.restores.core.snapshots import (
+    StoredSnapshot,
+    mark_origins,
+    render_snapshot,
+    select_permitted,
+)
+from manager.orchestrator.claims.core.consumers import State
+from manager.routing.env import ClusterEnv
+from manager.services.core.backup_settings import find_backup_settings
+from manager.state.objects.backup import backup_record_id
+from manager.state.objects.node import Node
+from manager.state.queries.node_status import is_schedulable
+from manager.tunnel.tunnels import OpenStream
+from skep.api.access.operation import Action
+from skep.api.access.rights import Rights
+from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
+from skep.api.errors import Conflict, InvalidArgument, SkepError, Unavailable
+from skep.api.types.restores import SnapshotList
+from skep.api.types.volume_steps import ListSnapshots, Snapshot
+
+_LIST_TIMEOUT_S: Final = 25.0
+"""A follower waits 30 s for the leader's response."""
+
+
+def find_repository(
+    state: State, rights: Rights | Unrestricted, volume: str, named: str
+) -> Repository:
+    """Return the named repository, or else the one of a volume's backups.
+
+    Errors:  NotFound, InvalidArgument, PermissionDenied.
+    """
+    settings = find_backup_settings(state, volume)
+    record = state.unfiltered.volume_backups.get(backup_record_id(volume))
+    owner = settings.owner or (record.owner if record else "")
+    is_own = rights is UNRESTRICTED or rights.allows("list", "volume", owner)
+    if named or not is_own:
+        return find_named_repository(state, rights, named, owner if is_own else "")
+    return find_settings_repository(state, settings)
+
+
+async def read_snapshots(
+    env: ClusterEnv, open_stream: OpenStream, repository: Repository, volume: str, action: Action
+) -> list[StoredSnapshot]:
+    """Return the snapshots of one volume or of all, on which the user has a right.
+
+    Errors:  Conflict, with the reason why the repository cannot be read.
+    """
+    view = env.store.view().unfiltered
+    step = ListSnapshots(Repository=repository.access, Volume=volume)
+    try:
+        async with asyncio.timeout(_LIST_TIMEOUT_S):
+            node = _choose_node(view, repository, volume)
+            snapshots = await run_step(open_stream, node, step, list[Snapshot])
+    except (Conflict, Unavailable, TimeoutError) as error:
+        reason = str(error) or f"it has not answered within {_LIST_TIMEOUT_S:g} s"
+        raise Conflict(f"cannot read the repository {repository.secret}: {reason}") from error
+    stored = [StoredSnapshot(s, repository.secret, repository.owner) for s in snapshots if s.Volume]
+    return mark_origins(view, select_permitted(view, env.rights, action, stored))
+
+
+async def list_snapshots(
+    env: ClusterEnv, open_stream: OpenStream, volume: str, named: str
+) -> SnapshotList:
+    """List a volume's snapshots, or those in all repositories that the user's volumes use.
+
+    Errors:  NotFound, InvalidArgument, PermissionDenied.
+    """
+    view, failures = env.store.view().unfiltered, list[str]()
+    if volume:
+        repositories = [find_repository(view, env.rights, volume, named)]
+    elif named:
+        repositories = [find_named_repository(view, env.rights, named)]
+    else:
+        repositories = _load_used_repositories(view, env.rights, failures)
+
+    async def read(repository: Repository) -> list[StoredSnapshot]:
+        try:
+            return await read_snapshots(env, open_stream, repository, volume, "list")
+        except Conflict as error:
+            failures.append(error.message)
+            return []
+
+    snapshots = [s for found in await asyncio.gather(*map(read, repositories)) for s in found]
+    snapshots.sort(key=lambda stored: stored.time_ns)
+    now_ns = env.store.now_ns()
+    return SnapshotList(
+        Snapshots=[render_snapshot(stored, now_ns) for stored in snapshots],
+        Failures=sorted(failures),
+    )
+
+
+def _load_used_repositories(
+    state: State, rights: Rights | Unrestricted, failures: list[str]
+) -> list[Repository]:
+    """Return the swarm's repository, and those with the last backups of the user's volumes."""
+    names = {get_swarm_repository_name(state)} - {""}
+    names |= {
+        record.last_good.repository
+        for record in state.volume_backups
+        if record.last_good
+        and record.volume
+        and (rights is UNRESTRICTED or rights.allows("list", "volume", record.owner))
+    }
+    if not names:
+        raise InvalidArgument(
+            "no volume has been backed up, and the swarm has no repository: name a repository's "
+            "secret with --repository"
+        )
+    by_address: dict[str, Repository] = {}
+    for name in sorted(names):
+        try:
+            repository = load_repository(state, name)
+        except SkepError as error:
+            failures.append(error.message)
+        else:
+            by_address.setdefault(repository.address_digest, repository)
+    return [*by_address.values()]
+
+
+def _choose_node(state: State, repository: Repository, volume: str) -> Node:
+    """Prefer the volume's home for a folder, which may be on that node alone."""
+    for claim in state.claims.by(source=volume) if repository.is_folder else ():
+        if (home := state.nodes.get(claim.node_id)) is not None and is_schedulable(home):
+            return home
+    return choose_repository_node(state, repository)

@@ -1,0 +1,124 @@
+"""The one-off task that loads a dump."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from manager.data.operations.queries import inspect_operation
+from manager.state.queries.targets import is_target
+from skep.api.errors import Conflict
+from skep.api.types.containers import Mount
+from skep.api.types.runs import LEASE_S
+from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.volume_steps import FetchSnapshot
+from tests.unit.manager.access.admission.harness import refused
+from tests.unit.manager.data.restores.world import DUMP_LABELS, FETCH_S
+from tests.unit.manager.orchestrator.claims.world import app, volume
+
+PG = volume("shop_pg")
+IMAGE = "postgres"
+
+
+def run_database(world, *mounts, labels=DUMP_LABELS):
+    world.back_up("shop_pg", IsDump=True)
+    return world.run(app("db", PG, *mounts, image=IMAGE, labels=labels, networks=("net",)))
+
+
+def start_load(world, **fields):
+    plan = world.start_restore("shop_pg", **fields)
+    world.wait(FETCH_S + 2)
+    (task,) = world.view.tasks.by(one_off=world.get("db").id)
+    return plan, task
+
+
+def end(world, task, state):
+    world.agents[task.node_id]._enter(task.id, state)
+
+
+def test_task_has_neither_the_data_nor_the_networks_of_its_service(world) -> None:
+    folder = Mount(Type="bind", Source="/srv/wal", Target="/wal")
+    home = run_database(world, volume("shop_cache", "/cache", "cache"), folder)
+    homes = world.homes
+
+    plan, task = start_load(world, Replace=True)
+
+    prefix = f"skep-staging-{plan.OperationID}"
+    assert world.agents[home].containers[task.id].volumes == {
+        f"{prefix}-0": True,
+        f"{prefix}-1": False,
+    }
+    assert task.spec.ContainerSpec.Mounts[0].Target == "/data"
+    assert [network.network_id for network in task.networks] == ["bridge"]
+    assert (task.status.State, is_target(task), world.homes) == (TaskState.RUNNING, False, homes)
+
+
+def test_load_outlasts_its_lease_and_a_leader_and_is_not_repeated(world) -> None:
+    home = run_database(world)
+    plan, task = start_load(world, Replace=True)
+    world.wait(2 * LEASE_S)
+    world.replace_leader()
+    world.wait(2 * LEASE_S)
+
+    end(world, task, TaskState.COMPLETE)
+
+    assert world.finish(plan).phase is Phase.COMPLETED
+    assert (world.read(home)["shop_pg"], world.nodes.taken.count(FetchSnapshot)) == ("loaded", 1)
+    assert task.id not in world.view.tasks
+
+
+def test_failed_load_shows_its_output_and_leaves_the_service(world) -> None:
+    home = run_database(world)
+    before, data = world.list_task_ids("db"), world.read(home)
+    plan, task = start_load(world, Replace=True)
+    world.nodes.log = b"ERROR: \x1b[2Jsyntax\n"
+
+    end(world, task, TaskState.FAILED)
+
+    assert world.finish(plan).message.startswith("the command of skep.backup.load has failed")
+    assert inspect_operation(world.env, plan.OperationID).Output == ["ERROR: [2Jsyntax"]
+    assert (world.list_task_ids("db"), world.read(home)) == (before, data)
+
+
+def test_service_of_the_snapshot_loads_a_volume_that_has_none_yet(world) -> None:
+    run_database(world)
+
+    plan = world.start_restore("shop_pg", As="staging_pg", DryRun=True)
+
+    assert plan.Volumes[0].LoadedBy == "shop_db"
+    assert "gets the users and passwords" in plan.Warnings[0]
+
+
+def test_dump_without_a_load_command_is_refused_but_available_as_a_file(world) -> None:
+    world.back_up("shop_pg", "the dump", IsDump=True)
+
+    with pytest.raises(Conflict, match="`skep volume restore shop_pg --raw --as NAME`"):
+        world.start_restore("shop_pg")
+    operation = world.restore("shop_pg", Raw=True, As="shop_file")
+
+    assert world.read(operation.target_node_id) == {"shop_file": "the dump"}
+
+
+def test_load_needs_the_entitlements_of_its_service(world) -> None:
+    run_database(world, Mount(Type="bind", Source="/etc", Target="/host", ReadOnly=True))
+
+    with refused("entitlement"):
+        world.start_restore("shop_pg", "alice", Replace=True)
+
+
+@pytest.mark.parametrize(
+    ("command", "exit_code"), [("cat >.rows", 0), ("cat >rows; exit 3", 3), ("cat >../rows", 1)]
+)
+def test_script_fails_if_the_command_fails_or_writes_nothing(
+    world, tmp_path, command, exit_code
+) -> None:
+    run_database(world)
+    _, task = start_load(world, Replace=True)
+    (tmp_path / "dump").write_text("rows")
+    (data := tmp_path / "the data").mkdir()
+
+    arguments = [*task.spec.ContainerSpec.Command, command, tmp_path / "dump", data]
+
+    assert subprocess.run(arguments, cwd=data, check=False).returncode == exit_code

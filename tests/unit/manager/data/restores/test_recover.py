@@ -1,0 +1,220 @@
+"""The recovery of lost nodes, under the leader's real loops."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from manager.nodes.operations import remove_node
+from skep.api.errors import Conflict, NotFound
+from skep.api.types.containers import Mount
+from skep.api.types.stacks import StackDefaults
+from skep.api.types.tasks import Placement, TaskState
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.volume_steps import ListSnapshots
+from tests.unit.manager.data.restores.world import find_other
+from tests.unit.manager.orchestrator.claims.world import app, volume
+
+PG, LOGS = volume("shop_pg"), volume("shop_logs", "/logs")
+STATEFUL = {"skep.stateful": "true"}
+
+
+@pytest.fixture
+def home(world):
+    world.back_up("shop_pg")
+    return world.run(app("db", PG))
+
+
+def run_on_w1(world, *services):
+    """Deploy services while w1 is the only active node."""
+    for availability in ("pause", "active"):
+        for node_id in ("w2", "w3"):
+            world.change_node(node_id, Availability=availability)
+        if availability == "pause":
+            world.run(*services)
+
+
+def list_problems(plan):
+    return [*plan.Problems, *(problem for group in plan.Groups for problem in group.Problems)]
+
+
+def test_each_group_goes_to_a_node_that_meets_its_constraints(world) -> None:
+    uploads = volume("shop_uploads")
+    services = app("db", PG, LOGS, on="!=host-w2"), app("web", uploads, count=2, on="!=host-w3")
+    run_on_w1(world, *services)
+    for name in ("shop_pg", "shop_logs", "shop_uploads"):
+        world.back_up(name, name)
+    world.lose("w1")
+
+    plan = world.recover("w1")
+
+    assert (list_problems(plan), len(plan.Groups)) == ([], 2)
+    assert (world.list_nodes("db"), world.list_nodes("web")) == (["w3"], ["w2", "w2"])
+    assert world.read("w3") == {"shop_pg": "shop_pg", "shop_logs": "shop_logs"}
+
+
+def test_group_with_a_volume_or_folder_without_a_backup_stays_down_until_given_up(world) -> None:
+    folder = Mount(Type="bind", Source="/srv/wal", Target="/wal")
+    run_on_w1(world, app("db", PG, LOGS, folder), app("web", volume("shop_uploads")))
+    world.back_up("shop_pg")
+    world.back_up("shop_uploads")
+    world.lose("w1")
+
+    assert sorted(list_problems(world.recover("w1"))) == [
+        "the folder /srv/wal has no backup; `--without /srv/wal` gives it up",
+        "the volume shop_logs has no backup; `--without shop_logs` gives it up",
+    ]
+    assert (world.homes["shop_pg"], world.list_nodes("web")) == ("w1", ["w2"])
+
+    assert list_problems(world.recover("w1", Without=["/srv/wal", "shop_logs"])) == []
+    (node_id,) = world.list_nodes("db")
+    assert (world.read(node_id)["shop_pg"], {*world.homes.values()}) == ("backup", {node_id})
+
+
+def test_service_starts_empty_only_if_its_only_volume_is_given_up(world) -> None:
+    home = world.run(app("db", PG))
+    world.lose(home)
+
+    world.recover(home, Without=["shop_pg"])
+
+    assert len(world.list_nodes("db")) == 1
+
+
+def test_unreadable_repository_starts_nothing(world, home) -> None:
+    world.lose(home)
+    world.nodes.errors[ListSnapshots] = "access denied"
+
+    (problem,) = list_problems(world.recover(home))
+
+    assert ("access denied" in problem, world.homes) == (True, {"shop_pg": home})
+
+
+def test_stateful_slot_keeps_away_from_the_other_replicas(world) -> None:
+    spec = app("db", volume("shop_pg{{.Task.Slot}}"), count=2, labels=STATEFUL)
+    template = replace(spec.TaskTemplate, Placement=Placement(MaxReplicas=1))
+    world.run(replace(spec, TaskTemplate=template))
+    first, second = world.homes["shop_db.1"], world.homes["shop_db.2"]
+    world.back_up("shop_pg1")
+    world.lose(first)
+
+    (problem,) = list_problems(world.start_recovery(first, To=second))
+    world.recover(first)
+
+    assert "has no room for the tasks of shop_db" in problem
+    assert world.list_nodes("db") == sorted([second, find_other(first, second)])
+
+
+def test_repeated_recovery_follows_the_first_and_then_has_nothing_to_do(world, home) -> None:
+    world.lose(home)
+    world.call(remove_node(world.env, home, force=True))
+    (first,) = world.start_recovery(home).Groups
+    world.wait(1)
+    world.replace_leader()
+    world.wait(2)
+
+    (second,) = world.recover(home).Groups
+
+    assert (second.OperationID, len(world.list_nodes("db"))) == (first.OperationID, 1)
+    assert world.recover(home).Groups == []
+
+
+@pytest.mark.parametrize("loses_power", [True, False])
+def test_returning_node_stops_its_task_and_keeps_its_volume_as_a_copy(
+    world, home, loses_power
+) -> None:
+    world.cut_off(home, loses_power=loses_power)
+    world.wait(30)
+    world.recover(home, Force=not loses_power)
+    nodes = world.list_nodes("db")
+
+    world.reconnect(home)
+    world.wait(30)
+
+    assert {c.state for c in world.agents[home].containers.values()} <= {
+        TaskState.FAILED,
+        TaskState.SHUTDOWN,
+    }
+    assert (world.list_nodes("db"), world.read(home)) == (nodes, {"shop_pg.moved": "live"})
+
+
+def test_node_that_returns_during_the_fetch_keeps_its_newer_data(world, home) -> None:
+    world.lose(home)
+    (group,) = world.start_recovery(home).Groups
+
+    world.reconnect(home)
+    operation = world.finish(group)
+    world.wait(10)
+
+    assert (operation.phase, "has come back" in operation.message) == (Phase.FAILED, True)
+    assert (world.list_nodes("db"), world.read(home)) == ([home], {"shop_pg": "live"})
+    assert world.read(operation.target_node_id) == {}
+
+
+def test_node_that_is_up_needs_force(world, home) -> None:
+    with pytest.raises(Conflict, match="is up, and its data is newer"):
+        world.recover(home)
+    assert world.recover(All=True, Force=True).Nodes == []
+
+    world.recover(home, Force=True)
+
+    assert world.read(home) == {"shop_pg.moved": "live"}
+
+
+def test_node_that_still_serves_needs_force(world) -> None:
+    world.back_up("shop_pg")
+    home = world.run(app("db", PG, networks=("net",)), app("web", count=3, networks=("net",)))
+    world.leader.do_hosts_answer = True
+    world.cut_off(home, loses_power=False)
+    world.wait(20)
+
+    with pytest.raises(Conflict, match="its containers still serve"):
+        world.recover(home)
+    with pytest.raises(Conflict, match="its containers still run"):
+        world.restore("shop_pg", Replace=True)
+    assert "its containers still serve" in world.recover(All=True).Problems[0]
+
+
+def test_node_that_has_only_lost_its_session_is_undecided(world, home) -> None:
+    world.cut_off(home, loses_power=True)
+    world.replace_leader()
+
+    plan = world.start_recovery(All=True)
+
+    assert (plan.Undecided, plan.Groups) == ([f"host-{home}"], [])
+
+
+@pytest.mark.parametrize("fields", [{"All": True}, {"node_id": "w1"}])
+def test_new_machine_may_have_the_name_of_the_lost_one(world, fields) -> None:
+    run_on_w1(world, app("db", PG))
+    world.back_up("shop_pg")
+    world.lose("w1")
+
+    def rename(node):
+        return replace(node, description=replace(node.description, Hostname="host-w1"))
+
+    world.call(world.leader.change_node("w3", rename))
+    world.recover(**fields, To="host-w1")
+
+    assert world.list_nodes("db") == ["w3"]
+
+
+def test_unknown_node_is_an_error(world) -> None:
+    with pytest.raises(NotFound, match="host-typo not found"):
+        world.recover("typo")
+
+
+def test_volume_without_a_home_is_named(world) -> None:
+    home = world.run(app("db", PG), Defaults=StackDefaults.V0_3)
+    world.lose(home)
+
+    (problem,) = list_problems(world.recover(home))
+
+    assert "shop_pg had no home" in problem
+
+
+def test_team_recovers_only_its_own_volumes(world, home) -> None:
+    world.lose(home)
+
+    assert world.recover(home, "bob").Groups == []
+    assert list_problems(world.recover(home, "alice")) == []
+    assert len(world.list_nodes("db")) == 1
