@@ -15,6 +15,7 @@ from manager.ca.core.signer import get_signer
 from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.ca.issue import roots_pem, sign
 from manager.ca.issuer import ExternalIssuer, Issuer
+from manager.data.repositories.core.records import forget_writer_id
 from manager.networks.operations import add_network, new_ingress_network
 from manager.raft.members import MemberAddress
 from manager.startup.join import fetch_unlock_key
@@ -116,6 +117,7 @@ async def _init_cluster(
         else:
             remove_former_managers(tx)
             tx.nodes.create(node)
+            forget_writer_id(tx)
 
     local_member = MemberAddress(node_id, options.advertise)
     raft_log = await state.create_cluster(

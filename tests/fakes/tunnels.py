@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Awaitable, Callable
+
+import msgspec
 
 from protos.skep.v1.tunnel_pb2 import RequestHead, ResponseHead
 from skep.api.frames import Stream, pack_frame
+from skep.api.types.volume_steps import STEP_PATH, StepEvent, VolumeStep
 
 
 class FakeStream:
@@ -34,10 +38,14 @@ class FakeTunnels:
         self.failed_check = ""
         self.status = 200
         self.is_silent = False
+        self.take_step: Callable[[str, VolumeStep], Awaitable[StepEvent]] | None = None
 
     async def open(self, node_id: str, request: RequestHead) -> FakeStream:
         if self.is_silent:
             await asyncio.Event().wait()
+        if request.path == STEP_PATH and self.take_step is not None:
+            step = msgspec.json.decode(request.body, type=VolumeStep)
+            return FakeStream(200, msgspec.json.encode(await self.take_step(node_id, step)))
         if request.path.endswith("/logs"):
             lines = self.log.splitlines(keepends=True)
             return FakeStream(self.status, b"".join(pack_frame(Stream.STDERR, x) for x in lines))

@@ -9,6 +9,9 @@ from dataclasses import replace
 from typing import Any
 
 from manager.autoscale.loop import AutoscaleLoop
+from manager.data.backups.loop import BackupLoop
+from manager.data.drivers import create_drivers
+from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
 from manager.dispatcher.loop import DispatchLoop
 from manager.dispatcher.overlays import OverlayLoop
@@ -83,6 +86,8 @@ class Leader(SmallCluster):
         one_offs = OneOffLoop(store, clock)
         self.env = replace(self.env, renew_one_off=lambda: one_offs.renew)
         self._spawn(one_offs.run())
+        self._spawn(OperationLoop(store, clock, self.tunnels.open, create_drivers()).run())
+        self._spawn(BackupLoop(store, clock).run())
         clients = {"vault": self.vault}
         self.env = replace(self.env, secret_clients=lambda: clients)
         loops |= create_source_loops(SourceLoopEnv(store, clock, self.dispatch, clients))

@@ -13,6 +13,7 @@ from manager.services.core.backup_settings import (
     BackupSettings,
     LabelledMount,
     build_settings,
+    explain_foreign_repository,
     group_by_volume,
     is_data_volume,
     iter_labelled_mounts,
@@ -135,6 +136,8 @@ def review_backups(
         conflicts += [f"volume {volume}: {text}" for text in _iter_conflicts(mounts)]
         errors += [f"volume {volume}: {text}" for text in _iter_errors(settings)]
         warnings += [f"volume {volume}: {text}" for text in _iter_warnings(settings, mounts)]
+        if reason := explain_foreign_repository(state, settings.owner, settings.repository):
+            warnings.append(f"volume {volume}: its backups will fail: {reason}")
     return errors, warnings
 
 

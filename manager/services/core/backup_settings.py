@@ -17,7 +17,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
 from manager.state.objects.owners import get_owner
 from manager.state.queries.mounts import SourceExpander, list_mounts
-from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.scopes import find_scope, find_stack_scope
 from manager.state.queries.secret_versions import find_secret
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
@@ -131,6 +131,26 @@ def list_backup_settings(
         for volume, mounts in group_by_volume(iter_labelled_mounts(state, planned)).items()
         if (own := select_own_mounts(state, mounts))
     }
+
+
+def get_swarm_repository_name(state: State) -> str:
+    """Return the name of the secret of the swarm's repository; "" if it has none."""
+    name = BACKUP_REPOSITORY.read(get_swarm_labels(state))
+    secret = find_secret(state, {}, name) if name else None
+    return name if secret is None else secret.spec.Name
+
+
+def explain_foreign_repository(state: State, stack: str, name: str) -> str:
+    """Return why a stack's volumes may not go to the repository in a secret; "" if they may."""
+    scope, secret = find_stack_scope(state, stack), find_secret(state, {}, name)
+    if scope is None or secret is None or find_scope(state, secret) is scope:
+        return ""
+    if name in scope.Secrets or name == get_swarm_repository_name(state):
+        return ""
+    return (
+        f"the stack {stack} lacks the right 'use secret' on {name}, which its scope neither owns "
+        "nor lists in 'secrets'"
+    )
 
 
 def find_cron_schedule(label: Label[str], labels: Labels) -> CronSchedule | None:

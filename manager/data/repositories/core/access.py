@@ -8,13 +8,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.access.admission.core.backups import list_folder_requirements
-from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
-from manager.services.core.backup_settings import BackupSettings, find_backup_settings
+from manager.services.core.backup_settings import (
+    BackupSettings,
+    explain_foreign_repository,
+    find_backup_settings,
+    get_swarm_repository_name,
+)
 from manager.state.objects.backup import BackupRepository, backup_record_id
 from manager.state.objects.owners import get_owner
 from manager.state.objects.secret import NO_DATA_REASON, Secret
-from manager.state.queries.scopes import find_scope, find_stack_scope
+from manager.state.queries.scopes import find_scope
 from manager.state.queries.secret_versions import find_secret
 from skep.api.access.rights import Requirement, Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
@@ -81,13 +85,6 @@ def load_repository(state: State, name: str) -> Repository:
     )
 
 
-def get_swarm_repository_name(state: State) -> str:
-    """Return the name of the secret of the swarm's repository; "" if it has none."""
-    name = BACKUP_REPOSITORY.read(get_swarm_labels(state))
-    secret = find_secret(state, {}, name) if name else None
-    return name if secret is None else secret.spec.Name
-
-
 def find_volume_repository(state: State, volume: str) -> Repository:
     """Return the repository of a volume's backups. Errors: as `find_settings_repository`."""
     return find_settings_repository(state, find_backup_settings(state, volume))
@@ -150,14 +147,8 @@ def _require_secret(state: State, name: str, stack: str = "") -> Secret:
 
 
 def _check_scope(state: State, stack: str, secret: Secret) -> None:
-    scope, name = find_stack_scope(state, stack), secret.spec.Name
-    if scope is None or find_scope(state, secret) is scope or name in scope.Secrets:
-        return
-    if name != get_swarm_repository_name(state):
-        raise PermissionDenied(
-            f"the stack {stack} lacks the right 'use secret' on {name}, which its scope neither "
-            "owns nor lists in 'secrets'"
-        )
+    if reason := explain_foreign_repository(state, stack, secret.spec.Name):
+        raise PermissionDenied(reason)
 
 
 def _check_synced_folder(state: State, secret: Secret, access: RepositoryAccess) -> None:

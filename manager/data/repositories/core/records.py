@@ -23,6 +23,13 @@ def ensure_writer_id(tx: Transaction, new_id: str) -> None:
         tx.clusters.update(replace(cluster, backup_writer_id=new_id))
 
 
+def forget_writer_id(tx: Transaction) -> None:
+    """Keep a restored cluster from deleting the snapshots of its original, which may still run."""
+    cluster = get_cluster(tx.clusters)
+    if cluster.backup_writer_id:
+        tx.clusters.update(replace(cluster, backup_writer_id=""))
+
+
 def remember_repository(
     tx: Transaction, repository: Repository, restic_id: str, node_id: str
 ) -> None:
