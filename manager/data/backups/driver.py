@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec.structs import replace
 
 from manager.data.backups.core.plan import find_command_container
@@ -12,11 +14,14 @@ from manager.data.repositories.core.records import get_writer_id
 from manager.data.repositories.open import open_repository, wait_for_turn
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
-from manager.state.objects.backup import GoodBackup
+from manager.state.objects.backup import GoodBackup, backup_record_id
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from manager.state.refs import get_cluster
 from skep.api.types.volume_steps import BackUpVolume, ListSnapshots, Snapshot
+from skep.process.printable import sanitize_line
 from skep.process.times import SECOND_NS, from_api_time, to_api_time
+
+_MAX_WARNINGS: Final = 10
 
 
 class BackupDriver(Driver):
@@ -76,8 +81,8 @@ async def _write_snapshot(run: OperationRun, repository: Repository) -> None:
 
     def change(tx: Transaction, operation: VolumeOperation) -> VolumeOperation:
         record_success(tx, operation.volumes[0], operation.owner, result)
-        warning = f"the backup of {operation.volumes[0]} is empty"
-        notes = [*operation.notes, warning] if result.is_empty else operation.notes
+        notes = [*operation.notes, *map(sanitize_line, snapshot.Warnings[:_MAX_WARNINGS])]
+        notes += [f"the backup of {operation.volumes[0]} is empty"] if result.is_empty else []
         return replace(operation, backup=replace(parameters, result=result), notes=notes)
 
     await run.update(change)
@@ -91,11 +96,11 @@ async def _find_earlier_snapshot(run: OperationRun, repository: Repository) -> S
     step = ListSnapshots(Repository=repository.access, Volume=operation.volumes[0])
     own = (get_writer_id(run.view()), operation.owner, time_ns // SECOND_NS)
     # An earlier operation may have written a snapshot in the same second.
-    records = run.view().volume_backups.by(owner=operation.owner) or run.view().volume_backups
-    known_ids = {record.last_good.snapshot_id for record in records if record.last_good}
+    record = run.view().volume_backups.get(backup_record_id(operation.volumes[0]))
+    known_id = record.last_good.snapshot_id if record and record.last_good else ""
     for snapshot in reversed(await run.step(operation.source_node_id, step, list[Snapshot])):
         if (snapshot.WriterID, snapshot.Owner, from_api_time(snapshot.Time) // SECOND_NS) == own:
-            return None if snapshot.ID in known_ids else snapshot
+            return None if known_id == snapshot.ID else snapshot
     return None
 
 

@@ -11,11 +11,12 @@ from manager.data.operations.queries import render_operation
 from manager.data.repositories.core.access import (
     Repository,
     find_named_repository,
+    get_swarm_repository_name,
 )
 from manager.data.repositories.core.queue import list_working, select_users
 from manager.data.repositories.core.records import forget_repository
 from manager.routing.env import ClusterEnv
-from manager.services.core.backup_settings import find_backup_settings, get_swarm_repository_name
+from manager.services.core.backup_settings import find_backup_settings
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.access.unrestricted import UNRESTRICTED

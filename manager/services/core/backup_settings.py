@@ -133,19 +133,15 @@ def list_backup_settings(
     }
 
 
-def get_swarm_repository_name(state: State) -> str:
-    """Return the name of the secret of the swarm's repository; "" if it has none."""
-    name = BACKUP_REPOSITORY.read(get_swarm_labels(state))
-    secret = find_secret(state, {}, name) if name else None
-    return name if secret is None else secret.spec.Name
-
-
 def explain_foreign_repository(state: State, stack: str, name: str) -> str:
     """Return why a stack's volumes may not go to the repository in a secret; "" if they may."""
     scope, secret = find_stack_scope(state, stack), find_secret(state, {}, name)
     if scope is None or secret is None or find_scope(state, secret) is scope:
         return ""
-    if name in scope.Secrets or name == get_swarm_repository_name(state):
+    if (
+        name in scope.Secrets
+        or name.lower() == BACKUP_REPOSITORY.read(get_swarm_labels(state)).lower()
+    ):
         return ""
     return (
         f"the stack {stack} lacks the right 'use secret' on {name}, which its scope neither owns "

@@ -64,7 +64,7 @@ def strip_backup_labels(template: TaskSpec) -> TaskSpec:
     Only managers read these labels, so a change need not replace tasks.
     """
     container = template.ContainerSpec
-    if container is None or not any(map(get_mount_backup_labels, container.Mounts)):
+    if container is None or not container.Mounts:
         return template
     mounts = [*map(_strip_mount, container.Mounts)]
     return replace(template, ContainerSpec=replace(container, Mounts=mounts))
@@ -72,8 +72,8 @@ def strip_backup_labels(template: TaskSpec) -> TaskSpec:
 
 def _strip_mount(mount: Mount) -> Mount:
     options, backup_labels = mount.VolumeOptions, get_mount_backup_labels(mount)
-    if not options or not options.Labels or not backup_labels:
+    if not options:
         return mount
-    labels = {key: text for key, text in options.Labels.items() if key not in backup_labels}
+    labels = {key: text for key, text in (options.Labels or {}).items() if key not in backup_labels}
     options = replace(options, Labels=labels or UNSET)
     return replace(mount, VolumeOptions=UNSET if options == VolumeOptions() else options)

@@ -8,12 +8,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from manager.access.admission.core.backups import list_folder_requirements
+from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import (
     BackupSettings,
     explain_foreign_repository,
     find_backup_settings,
-    get_swarm_repository_name,
 )
 from manager.state.objects.backup import BackupRepository, backup_record_id
 from manager.state.objects.owners import get_owner
@@ -83,6 +83,13 @@ def load_repository(state: State, name: str) -> Repository:
         address_digest=digest,
         record=record,
     )
+
+
+def get_swarm_repository_name(state: State) -> str:
+    """Return the name of the secret of the swarm's repository; "" if it has none."""
+    name = BACKUP_REPOSITORY.read(get_swarm_labels(state))
+    secret = find_secret(state, {}, name) if name else None
+    return name if secret is None else secret.spec.Name
 
 
 def find_volume_repository(state: State, volume: str) -> Repository:
