@@ -40,7 +40,15 @@ from manager.scheduler.core.partitions import PartitionedNodes
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action as StoreAction
 from manager.state.core.query import View
-from manager.state.core.tables import ACCESS_SETTINGS, CLAIMS, CLUSTERS, NODES, SERVICES, TASKS
+from manager.state.core.tables import (
+    ACCESS_SETTINGS,
+    CLAIMS,
+    CLUSTERS,
+    NODES,
+    SERVICES,
+    TASKS,
+    VOLUME_OPERATIONS,
+)
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.access import AccessSettings
@@ -49,6 +57,7 @@ from manager.state.objects.cluster import Cluster
 from manager.state.objects.node import Node
 from manager.state.objects.service import Service
 from manager.state.objects.task import Task
+from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import is_temporarily_down, is_up
 from manager.state.queries.targets import is_target
 from manager.state.replicated_store import ReplicatedStore
@@ -104,7 +113,7 @@ class OrchestrateLoop:
 
     async def run(self) -> None:
         """Reconcile services until cancelled."""
-        tables = SERVICES, TASKS, NODES, CLUSTERS, CLAIMS, ACCESS_SETTINGS
+        tables = SERVICES, TASKS, NODES, CLUSTERS, CLAIMS, ACCESS_SETTINGS, VOLUME_OPERATIONS
         await run_controller(self, self._store, self._clock, *(WatchFilter(t) for t in tables))
 
     def resync(self, view: View) -> None:
@@ -129,8 +138,9 @@ class OrchestrateLoop:
             case Node() as node:
                 self._on_node_event(event.action, event.old, node)
             case Claim() as claim:  # moving or releasing a claim may have stopped its tasks
-                for service in list_claim_services(self._store.view(), claim):
-                    self._queue.add(service.id)
+                self._enqueue_consumers([claim])
+            case VolumeOperation(holds_claims=True, claim_ids=ids):  # it has stopped their tasks
+                self._enqueue_consumers(filter(None, map(self._store.view().claims.get, ids)))
             case AccessSettings():  # a scope's set of nodes may have changed
                 self._enqueue(self._node_dependent_ids)
             case Cluster() as cluster:
@@ -271,6 +281,11 @@ class OrchestrateLoop:
     def _enqueue(self, service_ids: Iterable[str]) -> None:
         for service_id in service_ids:
             self._queue.add(service_id)
+
+    def _enqueue_consumers(self, claims: Iterable[Claim]) -> None:
+        for claim in claims:
+            for service in list_claim_services(self._store.view(), claim):
+                self._queue.add(service.id)
 
     def _on_task_event(self, event: StoreEvent, task: Task) -> None:
         service_id = task.service_id

@@ -86,8 +86,9 @@ class Leader(SmallCluster):
         one_offs = OneOffLoop(store, clock)
         self.env = replace(self.env, renew_one_off=lambda: one_offs.renew)
         self._spawn(one_offs.run())
-        self._spawn(OperationLoop(store, clock, self.tunnels.open, create_drivers()).run())
-        self._spawn(BackupLoop(store, clock).run())
+        if self.tunnels.take_step is not None:
+            self._spawn(OperationLoop(store, clock, self.tunnels.open, create_drivers()).run())
+            self._spawn(BackupLoop(store, clock).run())
         clients = {"vault": self.vault}
         self.env = replace(self.env, secret_clients=lambda: clients)
         loops |= create_source_loops(SourceLoopEnv(store, clock, self.dispatch, clients))

@@ -51,6 +51,8 @@ class BackupShop(Teams, DataShop):
         self._epoch.start()
         self.restic = FakeRepositories()
         self.leader.tunnels.take_step = self.restic.take_step
+        self.replace_leader(0, from_snapshot=False)  # it starts the loops that send steps
+        self.wait(1)
         self.add_repository("backups")
         self.label_swarm(repository="backups")
 
