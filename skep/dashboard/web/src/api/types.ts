@@ -845,7 +845,7 @@ export interface StackHistoryEntry {
   Message: string;
   Commit: string;
   Images: Record<string, string>;
-  Phase: "images" | "dependencies" | "jobs" | "services" | null;
+  Phase: "images" | "backups" | "dependencies" | "jobs" | "services" | null;
 }
 
 export interface StackLogLine {
@@ -864,7 +864,7 @@ export interface StackServiceStatus {
   Image: string;
   RunningTasks: number;
   DesiredTasks: number;
-  State: "ready" | "starting" | "stopping" | "waiting" | "crashing" | "rolling_out" | "paused" | "halted" | "failed" | "superseded" | null;
+  State: "ready" | "starting" | "stopping" | "waiting" | "backing_up" | "crashing" | "rolling_out" | "paused" | "halted" | "failed" | "superseded" | null;
   Message: string;
 }
 
@@ -1009,6 +1009,7 @@ export interface VolumeOperationStatus {
   Phase: "preparing" | "stopping" | "finishing" | "starting" | "completed" | "failed";
   Volumes: Array<string>;
   Services: Array<string>;
+  Repository: string;
   SourceNode: string;
   TargetNode: string;
   Message: string;
