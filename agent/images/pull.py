@@ -10,13 +10,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from agent.images.client import PeerClient, PeerFailed
+from agent.images.client import PeerClient, to_peer
 from agent.images.documents import verify_documents
 from agent.images.server import SelectImages
 from agent.images.shared_pulls import SharedPull, SharedPulls
 from agent.images.sources import SourceSearch, UnreachablePeers
 from agent.images.tracker_client import TrackerClient
 from agent.images.wire import ImageDocuments
+from agent.peers.client import PeerFailed
 from engine.core.images.platform import format_platform, parse_platform
 from engine.images.env import ImagesEnv
 from engine.images.fetch import download_blob
@@ -147,7 +148,7 @@ class _Pull:
                 self._images, self._reference, self._platform, documents
             )
         except SkepError as error:
-            raise PeerFailed(peer, error.message) from error
+            raise PeerFailed(to_peer(peer), error.message) from error
         self._documents_peer = peer.NodeID
         is_local = documents.is_local or resolved.root_digest != self._reference.digest
         return replace(documents, is_local=is_local), resolved
@@ -182,7 +183,9 @@ class _Pull:
                 await images.blobs.commit_partial(blob.digest, blob.size, source)
             except InvalidArgument as error:
                 if not is_resumed:
-                    raise PeerFailed(peer, "it has sent a layer with a wrong digest") from error
+                    raise PeerFailed(
+                        to_peer(peer), "it has sent a layer with a wrong digest"
+                    ) from error
                 await from_peer(peer)  # an earlier source may have sent the wrong bytes
 
         async def from_registry() -> None:

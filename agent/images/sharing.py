@@ -8,10 +8,11 @@ from agent.images.client import PeerClient
 from agent.images.keeper import ImageKeeper
 from agent.images.pull import PeerPuller
 from agent.images.reporter import ImageReporter
-from agent.images.server import PeerServer
+from agent.images.server import ImageServer
 from agent.images.shared_pulls import SharedPulls
 from agent.images.sources import UnreachablePeers
 from agent.images.tracker_client import TrackerClient
+from agent.peers.server import IMAGES_SERVICE, PeerServer
 from agent.ports.certificates import Certificates
 from agent.ports.dispatcher import DispatcherClient
 from engine.access.tasks import select_task_images
@@ -37,7 +38,9 @@ class ImageSharing:
         self._tracker = tracker
         self._listen_host = listen_host
         pulls = SharedPulls()
-        self.server = PeerServer(self._select_images, pulls, certificates)
+        self.server = PeerServer(certificates)
+        image_server = ImageServer(self.server, self._select_images, pulls)
+        self.server.add_service(IMAGES_SERVICE, image_server.serve)
         self.puller = PeerPuller(
             select_images=self._select_images,
             tracker=tracker,

@@ -14,8 +14,8 @@ from typing import Final, Generic, TypeVar
 import structlog
 from msgspec.structs import replace
 
-from agent.images.client import PeerFailed, PeerUnreachable
 from agent.images.tracker_client import TrackerClient
+from agent.peers.client import PeerFailed, PeerUnreachable
 from skep.api.errors import NoSpaceLeft, NotFound, SkepError
 from skep.api.types.cluster_images import ImagePeer, SourceQuery, SourceReply
 from skep.process.clock import Clock

@@ -7,11 +7,13 @@ from contextlib import AsyncExitStack, suppress
 import pytest
 from msgspec.structs import replace
 
-from agent.images.client import PeerClient, PeerFailed
+from agent.images.client import PeerClient
 from agent.images.pull import PeerPuller
-from agent.images.server import PeerServer
+from agent.images.server import ImageServer
 from agent.images.shared_pulls import SharedPulls
 from agent.images.sources import UnreachablePeers
+from agent.peers.client import PeerFailed
+from agent.peers.server import IMAGES_SERVICE, PeerServer
 from skep.api.errors import NotFound
 from skep.api.types.cluster_images import (
     ImageGrant,
@@ -60,7 +62,9 @@ class PeerNode:
         issued = authority.issue(Identity(name, CertificateRole.WORKER, "cluster"))
         certificates.credentials = issued.credentials(authority.certificate)
         self.pulls = SharedPulls()
-        self.server = PeerServer(lambda _: self.store.env, self.pulls, certificates)
+        self.server = PeerServer(certificates)
+        images = ImageServer(self.server, lambda _: self.store.env, self.pulls)
+        self.server.add_service(IMAGES_SERVICE, images.serve)
         self.client = PeerClient(lambda: certificates.credentials, silence_timeout_s=2)
         self.puller = PeerPuller(
             select_images=lambda _: self.store.env,
