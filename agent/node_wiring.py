@@ -29,7 +29,11 @@ from agent.adapters.task_tmpfs import TmpfsCredentialFiles, TmpfsTaskFiles
 from agent.core.addresses import split_host_port
 from agent.core.node_state import SavedNodeState
 from agent.core.task_to_container import LABEL_PREFIX, TemplateNodeInfo
+from agent.data.copy.core.rsync import SILENCE_TIMEOUT_S
+from agent.data.copy.source import CopySource
+from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv
+from agent.data.handlers import build_handlers
 from agent.data.inventory import list_named_volumes
 from agent.data.restic.hooks import recover_hooks
 from agent.data.runner import StepRunner
@@ -43,6 +47,8 @@ from agent.overlay.bridge_subnets import BridgeSubnets
 from agent.overlay.gateway import check_gateway
 from agent.overlay.mtu import MtuTracker
 from agent.overlay.sync import OverlaySync
+from agent.peers.client import PeerDialer
+from agent.peers.server import PeerServer
 from agent.plugins import controller as plugin_controller
 from agent.ports.manager import LocalManagerClient, ManagerLauncher
 from agent.ports.node_file import NodeFile
@@ -131,9 +137,9 @@ def new_node(
     images = ImageSharing(
         engine.containers, tracker, certificates, split_host_port(state.listen, 0)[0], clock
     )
-    health.add_problem_source("the port for images", images.server.list_problems)
+    health.add_problem_source("the port for peers", images.server.list_problems)
     data = DataEnv(engine.containers)
-    app.state.step_runner = StepRunner(data)
+    app.state.step_runner = _create_step_runner(data, images.server, certificates)
     executor = EngineExecutor(engine.containers, engine.overlay.state, images.puller, collector)
     health.add_problem_source("the networks' start", overlays.list_startup_problems)
     health.add_problem_source("the pulls", executor.pull_monitor.list_problems)
@@ -208,6 +214,13 @@ def _create_dispatchers(get_node: Callable[[], SwarmNode]) -> GrpcDispatchers:
     return GrpcDispatchers(
         partial(open_channel, open_session_channel), partial(open_channel, open_upload_channel)
     )
+
+
+def _create_step_runner(
+    env: DataEnv, server: PeerServer, certificates: NodeCertificates
+) -> StepRunner:
+    dialer = PeerDialer(lambda: certificates.credentials, SILENCE_TIMEOUT_S)
+    return StepRunner(env, build_handlers(CopySource(env, server), CopyTarget(dialer)))
 
 
 def _create_worker(

@@ -6,6 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 from agent.data import staging
+from agent.data.copy.source import CopySource
+from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic import backup, fetch, repository
 from skep.api.types import volume_steps as steps
@@ -26,3 +28,19 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.ForgetSnapshots: repository.forget_snapshots,
     steps.CheckRepository: repository.check_repository,
 }
+
+
+def build_handlers(source: CopySource, target: CopyTarget) -> dict[type, StepHandler]:
+    """Return `HANDLERS`, and the handlers that keep state between the steps of a move."""
+
+    async def discard(env: DataEnv, step: steps.DiscardStaging, progress: StepProgress) -> object:
+        source.withdraw(step.OperationID)
+        target.forget(step.OperationID)
+        return await staging.discard_staging(env, step, progress)
+
+    return {
+        **HANDLERS,
+        steps.OfferVolumes: source.offer,
+        steps.CopyVolumes: target.copy,
+        steps.DiscardStaging: discard,
+    }

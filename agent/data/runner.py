@@ -12,7 +12,7 @@ import msgspec
 import structlog
 
 from agent.data.env import DataEnv, StepProgress
-from agent.data.handlers import HANDLERS, StepHandler
+from agent.data.handlers import StepHandler
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
 from skep.api.types.volume_steps import STEP_PROGRESS_INTERVAL_S, StepEvent, VolumeStep
 from skep.process.tasks import run_to_completion
@@ -34,7 +34,7 @@ class _Operation:
 class StepRunner:
     """Runs steps. A step ends its operation's earlier step, unless a former leader has sent it."""
 
-    def __init__(self, env: DataEnv, handlers: Mapping[type, StepHandler] = HANDLERS) -> None:
+    def __init__(self, env: DataEnv, handlers: Mapping[type, StepHandler]) -> None:
         self._env = env
         self._handlers = handlers
         self._operations: dict[str, _Operation] = {}

@@ -22,6 +22,7 @@ from skep.process import linux
 VOLUME_PATH: Final = "/skep-volume"
 
 _EXIT_NO_SANDBOX: Final = 125
+_CHANNEL_FD: Final = 3
 _NEW_ROOT: Final = "/tmp"  # noqa: S108 - only a mount point, in a private namespace
 _PROGRAM_PATHS: Final = ("/bin", "/lib", "/lib64", "/usr", "/etc/ld.so.cache", "/dev/null")
 _CLONE_TREE: Final = linux.OPEN_TREE_CLONE | os.O_CLOEXEC
@@ -38,6 +39,8 @@ class SandboxPlan(TypedDict):
     is_isolated: bool
     target: str
     hostname: str
+    files: dict[str, str]
+    channel_fd: int | None
 
 
 def _launch(plan: SandboxPlan, command: list[str]) -> None:
@@ -51,11 +54,16 @@ def _launch(plan: SandboxPlan, command: list[str]) -> None:
     if plan["is_isolated"]:
         prefix = os.path.dirname(os.path.dirname(program))  # as in /opt/rsync/bin/rsync
         _change_root(plan, [*_PROGRAM_PATHS, *([prefix] if prefix != "/" else [])])
+        for path, text in plan["files"].items():
+            with open(path, "x") as file:
+                file.write(text)
         _isolate()
     elif plan["volume"]:
         hidden = plan["target"].split("/")[1]
         _change_root(plan, [f"/{name}" for name in os.listdir("/") if name != hidden])
         _add_mount_flags("/", linux.MS_RDONLY)
+    if plan["channel_fd"] is not None:
+        os.dup2(plan["channel_fd"], _CHANNEL_FD)
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
         signal.signal(number, signal.SIG_DFL)
     os.execv(program, command)  # noqa: S606 - the daemon has chosen the program

@@ -49,6 +49,13 @@ class VolumeMount:
     target: str = VOLUME_PATH
 
 
+def find_program(name: str) -> str:
+    """Return a program's path. Errors: ProgramMissing."""
+    if (path := shutil.which(name)) is None:
+        raise ProgramMissing(name)
+    return path
+
+
 @asynccontextmanager
 async def run_in_sandbox(
     command: Sequence[str],
@@ -56,9 +63,11 @@ async def run_in_sandbox(
     *,
     is_isolated: bool = False,
     variables: Mapping[str, str] | None = None,
+    files: Mapping[str, str] | None = None,
     stdin: int = DEVNULL,
     stdout: int = PIPE,
     pass_fds: Sequence[int] = (),
+    channel_fd: int | None = None,
     grace_s: float = 0.0,
     hostname: str = "",
 ) -> AsyncIterator[Process]:
@@ -68,12 +77,13 @@ async def run_in_sandbox(
     volume:       appears at its target, which is also the working directory.
     is_isolated:  hide the host's network, processes and files, apart from its programs.
     variables:    the whole environment, apart from a default for PATH.
+    files:        texts by path, for an isolated sandbox. They appear in an argument list.
+    channel_fd:   becomes descriptor 3, since a shell can name only those below 10.
     grace_s:      after the block, send SIGINT and wait this long before SIGKILL.
     hostname:     replaces the node's.
     Errors:       ProgramMissing, OSError.
     """
-    if (program := shutil.which(command[0])) is None:
-        raise ProgramMissing(command[0])
+    program = find_program(command[0])
     plan: launcher.SandboxPlan = {
         "daemon_pid": os.getpid(),
         "volume": str(volume.path) if volume else "",
@@ -82,6 +92,8 @@ async def run_in_sandbox(
         "is_isolated": is_isolated,
         "target": volume.target if volume else "",
         "hostname": hostname,
+        "files": dict(files or {}),
+        "channel_fd": channel_fd,
     }
     process = await start_child(
         *build_command(launcher.__name__, [json.dumps(plan), program, *command[1:]]),
@@ -89,7 +101,7 @@ async def run_in_sandbox(
         stdout=stdout,
         stderr=PIPE,
         env={"PATH": _SYSTEM_PATH, **(variables or {})},
-        pass_fds=pass_fds,
+        pass_fds=pass_fds if channel_fd is None else [*pass_fds, channel_fd],
         start_new_session=True,
         limit=_READ_BYTES,
     )

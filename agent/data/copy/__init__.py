@@ -1,0 +1,17 @@
+"""Copy volumes between nodes with rsync, over the peer port.
+
+    source.py         offers volumes to one peer, and serves their listings and their files
+    target.py         runs a pass: list, find the stale files, run rsync, verify, sync
+    remote.py         the target's requests to the source
+    staging_files.py  makes rsync look at the stale files of a staging volume
+    programs.py       runs find and rsync in a sandbox, and relays rsync's connection
+    wire.py           the messages
+    core/             parses and compares listings; rsync's arguments and errors
+
+rsync skips a file whose size and modification time match, which is not safe here: a program can
+set that time, write twice in one clock tick, or write through mmap. So each pass begins with a
+listing that includes inodes and change times. A file is *stale* unless its entry is the same as in
+the last complete pass, and was *settled* then: it had not changed since shortly before the source
+was synced. The sync makes the kernel notice the next write to a mapped page. rsync compares the
+content of every stale file. A target that has restarted knows no entries, so all files are stale.
+"""

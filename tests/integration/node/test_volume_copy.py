@@ -1,0 +1,278 @@
+"""Copies between two volume stores, by the real rsync over TLS."""
+
+from __future__ import annotations
+
+import asyncio
+import mmap
+import os
+import random
+import shutil
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+from msgspec import structs
+
+from agent.data.copy import source as source_module
+from agent.data.copy import target as target_module
+from agent.data.copy.source import CopySource
+from agent.data.copy.target import CopyTarget
+from agent.data.env import DataEnv, StepProgress
+from agent.peers.client import PeerDialer
+from agent.peers.server import PeerServer
+from engine.adapters.mounts import detach, mount_private_tmpfs
+from engine.adapters.volume_disk import LocalVolumeDisk
+from engine.core.runtime.id_maps import IdMaps
+from engine.volumes.create import create
+from skep.api.errors import Conflict, NoSpaceLeft, Unavailable, Unsupported
+from skep.api.types.volume_steps import CopyVolumes, OfferVolumes, VolumeDefinition
+from skep.pki.certificates import CertificateRole, Identity
+from skep.process.tasks import cancel
+from tests.fakes.certificates import FakeCertificates
+from tests.integration.node.file_trees import describe_tree, fill_tree
+from tests.integration.node.test_peers import Link
+from tests.support.authority import Authority
+from tests.support.ports import free_port
+from tests.unit.engine.volumes.harness import VolumesHarness
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+
+class CopyNode:
+    """A volume store with both ends of a copy. Its containers' ids begin at `offset`."""
+
+    def __init__(self, name, root, authority, offset):
+        self.name, self.root = name, root
+        id_maps = IdMaps.from_text(f"0:{offset}:65536;0:{offset}:65536;") if offset else None
+        volumes = replace(VolumesHarness().env, disk=LocalVolumeDisk(root, (offset, offset)))
+        settings = SimpleNamespace(current=SimpleNamespace(id_maps=id_maps))
+        self.env = DataEnv(SimpleNamespace(volumes=volumes, settings=settings))
+        certificates = FakeCertificates()
+        issued = authority.issue(Identity(name, CertificateRole.WORKER, "cluster"))
+        certificates.credentials = issued.credentials(authority.certificate)
+        self.server = PeerServer(certificates)
+        self.dialer = PeerDialer(lambda: certificates.credentials, 35)
+        self.source, self.target = CopySource(self.env, self.server), CopyTarget(self.dialer)
+
+
+class Move:
+    """The passes of one operation. `data` is the source's volume, and `copy` the target's."""
+
+    def __init__(self, root, stack):
+        self._root, self._stack, self._authority = root, stack, Authority()
+
+    async def start(self, source_offset=0, target_offset=0):
+        self.source = await self.start_node("source", source_offset)
+        self.target = await self.start_node("target", target_offset)
+        await create(self.source.env.volumes, "db")
+        self.data = self.source.root / "db/_data"
+        self.copy = self.target.root / "skep-staging-op-0/_data"
+        return self
+
+    async def start_node(self, name, offset=0):
+        node = CopyNode(name, self._root / name, self._authority, offset)
+        task = asyncio.create_task(node.server.run("127.0.0.1", free_port()))
+        self._stack.push_async_callback(cancel, task)
+        await asyncio.sleep(0)
+        return node
+
+    async def offer(self, is_final=False):
+        step = OfferVolumes(OperationID="op", Volumes=["db"], PeerNodeID="target", IsFinal=is_final)
+        return await self.source.source.offer(self.source.env, step, StepProgress())
+
+    async def run_pass(self, is_final=False, offer=None, node=None):
+        node = node or self.target
+        step = CopyVolumes(
+            OperationID="op",
+            Offer=offer or await self.offer(is_final),
+            PeerHost="127.0.0.1",
+            PeerName="source",
+            IsFinal=is_final,
+        )
+        return await node.target.copy(node.env, step, StepProgress())
+
+    async def offer_through_link(self, limit_bytes, should_close):
+        offer = await self.offer()
+        link = Link(offer.Port, limit_bytes, should_close)
+        server = await asyncio.start_server(link.accept, "127.0.0.1", 0)
+        self._stack.callback(server.close)
+        self._stack.push_async_callback(lambda: cancel(*link.tasks))
+        return structs.replace(offer, Port=server.sockets[0].getsockname()[1])
+
+    def limit_target_disk(self, size_bytes):
+        self.target.root.mkdir()
+        mount_private_tmpfs(self.target.root, size_bytes)
+        self._stack.callback(detach, self.target.root)
+
+
+@pytest.fixture
+async def moves(tmp_path):
+    async with AsyncExitStack() as stack:
+        yield Move(tmp_path, stack)
+
+
+@pytest.fixture
+async def move(moves):
+    return await moves.start()
+
+
+@pytest.fixture
+def settle_at_once(monkeypatch):
+    """Count all files as settled, as if they were written long before the first pass."""
+    monkeypatch.setattr(source_module, "_SETTLE_S", -2)
+
+
+def rewrite_unnoticeably(path, text):
+    info = path.stat()
+    with path.open("r+") as file:
+        file.write(text)
+    os.utime(path, ns=(info.st_atime_ns, info.st_mtime_ns))
+
+
+@pytest.mark.parametrize(("source", "target"), [(0, 0), (100_000, 0), (100_000, 300_000)])
+async def test_files_and_metadata_arrive_as_containers_see_them(moves, source, target):
+    move = await moves.start(source, target)
+    fill_tree(move.data, source)
+
+    for is_final in (False, True):
+        await move.run_pass(is_final)
+        assert describe_tree(move.copy, target) == describe_tree(move.data, source)
+
+
+@pytest.mark.usefixtures("settle_at_once")
+async def test_final_pass_finds_changes_that_keep_size_and_time(move):
+    for name in ("rewritten", "linked", "one/file", "two/file"):
+        (move.data / name).parent.mkdir(exist_ok=True)
+        (move.data / name).write_text(name)
+        os.utime(move.data / name, (1, 1))
+    os.link(move.data / "linked", move.data / "unlinked")
+    await move.run_pass()
+
+    rewrite_unnoticeably(move.data / "rewritten", "R")
+    shutil.copy2(move.data / "linked", move.data / "new")
+    (move.data / "new").rename(move.data / "unlinked")
+    rewrite_unnoticeably(move.data / "unlinked", "U")
+    for old, new in (("one", "swap"), ("two", "one"), ("swap", "two")):
+        (move.data / old).rename(move.data / new)
+    await move.run_pass(is_final=True)
+
+    assert describe_tree(move.copy) == describe_tree(move.data)
+
+
+@pytest.mark.usefixtures("settle_at_once")
+async def test_final_pass_finds_a_write_to_a_mapped_page_that_was_dirty_before(move):
+    (move.data / "mapped").write_bytes(b"-" * 4096)
+    with (move.data / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:
+        page[:5] = b"first"
+        await move.run_pass()
+        page[:5] = b"later"
+
+    await move.run_pass(is_final=True)
+
+    assert (move.copy / "mapped").read_bytes()[:5] == b"later"
+
+
+@pytest.mark.usefixtures("settle_at_once")
+async def test_final_pass_sends_only_the_changed_part_of_a_large_file(move):
+    for name in ("changed", "unchanged"):
+        (move.data / name).write_bytes(random.randbytes(48 << 20))
+    await move.run_pass()
+    untouched_ns = (move.copy / "unchanged").stat().st_ctime_ns
+    rewrite_unnoticeably(move.data / "changed", "new")
+
+    result = await move.run_pass(is_final=True)
+
+    assert result.CopiedBytes < 1 << 20
+    assert (move.copy / "unchanged").stat().st_ctime_ns == untouched_ns
+    assert describe_tree(move.copy) == describe_tree(move.data)
+
+
+async def test_live_passes_endure_files_that_change_their_types(move):
+    script = """
+        while :; do for n in 1 2 3 4 5 6 7 8; do
+            rm -rf a$n; mkdir a$n; seq 9999 > a$n/file
+            ln a$n/file a$n/link; truncate -s 1M a$n/hole
+            rm -rf b$n; mv a$n b$n; ln -s b$n a$n; mv b$n c$n; rm -r c$n; echo $n > b$n
+        done; done
+    """
+    writer = await asyncio.create_subprocess_shell(script, cwd=move.data, start_new_session=True)
+    try:
+        for _ in range(4):
+            await move.run_pass()
+    finally:
+        os.killpg(writer.pid, 9)
+        await writer.wait()
+
+    await move.run_pass(is_final=True)
+
+    assert describe_tree(move.copy) == describe_tree(move.data)
+
+
+async def test_write_during_the_final_pass_fails_it(move, monkeypatch):
+    (move.data / "rows").write_text("old")
+    receive_files = target_module.receive_files
+
+    async def receive_then_write(*arguments, **options):
+        await receive_files(*arguments, **options)
+        rewrite_unnoticeably(move.data / "rows", "new")
+
+    monkeypatch.setattr(target_module, "receive_files", receive_then_write)
+
+    with pytest.raises(Conflict, match="'/rows' in the volume db has changed"):
+        await move.run_pass(is_final=True)
+
+
+async def test_final_pass_is_refused_while_a_container_runs(move):
+    offer = await move.offer(is_final=True)
+    move.source.env.volumes.store.add_mount("db", "c1")
+
+    with pytest.raises(Unavailable, match="source: the volume db is in use"):
+        await move.run_pass(is_final=True, offer=offer)
+
+
+async def test_ticket_covers_one_peer_and_its_volumes_until_it_is_withdrawn(move):
+    await create(move.source.env.volumes, "other")
+    offer = await move.offer()
+    widened = structs.replace(offer, Volumes=[VolumeDefinition(Name="other")])
+
+    with pytest.raises(Conflict, match="for another node or another volume"):
+        await move.run_pass(offer=offer, node=await move.start_node("third"))
+    with pytest.raises(Conflict, match="for another node or another volume"):
+        await move.run_pass(offer=widened)
+    move.source.source.withdraw("op")
+    with pytest.raises(Unavailable, match="no longer valid"):
+        await move.run_pass(offer=offer)
+
+
+@pytest.mark.parametrize(("should_close", "reason"), [(True, "interrupted"), (False, "stalled")])
+async def test_pass_resumes_after_a_broken_link(move, should_close, reason):
+    (move.data / "rows").write_bytes(random.randbytes(8 << 20))
+    offer = await move.offer_through_link(4 << 20, should_close)
+    move.target.dialer.silence_timeout_s = 35 if should_close else 4
+    with pytest.raises(Unavailable, match=reason):
+        await move.run_pass(offer=offer)
+
+    move.target.dialer.silence_timeout_s = 35
+    await move.run_pass(is_final=True)
+
+    assert describe_tree(move.copy) == describe_tree(move.data)
+
+
+@pytest.mark.parametrize(
+    ("is_final", "reason"), [(False, "needs 72 MiB more"), (True, "free some")]
+)
+async def test_lack_of_space_is_named(move, is_final, reason):
+    (move.data / "rows").write_bytes(b"x" * (8 << 20))
+    move.limit_target_disk(4 << 20)
+
+    with pytest.raises(NoSpaceLeft, match=reason):
+        await move.run_pass(is_final)
+
+
+async def test_owner_beyond_the_targets_mapping_is_refused(moves):
+    move = await moves.start(target_offset=100_000)
+    os.chown(move.data, 70_000, 0)
+
+    with pytest.raises(Unsupported, match="owners up to 70000:0"):
+        await move.run_pass()
