@@ -108,7 +108,7 @@ def test_team_restores_only_into_its_own_volumes(world) -> None:
     world.report_all()
 
     for name in ("shop_pg", "shop_new", "uploads"):
-        with refused("reserved for the stack shop|only an administrator"):
+        with refused("in the stack shop|only an administrator"):
             choose(world, "blog_pg", "bob", As=name)
     with pytest.raises(Conflict, match="has another volume named data"):
         choose(world, "blog_pg", "bob", As="data", Node=home)
