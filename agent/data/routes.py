@@ -16,7 +16,7 @@ from skep.api.http.openapi import describe
 from skep.api.http.principals import TUNNELLED_KEY, get_principal
 from skep.api.http.query import Query
 from skep.api.http.routing import Router
-from skep.api.types.volume_steps import STEP_PATH, STEP_TERM_PARAMETER, StepEvent, VolumeStep
+from skep.api.types.volume_steps import STEP_PATH, STEP_VERSION_PARAMETER, StepEvent, VolumeStep
 
 router = Router()
 
@@ -33,7 +33,7 @@ async def post_volume_step(request: Request, query: Query) -> StreamResponse:
     except msgspec.MsgspecError as error:
         raise InvalidArgument(f"this node cannot read the step: {error}") from None
     runner: StepRunner = request.app.state.step_runner
-    return StreamResponse(_encode(runner.run(step, query.integer(STEP_TERM_PARAMETER, 0))))
+    return StreamResponse(_encode(runner.run(step, query.integer(STEP_VERSION_PARAMETER, 0))))
 
 
 async def _encode(events: AsyncGenerator[StepEvent, None]) -> AsyncIterator[bytes]:

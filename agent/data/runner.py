@@ -25,27 +25,27 @@ _OUTDATED: Final = StepEvent(Error="a newer step has replaced this one", IsRetry
 
 @dataclass(slots=True)
 class _Operation:
-    """The highest term in which a leader has sent a step, and the steps that have not ended."""
+    """The newest state from which a leader has sent a step, and the steps that have not ended."""
 
-    term: int = 0
+    version: int = 0
     tasks: list[asyncio.Task[StepEvent]] = field(default_factory=list)
 
 
 class StepRunner:
-    """Runs steps. A step ends its operation's earlier step, unless a former leader has sent it."""
+    """Runs steps. A step ends its operation's earlier step, unless its state is older."""
 
     def __init__(self, env: DataEnv, handlers: Mapping[type, StepHandler]) -> None:
         self._env = env
         self._handlers = handlers
         self._operations: dict[str, _Operation] = {}
 
-    async def run(self, step: VolumeStep, term: int = 0) -> AsyncGenerator[StepEvent, None]:
+    async def run(self, step: VolumeStep, version: int = 0) -> AsyncGenerator[StepEvent, None]:
         """Yield a step's progress, and then its result or its error. Closing this ends the step."""
         operation = self._get_operation(getattr(step, "OperationID", ""))
-        if term < operation.term:
+        if version < operation.version:
             yield _OUTDATED
             return
-        operation.term = term
+        operation.version = version
         progress = StepProgress()
         task = asyncio.create_task(self._take(step, progress, [*operation.tasks]), name="data.step")
         operation.tasks.append(task)

@@ -61,7 +61,9 @@ class OperationRun:
         if (node := self.view().nodes.get(node_id)) is None:
             raise StepFailed("its node was removed from the swarm")
         try:
-            return await run_step(self.open_stream, node, step, result_type, self._set_progress)
+            return await run_step(
+                self.open_stream, node, step, result_type, self._set_progress, self.view().version
+            )
         finally:
             self.progress = StepEvent()
 

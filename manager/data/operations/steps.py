@@ -18,7 +18,7 @@ from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import Conflict, SkepError, Unavailable
-from skep.api.types.volume_steps import STEP_PATH, StepEvent, VolumeStep
+from skep.api.types.volume_steps import STEP_PATH, STEP_VERSION_PARAMETER, StepEvent, VolumeStep
 from skep.process.printable import sanitize_line
 
 T = TypeVar("T")
@@ -44,17 +44,19 @@ async def run_step(
     step: VolumeStep,
     result_type: type[T],
     on_progress: Callable[[StepEvent], None] = lambda _: None,
+    version: int = 0,
 ) -> T:
     """Run a step on a node, and return its result. Cancelling the call ends the step.
 
-    Errors:  StepFailed; Unavailable if a retry may succeed, or if the outcome is unknown.
+    version:  of the state that calls for the step, so that a node can reject it if it is late.
+    Errors:   StepFailed; Unavailable if a retry may succeed, or if the outcome is unknown.
     """
     name = node.display_name
     if not is_up(node) or is_unreachable(node):
         raise Unavailable(f"{name} {'does not answer' if is_up(node) else 'is down'}")
     check_node_release(node)
     try:
-        with closing(await open_stream(node.id, _build_head(step))) as stream:
+        with closing(await open_stream(node.id, _build_head(step, version))) as stream:
             event = await _read_last_event(stream, on_progress)
         if not event.Error:
             return msgspec.json.decode(event.Result, type=result_type)
@@ -68,9 +70,10 @@ async def run_step(
     raise error_type(f"{name}: {sanitize_line(event.Error[:_MAX_ERROR_LENGTH])}")
 
 
-def _build_head(step: VolumeStep) -> RequestHead:
+def _build_head(step: VolumeStep, version: int) -> RequestHead:
     principal, body = encode_principal(SYSTEM), msgspec.json.encode(step)
-    return RequestHead(method="POST", path=STEP_PATH, principal=principal, body=body)
+    query = f"{STEP_VERSION_PARAMETER}={version}".encode()
+    return RequestHead(method="POST", path=STEP_PATH, query=query, principal=principal, body=body)
 
 
 async def _read_last_event(

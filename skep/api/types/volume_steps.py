@@ -11,8 +11,8 @@ from typing import Final, TypeAlias
 from msgspec import Raw, Struct, field
 
 STEP_PATH: Final = "/skep/volumes/step"
-STEP_TERM_PARAMETER: Final = "term"
-"""The query parameter for the Raft term, by which a node rejects a former leader's step."""
+STEP_VERSION_PARAMETER: Final = "version"
+"""The query parameter for the version of the leader's state, which reveals a step that is late."""
 STEP_PROGRESS_INTERVAL_S: Final = 1.0
 """A node sends a `StepEvent` at least this often."""
 

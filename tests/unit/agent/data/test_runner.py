@@ -36,14 +36,14 @@ class Node:
         self.log.append("finished")
         return StepDone()
 
-    async def start_slow_step(self, term):
-        task = asyncio.create_task(take(self.runner, SLOW, term))
+    async def start_slow_step(self, version):
+        task = asyncio.create_task(take(self.runner, SLOW, version))
         await self.started.wait()
         return task
 
 
-async def take(runner, step, term=0):
-    return [event async for event in runner.run(step, term)][-1]
+async def take(runner, step, version=0):
+    return [event async for event in runner.run(step, version)][-1]
 
 
 async def test_closed_stream_ends_the_step():
