@@ -78,7 +78,7 @@ from engine.system.env import SystemEnv
 from engine.trust.enforcer import TrustEnforcer
 from engine.usages import count_objects, create_usage_providers
 from engine.volumes.env import VolumesEnv
-from engine.volumes.restore import adopt_directories
+from engine.volumes.recovery import adopt_directories
 from engine.volumes.restore import restore as restore_volumes
 from engine.volumes.restore import shut_down as shut_down_volumes
 from engine.volumes.store import VolumeStore

@@ -35,9 +35,13 @@ class ForeignDirectory(SkepError):
         listed = sorted(entries)[:_MAX_LISTED_ENTRIES]
         omitted_count = len(entries) - len(listed)
         listing = ", ".join(listed) + (f" and {omitted_count} more" if omitted_count else "")
+        # Only a data root of Skep has both; Docker's has no `layers`.
+        has_lost_database = marker == DATA_ROOT_MARKER and {"layers", "volumes"} <= {*entries}
+        advice = f". If it was Skep's, an empty file {marker} brings its volumes back"
         super().__init__(
             f"{key}: {directory} is not empty and not Skep's (it has no {marker}); it holds "
             f"{listing}. Nothing was changed there. Choose an empty or new directory as {key}"
+            f"{advice if has_lost_database else ''}"
         )
 
 

@@ -34,6 +34,7 @@ log = structlog.get_logger(__name__)
 
 _DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
 _RESOLVE_TIMEOUT_S = 10.0
+_NOTE_FILE = "volume.json"
 
 
 class LocalVolumeDisk:
@@ -61,16 +62,34 @@ class LocalVolumeDisk:
         with _translate_errors(f"create {name}"):
             return await asyncio.to_thread(_contains_files, self._root / name)
 
-    async def list_non_empty(self) -> list[str]:
-        """Return the names of the non-empty volume directories. Errors: Internal."""
+    async def list_recoverable(self) -> dict[str, bytes]:
+        """Return the directories with files or with a note, and their notes. Errors: Internal."""
 
-        def list_names() -> list[str]:
-            # Skip mount points, such as NFS shares: their files are not stored in the volume.
-            paths = (path for path in self._root.glob("[!.]*/_data") if not os.path.ismount(path))
-            return sorted(path.parent.name for path in paths if path.is_dir() and os.listdir(path))
+        def read_notes() -> dict[str, bytes]:
+            notes = {}
+            for path in sorted(self._root.glob("[!.]*/_data")):
+                note = _read_note(path.parent)
+                # Skip mount points, such as NFS shares: their files are not stored in the volume.
+                if note or (not os.path.ismount(path) and path.is_dir() and os.listdir(path)):
+                    notes[path.parent.name] = note
+            return notes
 
         with _translate_errors("list the volumes"):
-            return await asyncio.to_thread(list_names)
+            return await asyncio.to_thread(read_notes)
+
+    async def write_note(self, name: str, note: bytes) -> None:
+        """Store a note beside a volume's files, if the disk allows it."""
+
+        def write_if_changed() -> None:
+            if _read_note(self._root / name) != note:
+                path = self._root / name / _NOTE_FILE
+                path.touch(0o600)
+                path.write_bytes(note)
+
+        try:
+            await finish_in_thread(write_if_changed)
+        except OSError as error:
+            log.warning("volume.note_not_written", volume=name, reason=_describe_error(error))
 
     async def create(self, name: str) -> None:
         """Create a volume's directories, if missing. Errors: Internal."""
@@ -219,9 +238,15 @@ class LocalVolumeDisk:
             raise
 
 
+def _read_note(volume_dir: Path) -> bytes:
+    with contextlib.suppress(OSError):
+        return (volume_dir / _NOTE_FILE).read_bytes()
+    return b""
+
+
 def _contains_files(volume_dir: Path) -> bool:
     try:
-        names = os.listdir(volume_dir)
+        names = [name for name in os.listdir(volume_dir) if name != _NOTE_FILE]
         return names not in ([], ["_data"]) or bool(names and os.listdir(volume_dir / "_data"))
     except FileNotFoundError:
         return False

@@ -20,9 +20,12 @@ class VolumeDisk(Protocol):
         """Return whether the volume's directory already holds files."""
         ...
 
-    async def list_non_empty(self) -> list[str]:
-        """Return the names of the non-empty volume directories. Errors: Internal."""
+    async def list_recoverable(self) -> dict[str, bytes]:
+        """Return the directories with files or with a note, and their notes. Errors: Internal."""
         ...
+
+    async def write_note(self, name: str, note: bytes) -> None:
+        """Store a note beside a volume's files, if the disk allows it. A crash may truncate it."""
 
     async def create(self, name: str) -> None:
         """Create the directories, if missing. Errors: Internal (no space, no permission)."""

@@ -20,6 +20,7 @@ from engine.plugins.volumes import discovery
 from engine.volumes.driver import find_in_any_driver, get_driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
+from engine.volumes.recovery import save_note
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.ids import new_id
 
@@ -106,3 +107,4 @@ async def add_labels(env: VolumesEnv, name: str, labels: Mapping[str, str]) -> N
         merged = {**(record.labels or {}), **labels}
         if merged != record.labels:
             await env.store.put(replace(record, labels=merged))
+            await save_note(env, env.store.get(name))

@@ -12,6 +12,7 @@ from engine.core.volume import PLUGIN_CAPABILITY, NoSuchVolumeDriver
 from engine.plugins.volumes import discovery, driver
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord
+from engine.volumes.recovery import save_note
 from skep.api.errors import Conflict
 from skep.api.types.volumes import Volume
 
@@ -74,6 +75,7 @@ class LocalVolumeDriver:
         except BaseException:
             await disk.remove(name)
             raise
+        await save_note(self.env, record)
         return record
 
     async def inspect(self, record: VolumeRecord, volume: Volume) -> Volume:

@@ -17,6 +17,7 @@ from engine.core.volume import ANONYMOUS_LABEL, check_name
 from engine.volumes.driver import VolumeDirectoryNotEmpty
 from engine.volumes.env import VolumesEnv
 from engine.volumes.record import VolumeRecord, format_created
+from engine.volumes.recovery import save_note
 from engine.volumes.staging import check_not_mounted, get_plain_volume
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.services import VOLUME_CLAIM, VOLUME_COPY_OF, VOLUME_STAGING
@@ -133,6 +134,8 @@ async def _rename(env: VolumesEnv, records: Sequence[VolumeRecord]) -> None:
         await env.store.apply(old_records, dropped=new_names - old_names)
         raise
     await env.store.apply([replace(record, renamed_from="") for record in records])
+    for record in records:
+        await save_note(env, record)
     for action, group in (("destroy", old_records), ("create", records)):
         for record in group:
             attributes = {"driver": record.driver}

@@ -8,7 +8,7 @@ import structlog
 
 from engine.plugins.volumes import driver
 from engine.volumes.env import VolumesEnv
-from engine.volumes.record import VolumeRecord, format_created
+from engine.volumes.recovery import save_note
 from engine.volumes.rename import finish_renames
 from skep.api.errors import SkepError
 from skep.process.tasks import cancel
@@ -32,16 +32,9 @@ async def restore(env: VolumesEnv) -> None:
     for record in env.store.list_local():
         try:
             await env.disk.create(record.name)
+            await save_note(env, record)
         except SkepError as error:
             log.warning("volume.unusable", volume=record.name, reason=error.message)
-
-
-async def adopt_directories(env: VolumesEnv) -> None:
-    """After a database loss, recreate the missing records of non-empty volume directories."""
-    for name in await env.disk.list_non_empty():
-        if env.store.find(name) is None:
-            await env.store.put(VolumeRecord(name=name, created=format_created(env.clock.now_ns())))
-            log.warning("volume.recovered", volume=name, reason="the database is new")
 
 
 def restore_plugin_mounts(env: VolumesEnv, running_ids: Collection[str]) -> None:

@@ -27,9 +27,12 @@ class FakeVolumeDisk:
         """Return whether the volume is listed in `foreign`."""
         return name in self.foreign
 
-    async def list_non_empty(self) -> list[str]:
-        """Return the volumes in `foreign`."""
-        return sorted(self.foreign)
+    async def list_recoverable(self) -> dict[str, bytes]:
+        """Return the volumes in `foreign`, without notes."""
+        return dict.fromkeys(sorted(self.foreign), b"")
+
+    async def write_note(self, name: str, note: bytes) -> None:
+        """Do nothing."""
 
     async def create(self, name: str) -> None:
         """Create a volume; fails if `is_failing` is set."""

@@ -9,6 +9,7 @@ import pytest
 
 from engine.adapters.volume_disk import LocalVolumeDisk
 from engine.volumes.create import create
+from engine.volumes.recovery import adopt_directories
 from engine.volumes.remove import prune
 from engine.volumes.rename import install, retire
 from engine.volumes.restore import restore
@@ -22,6 +23,7 @@ from engine.volumes.store import VolumeStore
 from skep.api.errors import Conflict, Internal
 from skep.api.filters import Filters
 from skep.api.types.volume_steps import VolumeDefinition
+from tests.fakes.records import FakeRecords
 from tests.unit.engine.volumes.harness import TMPFS
 
 DB = VolumeDefinition(Name="db", Owner="shop", Labels={"tier": "data"})
@@ -184,3 +186,23 @@ async def test_users_volume_is_never_taken_for_a_staging_volume(env):
     await discard_staging(env, "op")
 
     assert read_all(env) == {"db": "old", "skep-staging-op-1": "mine"}
+
+
+async def test_labels_owners_and_empty_volumes_survive_the_loss_of_the_database(env):
+    await install(env, STAGING, DB, 5, "db.old")
+    await create(env, "share", options=TMPFS)
+    recovered = replace(env, store=VolumeStore(FakeRecords()))
+
+    await adopt_directories(recovered)
+
+    assert recovered.store.all() == env.store.all()
+
+
+async def test_installed_data_is_never_recovered_as_a_staging_volume(env):
+    await env.disk.rename(STAGING, "installed")  # a crash before the note was written again
+    recovered = replace(env, store=VolumeStore(FakeRecords()))
+
+    await adopt_directories(recovered)
+    await discard_staging(recovered, "op")
+
+    assert read_all(recovered) == {"db": "old", "installed": "new"}
