@@ -12,7 +12,7 @@ from tests.manual.pages import example
 from tests.support.s3_server import ACCESS_KEY, SECRET_KEY, run_s3
 from tests.support.waiting import wait_until
 
-pytestmark = needs_hosts
+pytestmark = [needs_hosts, pytest.mark.timeout(300)]
 HOSTS = 2
 
 # Only a clean stop leaves the database's file in a consistent state.
@@ -67,7 +67,7 @@ def deploy(manager, labels, exit_code=0):
 def test_backup_has_the_files_of_the_stopped_database_which_then_runs_again(manager):
     assert read_backup(manager, "shop_rows", ("/skep-volume", "/state")) == "closed\n"
     assert read_backup(manager, "shop_uploads", ("/skep-volume", "/1")) == "photo\n"
-    assert manager.skep("exec", "shop_db", "cat", "/data/state") == "open\n"
+    assert shell.run(manager, "skep exec shop_db cat /data/state") == "open\n"
 
 
 def test_deploy_fails_with_its_backup_and_succeeds_with_a_repaired_command(manager):
@@ -89,9 +89,15 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
     def label(text):
         manager.docker("service", "update", "-d", "--label-add", text, "shop_db")
 
-    before = count_snapshots(manager, "shop_rows")
+    def count_backups():
+        operations = manager.get("/cluster/volume-operations")
+        return sum(
+            (o.get("Volumes"), o["Phase"]) == (["shop_rows"], "completed") for o in operations
+        )
+
+    before = count_backups()
     label("skep.backup.schedule=*/2 * * * * *")
-    wait_until(lambda: count_snapshots(manager, "shop_rows") > before, "a scheduled backup", 60)
+    wait_until(lambda: count_backups() > before, "a scheduled backup", 60)
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
 

@@ -27,6 +27,7 @@ from skep.process.commands import run_command
 from skep.process.tasks import run_to_completion
 from skep.process.times import to_api_time
 
+_RESET_HINT: Final = "If that is intended, run `skep volume check --reset SECRET`"
 _INIT_TIMEOUT_S: Final = 120.0
 _MAX_IDS_PER_COMMAND: Final = 2000
 _RESTORE_ROOT: Final = "/skep-restore"
@@ -73,7 +74,7 @@ class Restic:
             if expected:
                 raise RepositoryMissing(
                     f"{error.message} any more, or not for this node, and Skep does not create it "
-                    "again: restore it, or mount its folder on every node"
+                    f"again: restore it, or mount its folder on every node. {_RESET_HINT}"
                 ) from None
             if not may_create:
                 raise
@@ -83,7 +84,8 @@ class Restic:
         if expected and found != expected:
             raise Conflict(
                 f"{self._address} has the repository {found[:10]}, not {expected[:10]}: it was "
-                "replaced, or the address does not lead to the same place from every node"
+                "replaced, or the address does not lead to the same place from every node. "
+                f"{_RESET_HINT}"
             )
         return found
 

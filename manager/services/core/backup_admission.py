@@ -36,6 +36,7 @@ from skep.api.labels.table.backups import (
     BACKUP_DUMP,
     BACKUP_LOAD,
     BACKUP_REPOSITORY,
+    BACKUP_SCHEDULE,
     BACKUP_STOP,
     BACKUP_TIMEZONE,
     BACKUPS,
@@ -72,14 +73,13 @@ def check_backup_labels(spec: ServiceSpec) -> list[str]:
             check_backup_values(labels)
         except InvalidSpec as error:
             raise InvalidSpec(f"the volume at {mount.Target}: {error.reason}") from None
-        if (labels or (service_labels and is_data_volume(mount))) and not list_volume_names(
-            spec, mount
-        ):
+        applied = service_labels | labels if is_data_volume(mount) else labels
+        if _asks_for_backups(applied) and not list_volume_names(spec, mount):
             raise InvalidSpec(
                 f"the volume at {mount.Target} cannot be backed up, because each task or node has "
                 "another one: give it a fixed name, or put the backup labels on the other volumes"
             )
-    if not service_labels:
+    if not _asks_for_backups(service_labels):
         return []
     volumes = [mount.Target for mount in mounts if is_data_volume(mount)]
     if BACKUP_DUMP.is_set(service_labels) and len(volumes) > 1:
@@ -98,6 +98,12 @@ def check_backup_labels(spec: ServiceSpec) -> list[str]:
             "backed up only if `skep claim ls` lists it"
         )
     return warnings
+
+
+def _asks_for_backups(labels: Labels) -> bool:
+    """Return whether there are backup labels, other than one that only turns the schedule off."""
+    schedule = BACKUP_SCHEDULE.normalize(labels.get(BACKUP_SCHEDULE.name, "off"))
+    return bool(labels.keys() - {BACKUP_SCHEDULE.name} or BACKUP_SCHEDULE.parse_text(schedule))
 
 
 def review_service_backups(state: State, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
@@ -172,7 +178,12 @@ def _iter_errors(settings: BackupSettings) -> Iterator[str]:
 
 
 def _iter_warnings(settings: BackupSettings, mounts: Sequence[LabelledMount]) -> Iterator[str]:
-    if not settings.stops and not settings.has_commands and any(map(_is_database, mounts)):
+    copies_live_files = not settings.stops and not settings.has_commands
+    if (
+        copies_live_files
+        and (settings.schedule or settings.is_on_deploy)
+        and any(map(_is_database, mounts))
+    ):
         yield (
             "a copy of a running database's files may be unusable: add the labels "
             f"{BACKUP_DUMP} and {BACKUP_LOAD}, or {BACKUP_STOP}=true"

@@ -108,6 +108,15 @@ def test_schedule_needs_a_repository(shop):
     [
         (app("db", volume("pg"), image="postgres:17", labels=DAILY), "may be unusable"),
         (app("db", volume("pg", "/var/lib/mysql"), labels=DAILY), "may be unusable"),
+        (
+            app(
+                "db",
+                volume("pg-{{.Node.ID}}"),
+                volume("pg", "/data/db"),
+                labels=backup(schedule="off"),
+            ),
+            None,
+        ),
         (app("db", labels=DAILY), "writes to no volume"),
         (
             app("db", volume("pg"), Mount(Type="bind", Source="/srv/a", Target="/a"), labels=DAILY),

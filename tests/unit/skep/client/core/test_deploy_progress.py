@@ -26,6 +26,15 @@ def test_states_of_tasks_get_no_lines() -> None:
     ) == ["[0:07] web: ready"]
 
 
+def test_backup_of_an_unchanged_service_ends_before_the_deploy() -> None:
+    assert log(
+        (0, "deploying", "backing_up", "the backup of rows"), (9, "deploying", None, "")
+    ) == [
+        "[0:00] web: backing up",
+        "[0:09] web: ready",
+    ]
+
+
 def test_slow_service_is_explained_once() -> None:
     steps = [(elapsed_s, "deploying", "waiting", "waits for db") for elapsed_s in (0, 44, 65, 200)]
 
