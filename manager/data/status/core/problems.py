@@ -7,20 +7,29 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.data.backups.core.schedule import compute_backup_due_ns
+from manager.data.backups.core.schedule import compute_backup_due_ns, compute_check_due_ns
+from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.core.cron_schedule import CronSchedule
 from manager.reporting.finding import FindingSubject, is_recent
+from manager.services.core.backup_settings import find_cron_schedule
 from manager.state.core.query import View
-from manager.state.objects.backup import CLUSTER_STATE, BackupRepository, VolumeBackup
+from manager.state.objects.backup import (
+    CLUSTER_STATE,
+    BackupFailure,
+    BackupRepository,
+    VolumeBackup,
+)
 from manager.state.objects.volume_operation import VolumeOperation
 from skep.api.access.redaction import hide_in_text
+from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.overview import Finding
 from skep.api.types.overview import FindingLevel as Level
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
-from skep.process.times import HOUR_NS, MINUTE_NS, SECOND_NS, to_api_time
+from skep.process.times import DAY_NS, HOUR_NS, MINUTE_NS, SECOND_NS, to_api_time
 
 LATE_AFTER_NS: Final = 30 * MINUTE_NS
 STUCK_AFTER_NS: Final = 2 * MINUTE_NS
+_CHECK_LATE_AFTER_NS: Final = DAY_NS
 _MAX_RUN_NS: Final = 12 * HOUR_NS
 _FAILURES_OF_AN_ERROR: Final = 3
 _BACKUP_KINDS: Final = (VolumeOperationKind.BACKUP, VolumeOperationKind.CLUSTER_BACKUP)
@@ -44,7 +53,9 @@ def list_problems(view: View, now_ns: int) -> list[DataProblem]:
         for record in view.volume_backups
         if (finding := check_backup(view, record, now_ns))
     ]
-    repositories = [p for record in view.backup_repositories for p in _check_repository(record)]
+    repositories = [
+        p for record in view.backup_repositories for p in _check_repository(view, record, now_ns)
+    ]
     operations = [
         DataProblem(f"operation/{operation.id}", _report_stuck(operation))
         for operation in view.volume_operations
@@ -60,7 +71,8 @@ def get_subject(volume: str) -> FindingSubject:
 
 def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | None:
     """Return the worst problem of a volume's backups. Without a schedule, it lasts for a day."""
-    subject, last, failure = get_subject(record.volume), record.last_good, record.failure
+    subject, last = get_subject(record.volume), record.last_good
+    failure = _drop_cancelled(record.failure)
     is_cluster, due_ns = record.volume == CLUSTER_STATE, compute_backup_due_ns(record)
     back_up = (
         "skep cluster backup --repository" if is_cluster else f"skep volume backup {record.volume}"
@@ -69,13 +81,13 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
     if failure is not None and (record.schedule or is_recent(failure.time_ns, now_ns)):
         is_error = is_late or (bool(record.schedule) and failure.count >= _FAILURES_OF_AN_ERROR)
         failed = "the last backup has" if failure.count == 1 else f"{failure.count} backups have"
-        message = f"{failed} failed, and {describe_last_backup(record)}: "
+        message = f"{failed} failed, and {_describe_last_backup(record)}: "
         message += hide_in_text(failure.message)
         level = Level.ERROR if is_error else Level.WARNING
         return subject.report(level, "backup-failed", message, back_up)
     if is_late:
         message = (
-            f"the backup of {_format_time(due_ns)} is late, and {describe_last_backup(record)}"
+            f"the backup of {_format_time(due_ns)} is late, and {_describe_last_backup(record)}"
         )
         return subject.report(Level.ERROR, "backup-late", message, back_up)
     is_relevant = last is not None and (record.schedule or is_recent(last.time_ns, now_ns))
@@ -87,7 +99,7 @@ def check_backup(view: View, record: VolumeBackup, now_ns: int) -> Finding | Non
     return None
 
 
-def describe_last_backup(record: VolumeBackup) -> str:
+def _describe_last_backup(record: VolumeBackup) -> str:
     """Return a clause with the time of the last good backup."""
     if record.last_good is None:
         return "there is no good one"
@@ -110,19 +122,29 @@ def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
     return max(deadline_ns, min(next_ns, due_ns + _MAX_RUN_NS))
 
 
-def _check_repository(record: BackupRepository) -> Iterator[DataProblem]:
-    subject = FindingSubject("repository", record.secret)
-    command = f"skep volume check --repository {record.secret}"
-    if (failure := record.check.failure) is not None:
-        message = (
-            f"its check has failed, so a restore may fail too: {hide_in_text(failure.message)}"
-        )
+def _check_repository(view: View, record: BackupRepository, now_ns: int) -> Iterator[DataProblem]:
+    subject, name = FindingSubject("repository", record.secret), record.secret
+    command = f"skep volume check {name}"
+    due_ns = compute_check_due_ns(record, find_cron_schedule(BACKUP_CHECK, get_swarm_labels(view)))
+    if failure := _drop_cancelled(record.check.failure):
+        message = "its check has failed, so a restore may fail too: "
+        message += hide_in_text(failure.message)
         finding = subject.report(Level.ERROR, "repository-check-failed", message, command)
-        yield DataProblem(f"check/{record.secret}", finding)
-    if (failure := record.prune.failure) is not None:
+        yield DataProblem(f"check/{name}", finding)
+    elif 0 < due_ns < now_ns - _CHECK_LATE_AFTER_NS:
+        message = f"its check of {_format_time(due_ns)} is late"
+        finding = subject.report(Level.WARNING, "repository-check-late", message, command)
+        yield DataProblem(f"check/{name}", finding)
+    if failure := _drop_cancelled(record.prune.failure):
         message = f"expired snapshots cannot be deleted: {hide_in_text(failure.message)}"
+        command = f"skep volume check --prune {name}"
         finding = subject.report(Level.WARNING, "repository-prune-failed", message, command)
-        yield DataProblem(f"prune/{record.secret}", finding)
+        yield DataProblem(f"prune/{name}", finding)
+
+
+def _drop_cancelled(failure: BackupFailure | None) -> BackupFailure | None:
+    """Return a failure unless it is only a user's cancellation, which may make its subject late."""
+    return None if failure is None or (failure.is_cancelled and failure.count == 1) else failure
 
 
 def is_stuck(operation: VolumeOperation, now_ns: int) -> bool:

@@ -58,6 +58,17 @@ def test_backup_that_began_in_time_may_run_until_the_next_is_due(cluster):
     assert [len(list_findings(cluster, minutes)) for minutes in (106, 108)] == [0, 1]
 
 
+def test_cancelled_check_is_no_failure_but_becomes_late(cluster):
+    check = Upkeep(failure=BackupFailure(time_ns=1, message="it was cancelled", is_cancelled=True))
+    record = BackupRepository(id="r", secret="s3", opened_ns=cluster.now_ns, check=check)
+    cluster.store("backup_repositories", record)
+
+    assert list_findings(cluster) == []
+    assert list_findings(cluster, 8 * 24 * 60) == [
+        ("warning", "repository-check-late", "skep volume check s3")
+    ]
+
+
 def test_finding_does_not_quote_a_password(cluster):
     cluster.record(failures=1, error="cannot open rest:https://ann:hunter2@host/")
 
