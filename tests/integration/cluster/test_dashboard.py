@@ -82,7 +82,7 @@ PAGES = {
     "tasks": "no suitable node",
     "nodes": "host2",
     "nodes/host2": "shop_orders.1",
-    "volumes": "All volumes",
+    "volumes": "none (on host0)",
     "secrets": "api-key",
     "secrets/api-key": "unplaced.1",
     "events": "Details",
@@ -122,6 +122,7 @@ def manager(swarm: Cluster) -> Host:
     (shell.home(host) / "shop.yml").write_text(STACK)
     deploy_stack(host, "classic")
     deploy_stack(host, "express")
+    host.docker("volume", "create", "invoices")
     host.docker("secret", "create", "api-key", "-", stdin=b"key")
     flags = ("--replicas=30", "--secret=api-key", "--constraint=node.labels.gpu==yes")
     create_service(host, "unplaced", *flags, *SLEEPER)
