@@ -24,7 +24,7 @@ _EXIT_LOCKED: Final = 11
 _EXIT_WRONG_PASSWORD: Final = 12
 
 _KEPT_LINES: Final = 50
-_SHOWN_LINES: Final = 4
+_SHOWN_LINES: Final = 3
 _MAX_COUNTED_REQUESTS: Final = 1000
 _RETRY: Final = re.compile(r"(\S[^:]*) returned error, retrying after \S+: ")
 _NOISE: Final = re.compile(
@@ -61,7 +61,7 @@ class IncompleteSnapshot(Internal):
 
 
 class ErrorLog:
-    """The last lines of restic's stderr, without credentials, and the retries of each request."""
+    """The gist of restic's stderr, without credentials, and the retries of each request."""
 
     def __init__(self, access: RepositoryAccess) -> None:
         self._address = describe_address(access.Address)
@@ -71,6 +71,7 @@ class ErrorLog:
         # Masking a password such as "backup" in every word would reveal it.
         words = "|".join(re.escape(value) for value in (access.Password, *keys) if value)
         self._credentials = re.compile(rf"(?<!\w)(?:{words})(?!\w)")
+        self._first_line = ""
         self._lines: deque[str] = deque(maxlen=_KEPT_LINES)
         self._retries: Counter[str] = Counter()
 
@@ -85,6 +86,7 @@ class ErrorLog:
         for text in _unwrap_json(line).splitlines():
             if text and text != self._address and not _NOISE.match(text):
                 self._lines.append(text.removeprefix("Fatal: ").removeprefix("subprocess ssh: "))
+                self._first_line = self._first_line or self._lines[0]
         return count
 
     def to_error(  # noqa: PLR0911 - one for each cause
@@ -92,7 +94,8 @@ class ErrorLog:
     ) -> SkepError:
         """Return the error of a run; `exit_code` is None if it was ended during its retries."""
         text, subject = "\n".join(self._lines), f"the repository {self._address}"
-        lines = list(dict.fromkeys(self._lines))[-_SHOWN_LINES:]
+        # The first error is often the cause of the others.
+        lines = dict.fromkeys([self._first_line, *[*dict.fromkeys(self._lines)][-_SHOWN_LINES:]])
         masked = self._credentials.sub("xxxxx", redact_credentials("; ".join(lines)))
         detail = sanitize_line(masked, 800) or f"exit code {exit_code}"
         if exit_code == EXIT_INCOMPLETE and command == "backup":
