@@ -70,7 +70,7 @@ class S3Server:
         self.buckets.mkdir(exist_ok=True)
         flags = [f"--addr={self.ip}:{self.port}", f"--auth-key={ACCESS_KEY},{SECRET_KEY}"]
         # Without a cache of directories, it sees the files that a test changes or damages.
-        flags += ["--dir-cache-time=0", "--config=", "--etag-hash="]
+        flags += ["--dir-cache-time=0", "--config=", "--etag-hash=", "--no-cleanup"]
         if self.has_tls:
             if not (self.work_dir / "ca.pem").exists():
                 make_certificates(self.work_dir, self.ip)
