@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import subprocess
 from contextlib import asynccontextmanager, suppress
@@ -9,6 +10,10 @@ from itertools import count
 from pathlib import Path
 
 import msgspec
+from cryptography.hazmat.primitives.ciphers import Cipher
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.ciphers.modes import CTR
+from cryptography.hazmat.primitives.poly1305 import Poly1305
 from msgspec.structs import replace
 
 from agent.data.env import DataEnv, StepProgress
@@ -49,6 +54,20 @@ class BackupNode:
             self.access, _ = parse_repository(secret.encode())
         info = await self.take(steps.OpenRepository, MayCreate=True)
         self.access = replace(self.access, ID=info.ID)
+        if not secret:
+            self._replace_key()
+
+    def _replace_key(self) -> None:
+        """Give the folder a key that is quick to derive, which saves half a second in each run."""
+        salt, nonce, costs = os.urandom(64), os.urandom(16), {"N": 16, "r": 8, "p": 1}
+        key = hashlib.scrypt(PASSWORD.encode(), salt=salt, n=16, r=8, p=1, dklen=64)
+        master_key = self.run_restic("cat", "masterkey", "--no-lock").encode()
+        encrypted = Cipher(AES(key[:32]), CTR(nonce)).encryptor().update(master_key)
+        mask = Cipher(AES(key[32:48]), CTR(nonce)).encryptor().update(bytes(16))
+        data = nonce + encrypted + Poly1305.generate_tag(key[48:] + mask, encrypted)
+        content = msgspec.json.encode({"kdf": "scrypt", **costs, "salt": salt, "data": data})
+        (old,) = (self.folder / "keys").iterdir()
+        old.rename(old.with_name(hashlib.sha256(content).hexdigest())).write_bytes(content)
 
     async def back_up(self, **fields) -> steps.Snapshot:
         """Back up the volume, a minute after its last backup."""

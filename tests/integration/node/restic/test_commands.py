@@ -9,7 +9,7 @@ import pytest
 
 from agent.data.env import DataEnv
 from agent.data.restic import hooks
-from agent.data.restic.commands import CommandFailed
+from agent.data.restic.commands import CommandFailed, ShellCommand, run_in_container
 from agent.data.restic.core.failures import RepositoryLocked
 from skep.api.errors import Unavailable
 from skep.api.types import volume_steps as steps
@@ -62,6 +62,20 @@ async def test_dump_comes_back_whole(node, container):
     assert (snapshot.IsDump, snapshot.SizeBytes, snapshot.FileCount) == (True, len(rows), 1)
     assert hash((restored / "dump").read_bytes()) == hash(rows)
     assert (restored / "dump").stat().st_mode & 0o777 == 0o644
+
+
+async def test_output_is_whole_if_the_command_ends_before_it_is_read(node, container):
+    chunks = []
+
+    async def write(chunk):
+        await until((node.volume / "ended").exists, "the command's end")
+        chunks.append(chunk)
+
+    script = "head -c 900000 /dev/zero; touch /data/ended"
+    command = ShellCommand("the dump", script, 60, write)
+    await run_in_container(node.env.containers, container, command)
+
+    assert len(b"".join(chunks)) == 900_000
 
 
 @both_versions

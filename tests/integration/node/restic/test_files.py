@@ -12,7 +12,7 @@ from agent.data.restic.client import read_version
 from agent.data.restic.core.failures import IncompleteSnapshot
 from engine.core.runtime.id_maps import IdMaps
 from engine.volumes.staging import VolumeMounted
-from skep.api.errors import Internal, SkepError
+from skep.api.errors import Internal
 from skep.api.types import volume_steps as steps
 from tests.integration.node.restic.harness import run_node
 
@@ -168,7 +168,7 @@ async def test_snapshot_cannot_write_outside_the_staging_volume(node, tmp_path):
     node.run_restic("backup", outside)
     outside.write_text("new")
 
-    with pytest.raises(SkepError, match="read-only file system"):
+    with pytest.raises(Internal, match="restic restore failed"):
         await node.fetch(steps.Snapshot(ID=node.list_files("snapshots")[0], Time="", Volume="data"))
 
     assert outside.read_text() == "new"

@@ -7,7 +7,7 @@ import socket
 import pytest
 from msgspec.structs import replace
 
-from agent.data.restic import runner
+from agent.data.restic import process, runner
 from agent.data.restic.core.failures import RepositoryMissing
 from skep.api.errors import Conflict, Internal, InvalidArgument, Unavailable
 from skep.api.types import volume_steps as steps
@@ -82,6 +82,26 @@ async def test_silent_server_fails_the_step(node, monkeypatch):
         s3.stop()
         with socket.create_server((s3.ip, s3.port)), pytest.raises(Unavailable, match="no answer"):
             await node.create_repository(s3.build_secret())
+
+
+async def test_s3_is_called_through_the_proxy_if_it_needs_one(node, monkeypatch):
+    requests = []
+
+    async def refuse(reader, writer):
+        requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
+        writer.write(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
+        writer.close()
+
+    async with await asyncio.start_server(refuse, "127.0.0.1", 0) as proxy:
+        url = f"http://me:proxy-password@127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
+        monkeypatch.setattr(process, "get_proxy_if_needed", lambda _: url)
+        keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+        node.access = replace(node.access, Address="s3:s3.invalid/backups", Variables=keys)
+        with pytest.raises(Unavailable, match="Service Unavailable") as raised:
+            await node.take(steps.OpenRepository)
+
+    assert requests[0].startswith("CONNECT s3.invalid:443 ")
+    assert "proxy-password" not in raised.value.message
 
 
 async def test_server_that_is_lost_during_a_backup_fails_it_and_leaves_no_lock(node, monkeypatch):
