@@ -120,6 +120,17 @@ install_faketime() { # for `make test-chaos`; with Debian 12's build, Python's t
     install -D source/faketime/src/libfaketimeMT.so.1 env/lib/libfaketime.so
 }
 
+install_mysql() { # for `make test-soak`
+    conda_install "$PWD/env" mysql-server=9.6.0 mysql-client=9.6.0
+}
+
+install_mariadb() { # for `make test-soak`
+    "$top/../../packaging/take_packages.sh" bookworm "$PWD/tree" mariadb-{server,client}{,-core} \
+        libaio1 liburing2 libpmem1 libnuma1 libndctl6 libdaxctl1 libkmod2 ||
+        fail "cannot download Debian's packages of MariaDB; this needs apt-get and dpkg."
+    ln -s tree/usr env
+}
+
 install_keycloak() { # for `make test-keycloak`
     need_maven
     mvn -q -B dependency:copy -Dartifact=org.keycloak:keycloak-quarkus-dist:26.4.0:tar.gz -DoutputDirectory=.

@@ -3,6 +3,7 @@
 import io
 import os
 import re
+import shutil
 import sys
 import tarfile
 from functools import cache
@@ -40,6 +41,17 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
 fi
 exec postgres -h '*'
 """
+_MYSQL_ID = 999
+_START_MYSQL = """#!/bin/sh -e
+if [ ! -e /var/lib/mysql/mysql ]; then {initialize}; fi
+password=$(cat "${{MYSQL_ROOT_PASSWORD_FILE:-$MARIADB_ROOT_PASSWORD_FILE}}")
+if [ ! -e /var/lib/mysql/shop ]; then
+    echo "ALTER USER root@localhost IDENTIFIED BY '$password';" >/tmp/init.sql
+    echo "CREATE DATABASE shop;" >>/tmp/init.sql
+    set -- --init-file=/tmp/init.sql
+fi
+exec {server} "$@"
+"""
 _LIST_MODULES = """
 import sys, shop, encodings.idna
 for module in [*sys.modules.values()]:
@@ -68,9 +80,62 @@ def save_hub_images():
     return docker_archive([python, _make_postgres(), _make_redis()])
 
 
+def save_database(name):
+    """Return an archive of the stand-in for `postgres`, `redis`, `mysql`, `mariadb` or `sqlite`."""
+    makers = {"postgres": _make_postgres, "redis": _make_redis, "sqlite": _make_sqlite}
+    makers |= {"mysql": _make_mysql, "mariadb": _make_mariadb}
+    return docker_archive([makers[name]()])
+
+
+def _make_mysql():
+    programs = [_find("mysql", name) for name in ("mysqld", "mysql", "mysqldump", "mysqladmin")]
+    prefix = programs[0].parents[1]
+    files = [prefix / "share/mysql/english", prefix / "lib/plugin/component_reference_cache.so"]
+    start = _START_MYSQL.format(initialize="mysqld --initialize-insecure", server="mysqld")
+    return _make_mysql_image("mysql:9", [_copy(programs, files)], start)
+
+
+def _make_mariadb():
+    prefix = _find("mariadb", "mariadb").parents[1]
+    names = ("mariadb", "mariadb-dump", "mariadb-admin", "my_print_defaults", "resolveip")
+    programs = [prefix / "sbin/mariadbd", *(prefix / "bin" / name for name in names)]
+    script = ImageFile(
+        "usr/bin/mariadb-install-db", (prefix / "bin/mariadb-install-db").read_bytes()
+    )
+    links = [ImageFile(f"usr/{path.relative_to(prefix)}", str(path)) for path in programs]
+    links.append(ImageFile("usr/share/mysql", str(prefix / "share/mysql")))
+    libraries = [*prefix.glob("lib/*-linux-gnu/lib*.so.?")]
+    layers = [_copy(programs, [prefix / "share/mysql", *libraries]), make_layer([script, *links])]
+    initialize = "mariadb-install-db --auth-root-authentication-method=normal"
+    start = _START_MYSQL.format(initialize=initialize, server="mariadbd")
+    variable = f"LD_LIBRARY_PATH={libraries[0].parent}"
+    return _make_mysql_image("mariadb:10.11", layers, start, variable)
+
+
+def _make_mysql_image(tag, layers, start, *variables):
+    user = f"mysql:x:{_MYSQL_ID}:{_MYSQL_ID}::/tmp:/bin/sh\n".encode()
+    settings = b"[client]\nsocket=/tmp/sock\n[mysqld]\nsocket=/tmp/sock\ndatadir=/var/lib/mysql\n"
+    own = [
+        ImageFile("bin/start", start.encode()),
+        ImageFile("etc/passwd", PASSWD + user, 0o644),
+        ImageFile("etc/my.cnf", settings + b"pid-file=/tmp/pid\n", 0o644),
+    ]
+    data = _make_data_folder("/var/lib/mysql", _MYSQL_ID)
+    config = {"Cmd": ["start"], "Env": ["PATH=/bin:/usr/bin", *variables]}
+    return ImageSpec([tag], [busybox_layer(), *layers, make_layer(own), data], config)
+
+
+def _make_sqlite():
+    """Return an application that keeps its database open, so that rows stay in the log."""
+    layers = [busybox_layer(), _copy([Path(shutil.which("sqlite3"))])]
+    statements = "PRAGMA journal_mode=WAL; PRAGMA schema_version;"
+    script = f"(echo '{statements}'; sleep 1000) | sqlite3 -cmd '.timeout 30000' /data/app.db"
+    return ImageSpec(["app:1"], layers, {"Cmd": ["sh", "-c", script], "StopSignal": "SIGKILL"})
+
+
 def _make_postgres():
     """Return PostgreSQL, with the volume that the official image declares."""
-    names = ("postgres", "initdb", "pg_ctl", "pg_dump", "pg_isready", "psql")
+    names = ("postgres", "initdb", "pg_ctl", "pg_dump", "pg_dumpall", "pg_isready", "psql")
     programs = [_find("postgresql", name) for name in names]
     prefix = programs[0].parents[1]
     share = prefix / "share"
@@ -92,7 +157,10 @@ def _make_postgres():
 
 
 def _make_redis():
-    layers = [busybox_layer(), _copy([_find("redis", "redis-server")])]
+    layers = [
+        busybox_layer(),
+        _copy([_find("redis", f"redis-{name}") for name in ("server", "cli")]),
+    ]
     config = {"Cmd": ["redis-server"], "WorkingDir": "/data", "Volumes": {"/data": {}}}
     return ImageSpec(["redis:8"], layers, config)
 
@@ -137,9 +205,9 @@ def _copy(programs, files=()):
     return buffer.getvalue()
 
 
-def _make_data_folder():
-    folder = tarfile.TarInfo(_DATA[1:])
-    folder.type, folder.mode, folder.uid, folder.gid = tarfile.DIRTYPE, 0o700, *[_POSTGRES_ID] * 2
+def _make_data_folder(path=_DATA, owner=_POSTGRES_ID):
+    folder = tarfile.TarInfo(path[1:])
+    folder.type, folder.mode, folder.uid, folder.gid = tarfile.DIRTYPE, 0o700, owner, owner
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         tar.addfile(folder)
