@@ -1,4 +1,4 @@
-"""A real sshd on a host's loopback, and an `ssh` command that trusts it."""
+"""A real sshd on a test host, and an `ssh` command that trusts it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ exec "$@"
 
 
 @contextmanager
-def serve_ssh(host: Host, directory: Path, environment: Mapping[str, str]) -> Iterator[Path]:
+def serve_ssh(
+    host: Host, directory: Path, environment: Mapping[str, str], address: str = "127.0.0.1"
+) -> Iterator[Path]:
     """Run sshd for sessions with this environment; yield a directory for the client's PATH.
 
     Its `ssh` reaches the server as `node1`, and as `stranger` with a key that the server lacks.
@@ -32,15 +34,15 @@ def serve_ssh(host: Host, directory: Path, environment: Mapping[str, str]) -> It
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(directory / name))
     variables = " ".join(f"{name}={value}" for name, value in environment.items())
     (directory / "sshd_config").write_text(
-        f"ListenAddress 127.0.0.1\nHostKey {directory}/host_key\nPidFile none\nStrictModes no\n"
+        f"ListenAddress {address}\nHostKey {directory}/host_key\nPidFile none\nStrictModes no\n"
         f"AuthorizedKeysFile {directory}/user_key.pub\nAuthenticationMethods publickey\n"
         f"KexAlgorithms curve25519-sha256\nPermitUserRC no\nUsePAM yes\nSetEnv {variables}\n"
     )
-    (directory / "known_hosts").write_text(f"127.0.0.1 {(directory / 'host_key.pub').read_text()}")
+    (directory / "known_hosts").write_text(f"{address} {(directory / 'host_key.pub').read_text()}")
     (directory / "ssh_config").write_text(
         f"Host node1\nIdentityFile {directory}/user_key\n"
         f"Host stranger\nIdentityFile {directory}/stranger_key\n"
-        f"Host *\nHostName 127.0.0.1\nIdentitiesOnly yes\nIdentityAgent none\nBatchMode yes\n"
+        f"Host *\nHostName {address}\nIdentitiesOnly yes\nIdentityAgent none\nBatchMode yes\n"
         f"UserKnownHostsFile {directory}/known_hosts\n"
     )
     programs = directory / "bin"
