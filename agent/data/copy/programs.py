@@ -12,7 +12,12 @@ from typing import Final
 import structlog
 
 from agent.data.copy.core.listing import FIND_COMMAND
-from agent.data.copy.core.rsync import build_client_command, build_server_config, find_error
+from agent.data.copy.core.rsync import (
+    RsyncRun,
+    build_client_command,
+    build_server_config,
+    find_error,
+)
 from agent.data.sandbox.process import VOLUME_PATH, VolumeMount, run_in_sandbox
 from agent.peers.wire import write_bytes
 from skep.api.errors import Internal
@@ -111,19 +116,19 @@ async def send_files(volume: VolumeMount, relay: Relay) -> None:
 
 
 async def receive_files(
-    volume: VolumeMount, relay: Relay, sparse_paths_fd: int | None, *, is_live: bool
+    volume: VolumeMount, relay: Relay, run: RsyncRun, paths_fd: int, *, is_live: bool
 ) -> None:
-    """Run rsync for the listed sparse files, or else for the whole volume.
+    """Run rsync as the client of a relay.
 
     Errors:  NoSpaceLeft, Internal, Unavailable, Unsupported; OSError if the peer's link fails.
     """
     ours, theirs = _create_socket_pair()
     with ours, theirs:
         async with run_in_sandbox(
-            build_client_command(is_sparse=sparse_paths_fd is not None),
+            build_client_command(run),
             volume,
             is_isolated=True,
-            stdin=DEVNULL if sparse_paths_fd is None else sparse_paths_fd,
+            stdin=paths_fd,
             stdout=DEVNULL,
             channel_fd=theirs.fileno(),
         ) as process:

@@ -4,28 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import os
-import tempfile
+import time
 from contextlib import ExitStack
-from dataclasses import dataclass
-from typing import IO, Final
+from dataclasses import dataclass, field
+from typing import Final
 
 from agent.data.copy.core.listing import (
     Totals,
     collect_settled_stamps,
     compute_totals,
-    find_changed,
-    find_unmatched,
     select_stale,
 )
-from agent.data.copy.listing_file import ListingFile, create_listing
-from agent.data.copy.programs import list_files, receive_files
+from agent.data.copy.core.tuning import Rates
+from agent.data.copy.listing_file import create_listing
+from agent.data.copy.programs import list_files
 from agent.data.copy.remote import RemoteVolume
-from agent.data.copy.staging_files import invalidate_copies
+from agent.data.copy.staging_files import StaleFiles, invalidate_copies
+from agent.data.copy.volume_pass import VolumePass
 from agent.data.env import DataEnv, StepProgress
 from agent.data.sandbox.process import VolumeMount, find_program
 from agent.peers.client import PeerDialer
 from engine.volumes.staging import create_staging, get_plain_volume
-from skep.api.errors import Conflict, Internal, NoSpaceLeft, Unsupported
+from skep.api.errors import NoSpaceLeft, Unsupported
 from skep.api.types.volume_steps import CopyResult, CopyVolumes
 from skep.process import linux
 from skep.process.tasks import finish_in_thread, run_concurrently
@@ -34,16 +34,12 @@ from skep.process.tasks import finish_in_thread, run_concurrently
 _RESERVE_BYTES: Final = 64 << 20
 
 
-@dataclass(frozen=True, slots=True)
-class _VolumePass:
-    """One volume in one pass. `listing` is the source's, from the start of the pass."""
+@dataclass(slots=True)
+class _History:
+    """What the live passes of one volume have copied, and how fast."""
 
-    remote: RemoteVolume
-    staging: VolumeMount
-    listing: ListingFile
-    settled_before_s: int
-    totals: Totals
-    sparse_paths: IO[bytes]
+    stamps: set[int] = field(default_factory=set)
+    rates: Rates = field(default_factory=Rates)
 
 
 class CopyTarget:
@@ -51,45 +47,38 @@ class CopyTarget:
 
     def __init__(self, dialer: PeerDialer) -> None:
         self._dialer = dialer
-        self._copied_stamps: dict[str, dict[str, set[int]]] = {}
+        self._histories: dict[str, dict[str, _History]] = {}
 
     def forget(self, operation_id: str) -> None:
         """Release the memory of an operation that has ended."""
-        self._copied_stamps.pop(operation_id, None)
+        self._histories.pop(operation_id, None)
 
     async def copy(self, env: DataEnv, step: CopyVolumes, progress: StepProgress) -> CopyResult:
         """Run one pass over all volumes. Errors: Unavailable if a retry may succeed."""
         find_program("rsync")
-        copied = self._copied_stamps.setdefault(step.OperationID, {})
+        histories = self._histories.setdefault(step.OperationID, {})
         with ExitStack() as files:
             passes = [
-                await self._prepare(env, step, index, files)
+                await self._prepare(env, step, index, files, progress)
                 for index in range(len(step.Offer.Volumes))
             ]
             if not step.IsFinal:
                 await _check_space(passes)
+            work = []
             for volume in passes:
-                stale = select_stale(volume.listing, copied.get(volume.remote.name, set()))
-                progress.total_bytes += await finish_in_thread(
-                    invalidate_copies, volume.staging.path, stale, volume.sparse_paths
-                )
-            for volume in passes:
-                await _run_rsync(volume, progress, is_live=not step.IsFinal)
-                # A live pass syncs too, so that little is left to write while the service is down.
-                sync = asyncio.to_thread(linux.syncfs, volume.staging.path)
-                if step.IsFinal:
-                    await run_concurrently(sync, _verify(volume))
-                else:
-                    await sync
-                    copied[volume.remote.name] = await finish_in_thread(
-                        collect_settled_stamps, volume.listing, volume.settled_before_s
-                    )
+                history = histories.setdefault(volume.remote.name, _History())
+                entries = select_stale(volume.listing, history.stamps)
+                stale = await finish_in_thread(invalidate_copies, volume.staging.path, entries)
+                progress.total_bytes += stale.size_bytes
+                work.append((volume, stale, history))
+            for volume, stale, history in work:
+                await (_run_final if step.IsFinal else _run_live)(volume, stale, history)
         total_bytes = sum(volume.totals.disk_bytes for volume in passes)
         return CopyResult(TotalBytes=total_bytes, CopiedBytes=progress.done_bytes)
 
     async def _prepare(
-        self, env: DataEnv, step: CopyVolumes, index: int, files: ExitStack
-    ) -> _VolumePass:
+        self, env: DataEnv, step: CopyVolumes, index: int, files: ExitStack, progress: StepProgress
+    ) -> VolumePass:
         volume = step.Offer.Volumes[index]
         if env.volumes.store.find(volume.Name) is not None:
             get_plain_volume(env.volumes, volume.Name)  # or the install would fail, after the stop
@@ -100,8 +89,25 @@ class CopyTarget:
         settled_before_s = await remote.fetch_listing(listing)
         totals = await finish_in_thread(compute_totals, listing)
         _check_owners(volume.Name, totals, staging)
-        sparse_paths = files.enter_context(tempfile.TemporaryFile(dir=staging.path.parent))  # noqa: SIM115 - the stack closes it
-        return _VolumePass(remote, staging, listing, settled_before_s, totals, sparse_paths)
+        return VolumePass(remote, staging, listing, settled_before_s, totals, progress)
+
+
+async def _run_live(volume: VolumePass, stale: StaleFiles, history: _History) -> None:
+    is_whole, started_s = history.rates.prefers_whole_files, time.monotonic()
+    await volume.copy(stale, is_whole=is_whole)
+    # Sync now, so that little is left to write while the service is down.
+    await asyncio.to_thread(linux.syncfs, volume.staging.path)
+    history.rates = history.rates.record(
+        stale.size_bytes, time.monotonic() - started_s, is_whole=is_whole or stale.is_mostly_new
+    )
+    history.stamps = await finish_in_thread(
+        collect_settled_stamps, volume.listing, volume.settled_before_s
+    )
+
+
+async def _run_final(volume: VolumePass, stale: StaleFiles, history: _History) -> None:
+    await volume.copy(stale, is_whole=history.rates.prefers_whole_files)
+    await run_concurrently(asyncio.to_thread(linux.syncfs, volume.staging.path), volume.verify())
 
 
 def _check_owners(name: str, totals: Totals, staging: VolumeMount) -> None:
@@ -113,7 +119,7 @@ def _check_owners(name: str, totals: Totals, staging: VolumeMount) -> None:
         )
 
 
-async def _check_space(passes: list[_VolumePass]) -> None:
+async def _check_space(passes: list[VolumePass]) -> None:
     needed_bytes = _RESERVE_BYTES
     for volume in passes:
         with create_listing(volume.staging.path.parent) as present:
@@ -127,43 +133,3 @@ async def _check_space(passes: list[_VolumePass]) -> None:
                 f"the copy needs {needed_bytes >> 20} MiB more, and {free_bytes >> 20} MiB are "
                 "free: free some space on this node, or choose another node"
             )
-
-
-async def _run_rsync(volume: _VolumePass, progress: StepProgress, *, is_live: bool) -> None:
-    def count_bytes(size_bytes: int) -> None:
-        progress.done_bytes += size_bytes
-        progress.total_bytes = max(progress.total_bytes, progress.done_bytes)
-
-    if volume.sparse_paths.tell():
-        os.lseek(volume.sparse_paths.fileno(), 0, os.SEEK_SET)
-        async with volume.remote.connect_rsync(count_bytes) as relay:
-            await receive_files(
-                volume.staging, relay, volume.sparse_paths.fileno(), is_live=is_live
-            )
-    async with volume.remote.connect_rsync(count_bytes) as relay:
-        await receive_files(volume.staging, relay, None, is_live=is_live)
-
-
-async def _verify(volume: _VolumePass) -> None:
-    """Compare both volumes' listings. rsync has verified the checksum of each file that it sent."""
-    directory, name = volume.staging.path.parent, volume.remote.name
-    with create_listing(directory) as source, create_listing(directory) as copy:
-        await run_concurrently(
-            volume.remote.fetch_listing(source),
-            list_files(volume.staging, copy.append, is_live=False),
-        )
-        if (path := await finish_in_thread(find_changed, volume.listing, source)) is not None:
-            raise Conflict(
-                f"{_quote(path)} in the volume {name} has changed after its tasks stopped: stop "
-                f"the program on {volume.remote.step.PeerName} that writes to it, and try again"
-            )
-        for entries, others in ((source, copy), (copy, source)):
-            if (path := await finish_in_thread(find_unmatched, entries, others)) is not None:
-                raise Internal(
-                    f"the copy of {_quote(path)} in the volume {name} has another type, size, "
-                    "owner, mode or time: check that this node's file system supports them"
-                )
-
-
-def _quote(path: bytes) -> str:
-    return repr("/" + path.decode(errors="replace"))

@@ -15,7 +15,8 @@ import pytest
 from msgspec import structs
 
 from agent.data.copy import source as source_module
-from agent.data.copy import target as target_module
+from agent.data.copy import volume_pass
+from agent.data.copy.core.tuning import Rates
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
@@ -141,7 +142,9 @@ async def test_files_and_metadata_arrive_as_containers_see_them(moves, source, t
 
 
 @pytest.mark.usefixtures("settle_at_once")
-async def test_final_pass_finds_changes_that_keep_size_and_time(move):
+@pytest.mark.parametrize("is_whole", [False, True])
+async def test_final_pass_finds_changes_that_keep_size_and_time(move, monkeypatch, is_whole):
+    monkeypatch.setattr(Rates, "prefers_whole_files", is_whole)
     for name in ("rewritten", "linked", "one/file", "two/file"):
         (move.data / name).parent.mkdir(exist_ok=True)
         (move.data / name).write_text(name)
@@ -174,12 +177,13 @@ async def test_final_pass_finds_a_write_to_a_mapped_page_that_was_dirty_before(m
 
 
 @pytest.mark.usefixtures("settle_at_once")
-async def test_final_pass_sends_only_the_changed_part_of_a_large_file(move):
-    for name in ("changed", "unchanged"):
-        (move.data / name).write_bytes(random.randbytes(48 << 20))
+async def test_final_pass_sends_only_the_changed_parts_of_large_files(move):
+    for name in ("changed", "second", "unchanged"):
+        (move.data / name).write_bytes(random.randbytes(32 << 20))
     await move.run_pass()
     untouched_ns = (move.copy / "unchanged").stat().st_ctime_ns
     rewrite_unnoticeably(move.data / "changed", "new")
+    rewrite_unnoticeably(move.data / "second", "new")
 
     result = await move.run_pass(is_final=True)
 
@@ -211,13 +215,13 @@ async def test_live_passes_endure_files_that_change_their_types(move):
 
 async def test_write_during_the_final_pass_fails_it(move, monkeypatch):
     (move.data / "rows").write_text("old")
-    receive_files = target_module.receive_files
+    receive_files = volume_pass.receive_files
 
     async def receive_then_write(*arguments, **options):
         await receive_files(*arguments, **options)
         rewrite_unnoticeably(move.data / "rows", "new")
 
-    monkeypatch.setattr(target_module, "receive_files", receive_then_write)
+    monkeypatch.setattr(volume_pass, "receive_files", receive_then_write)
 
     with pytest.raises(Conflict, match="'/rows' in the volume db has changed"):
         await move.run_pass(is_final=True)

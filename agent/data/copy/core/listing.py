@@ -54,8 +54,8 @@ class Entry(NamedTuple):
 class Totals(NamedTuple):
     """The sums and the maxima of a listing. Hard links count once."""
 
-    count: int
     disk_bytes: int
+    max_file_bytes: int
     max_uid: int
     max_gid: int
 
@@ -87,12 +87,12 @@ def _parse_entry(record: bytes) -> Entry:
 
 def compute_totals(entries: Iterable[Entry]) -> Totals:
     """Return the totals of a listing."""
-    count = disk_bytes = max_uid = max_gid = 0
+    disk_bytes = max_file_bytes = max_uid = max_gid = 0
     for entry in entries:
-        count += 1
+        max_file_bytes = max(max_file_bytes, entry.size_bytes)
         disk_bytes += entry.disk_bytes // (1 if entry.kind == b"d" else entry.link_count)
         max_uid, max_gid = max(max_uid, entry.uid), max(max_gid, entry.gid)
-    return Totals(count, disk_bytes, max_uid, max_gid)
+    return Totals(disk_bytes, max_file_bytes, max_uid, max_gid)
 
 
 def collect_settled_stamps(entries: Iterable[Entry], settled_before_s: int) -> set[int]:

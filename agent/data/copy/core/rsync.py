@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import re
-from typing import Final
+from typing import Final, NamedTuple
 
 from skep.api.errors import Internal, NoSpaceLeft, SkepError, Unavailable
 
@@ -26,6 +26,21 @@ _ERROR_NUMBER: Final = re.compile(r"\((\d+)\)$")
 _MAX_LINE_LENGTH: Final = 500
 
 
+class RsyncRun(NamedTuple):
+    """The options of one run.
+
+    is_whole:   send changed files without comparing them.
+    is_sparse:  make holes of zeros. This is slow, and would take away the space that a database has
+                allocated in advance, so it is only for files with holes.
+    has_paths:  copy only the files whose paths are on stdin.
+    """
+
+    block_bytes: int
+    is_whole: bool = False
+    is_sparse: bool = False
+    has_paths: bool = False
+
+
 def build_server_config(path: str) -> str:
     """Return the rsyncd.conf of a server that sends one directory. The sandbox confines it."""
     return (
@@ -34,17 +49,17 @@ def build_server_config(path: str) -> str:
     )
 
 
-def build_client_command(*, is_sparse: bool) -> list[str]:
-    """Return the command that copies to the working directory, from the server at descriptor 3.
-
-    is_sparse:  copy only the files whose paths are on stdin, and make holes of their zeros. This is
-                slow, and would take away the space that a database has allocated in advance.
-    """
-    selection = (
-        ("--sparse", "--compress", "--files-from=-", "--from0", "--ignore-missing-args")
-        if is_sparse
-        else ("--delete",)
-    )
+def build_client_command(run: RsyncRun) -> list[str]:
+    """Return the command that copies to the working directory, from the server at descriptor 3."""
+    selection = [f"--block-size={run.block_bytes}"]
+    if run.has_paths:
+        selection += ["--files-from=-", "--from0", "--ignore-missing-args"]
+    else:
+        selection.append("--delete")
+    if run.is_sparse:
+        selection += ["--sparse", "--compress"]  # or the holes would travel as zeros
+    elif run.is_whole:
+        selection.append("--whole-file")
     return [
         *("rsync", "--archive", "--hard-links", "--acls", "--xattrs", "--numeric-ids"),
         # SELinux labels belong to a node. With any such rule, rsync no longer skips `system.*`.
