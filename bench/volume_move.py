@@ -20,10 +20,11 @@ from datetime import datetime
 from pathlib import Path
 
 from bench.store import Report
-from tests.integration.application.images import save_database
+from tests.integration.application.images import _make_postgres
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.shared_swarm import new_swarm
 from tests.integration.cluster.sshd import serve_ssh
+from tests.integration.node.images import docker_archive
 from tests.manual import shell
 from tests.support.programs import require_program
 from tests.support.waiting import wait_until
@@ -79,11 +80,14 @@ def create_database(manager: Host, source: Host, size_mb: int) -> None:
     _query(source, "CHECKPOINT")
 
 
-def move_under_writes(report: Report, hosts: list[Host], rate: int) -> None:
+def move_under_writes(report: Report, hosts: list[Host], rate: int, *, only_inserts: bool) -> None:
     """Move the database while pgbench writes, and count the transactions that it has kept."""
     manager, source, target = hosts
     old_container = _find_container(source)
-    load = _start_client(source, "pgbench", "-n", f"-c{_CLIENTS}", f"-R{rate}", f"-T{_LIMIT_S}")
+    script = source.root / "insert.sql"
+    script.write_text("INSERT INTO pgbench_history VALUES (1, 1, 1, 1, now());")
+    flags = ("-n", f"-c{_CLIENTS}", f"-R{rate}", f"-T{_LIMIT_S}")
+    load = _start_client(source, "pgbench", *flags, *([f"-f{script}"] if only_inserts else []))
     wait_until(lambda: _query(source, "SELECT 1 FROM pgbench_history LIMIT 1") == "1", "writes")
     start_s = time.time()
     operation = manager.skep("volume", "move", "--detach", "rows", target.hostname).strip()
@@ -163,20 +167,23 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="bench.volume_move", description=__doc__)
     parser.add_argument("--size", type=int, default=2000, metavar="MB")
     parser.add_argument("--rate", type=int, default=200, help="transactions per second")
+    parser.add_argument("--inserts", action="store_true", help="insert rows, and update none")
+    parser.add_argument("--no-rates", action="store_true", help="measure only the stop")
     options = parser.parse_args()
     report = Report()
     with new_swarm(3) as hosts:
         manager, source, target = hosts
-        image = save_database("postgres")
+        image = docker_archive([_make_postgres()])
         for host in hosts:
             host.docker("load", stdin=image)
         for host in (manager, target):
             manager.docker("node", "update", "--availability=pause", host.hostname)
         create_database(manager, source, options.size)
         manager.docker("node", "update", "--availability=active", target.hostname)
-        move_under_writes(report, hosts, options.rate)
-        manager.skep("volume", "prune", "--yes")
-        compare_rates(report, manager, target, source)
+        move_under_writes(report, hosts, options.rate, only_inserts=options.inserts)
+        if not options.no_rates:
+            manager.skep("volume", "prune", "--yes")
+            compare_rates(report, manager, target, source)
     print(f"load average at the end: {os.getloadavg()[0]:.1f}")
     return int(bool(report.missed))
 
