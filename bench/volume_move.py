@@ -20,11 +20,10 @@ from datetime import datetime
 from pathlib import Path
 
 from bench.store import Report
-from tests.integration.application.images import _make_postgres
+from tests.integration.application.images import save_database
 from tests.integration.cluster.host import Host
 from tests.integration.cluster.shared_swarm import new_swarm
 from tests.integration.cluster.sshd import serve_ssh
-from tests.integration.node.images import docker_archive
 from tests.manual import shell
 from tests.support.programs import require_program
 from tests.support.waiting import wait_until
@@ -173,7 +172,7 @@ def main() -> int:
     report = Report()
     with new_swarm(3) as hosts:
         manager, source, target = hosts
-        image = docker_archive([_make_postgres()])
+        image = save_database("postgres")
         for host in hosts:
             host.docker("load", stdin=image)
         for host in (manager, target):
