@@ -11,6 +11,7 @@ from agent.core.task_to_container import TaskContainer
 from agent.ports.executor import Executor
 from skep.api.anonymous_volumes import build_image_mounts
 from skep.api.errors import NotFound
+from skep.api.labels.backups import select_backup_labels
 from skep.api.labels.table.services import VOLUME_CLAIM
 from skep.api.types.assignments import AssignedTask
 from skep.api.types.claims import (
@@ -20,15 +21,17 @@ from skep.api.types.claims import (
     list_claimable_volumes,
     parse_claim_names,
 )
+from skep.api.types.tasks import TaskState
 
 
 class ClaimedVolumeMissing(NotFound):
     """The volume or directory that holds a slot's data is not on this node."""
 
-    def __init__(self, source: str, claim: str) -> None:
+    def __init__(self, source: str, claim: str, *, may_have_backup: bool = False) -> None:
         kind = "folder" if source.startswith("/") else "volume"
+        how = f" with `skep volume restore {source}`" * (may_have_backup and kind == "volume")
         super().__init__(
-            f"the {kind} {source} is missing on this node: restore it, or use "
+            f"the {kind} {source} is missing on this node: restore it{how}, or use "
             f"`skep claim release {claim}` to start with an empty {kind}"
         )
 
@@ -56,7 +59,17 @@ async def check_claimed_volumes(
     for source, claim in _find_claim_names(task, container).items():
         exists = executor.has_path if source.startswith("/") else executor.has_volume
         if source in claimed and not await exists(source):
-            raise ClaimedVolumeMissing(source, claim)
+            # A stateful service without backups keeps the message of 0.3.0, for scripts.
+            is_new = CLAIMS_LABEL in task.ServiceLabels or select_backup_labels(task.ServiceLabels)
+            raise ClaimedVolumeMissing(source, claim, may_have_backup=bool(is_new))
+
+
+def needs_fresh_assignment(task: AssignedTask, state: TaskState) -> bool:
+    """Return whether a task from before a restart may start only once the managers confirm it.
+
+    While this node was away, they may have restored the task's data on another node.
+    """
+    return CLAIMED_VOLUMES_LABEL in task.ServiceLabels and state < TaskState.RUNNING
 
 
 async def label_claimed_volumes(

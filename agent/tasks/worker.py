@@ -36,6 +36,7 @@ from agent.ports.task_storage import (
 from agent.secrets.credentials import TaskCredentials
 from agent.secrets.file_builder import TaskFileBuilder, has_files
 from agent.secrets.reloader import Reloader, ReloaderEnv
+from agent.tasks.claimed_volumes import needs_fresh_assignment
 from agent.tasks.controller import ControllerEnv, TaskController
 from agent.tasks.disk_monitor import DiskFailureMonitor
 from agent.tasks.log_publisher import LogPublisher
@@ -275,8 +276,10 @@ class TaskWorker:
         assert self._group is not None
         await self._credentials.restore(self._group, active_task_ids)
         for task_id, task in tasks.items():
-            self._sync_credentials(self._add(task, stored.tasks[task_id].status))
-            self._start_runner(task_id)
+            status = stored.tasks[task_id].status
+            self._sync_credentials(self._add(task, status))
+            if not needs_fresh_assignment(task, status.State):
+                self._start_runner(task_id)
 
     async def _report(
         self, dispatcher: DispatcherClient, session_id: str, assignments_received: asyncio.Event

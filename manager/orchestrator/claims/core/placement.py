@@ -26,6 +26,7 @@ from manager.orchestrator.claims.core.consumers import (
 from manager.orchestrator.claims.core.mounts import describe_data
 from manager.orchestrator.claims.core.node_choice import list_suitable_nodes
 from manager.scheduler.core.place import NO_NODE
+from manager.state.objects.backup import backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import Node
 from manager.state.objects.task import Task
@@ -113,15 +114,18 @@ def _explain_pinned(
     if consumer.has_auto_claims and not all(mount.is_per_slot for mount in consumer.mounts):
         group_claims = list_group_claims(state, list_colocation_group(state, consumer))
         claims = dedupe_claims([*claims, *group_claims])[:_MAX_CLAIMS_IN_MESSAGE]
+    recovery = f"`skep node recover {get_hostname(state, claim)}`" * _has_backup(state, claims)
     if node is None:
         names = " ".join(claim.name for claim in claims)
         return (
-            f"{message}: use `skep claim move {names} NODE` if NODE has the data, "
+            f"{message}: use {recovery and f'{recovery} to restore its backups, '}"
+            f"`skep claim move {names} NODE` if NODE has the data, "
             f"or `skep claim release {names}` to start without it"
         )
     # Keep the 0.3.0 message for stateful services unchanged, since scripts may match on it.
     has_only_slot_claims = not consumer.has_auto_claims and not any(c.source for c in claims)
-    return message if has_only_slot_claims else f"{message}: {suggest_remedy(node, claims)}"
+    is_unchanged = has_only_slot_claims and (is_up(node) or not recovery)
+    return message if is_unchanged else f"{message}: {suggest_remedy(node, claims)}"
 
 
 def suggest_remedy(node: Node, claims: Sequence[Claim]) -> str:
@@ -203,6 +207,11 @@ def _explain_no_node(state: State, consumer: VolumeConsumer, claims: Sequence[Cl
         return explain_split(state, claims)
     group = list_colocation_group(state, consumer)
     return explain_no_common_node(group, "meets all their constraints")
+
+
+def _has_backup(state: State, claims: Sequence[Claim]) -> bool:
+    ids = (backup_record_id(volume) for claim in claims for volume in claim.volumes)
+    return any(record and record.last_good for record in map(state.volume_backups.get, ids))
 
 
 def _describe_claim(claim: Claim) -> str:

@@ -33,6 +33,14 @@ async def test_missing_volume_stops_the_task() -> None:
         await check_claimed_volumes(FakeExecutor(), build_task("old,data-1"), CONTAINER)
 
 
+async def test_missing_volume_with_backups_names_the_restore() -> None:
+    task = build_task("data-1")
+    task.ServiceLabels["skep.backup.schedule"] = "@daily"
+
+    with pytest.raises(ClaimedVolumeMissing, match="restore it with `skep volume restore data-1`"):
+        await check_claimed_volumes(FakeExecutor(), task, CONTAINER)
+
+
 @pytest.mark.parametrize(
     ("claimed", "expected"),
     [

@@ -17,6 +17,7 @@ from agent.ports.task_storage import TaskRecord
 from agent.tasks.worker import TaskWorker, WorkerEnv
 from skep.api.errors import Internal, NoSuchImage, SkepError
 from skep.api.types.assignments import AssignedNetwork, AssignedSecret, AssignedTask
+from skep.api.types.claims import CLAIMED_VOLUMES_LABEL
 from skep.api.types.cluster_networks import ClusterNetwork, PortConfig
 from skep.api.types.container_spec import ContainerSpec
 from skep.api.types.overlay import OverlayUpdate
@@ -471,6 +472,27 @@ async def test_networks_of_former_tasks_are_forgotten_at_a_restart() -> None:
         await step_until(lambda: NAME in harness.executor.containers)
 
     assert list(harness.records.networks) == ["used"]
+
+
+@pytest.mark.parametrize(
+    ("desired", "reached", "starts"),
+    [(TaskState.RUNNING, TaskState.RUNNING, 1), (TaskState.SHUTDOWN, TaskState.SHUTDOWN, 0)],
+)
+async def test_task_with_claimed_data_starts_after_a_restart_only_if_the_managers_confirm_it(
+    desired, reached, starts
+) -> None:
+    claimed = replace(TASK, ServiceLabels={CLAIMED_VOLUMES_LABEL: ""})
+    other, harness = replace(TASK, ID="other"), WorkerHarness()
+    status = TaskStatus(State=TaskState.ASSIGNED)
+    await harness.records.put([TaskRecord(claimed, status), TaskRecord(other, status)], [])
+
+    async with harness.running():
+        await step_until(lambda: harness.records.tasks["other"].status.State is TaskState.RUNNING)
+        assert NAME not in harness.executor.containers
+        harness.assign(replace(claimed, DesiredState=desired), complete=True)
+        await harness.reported(reached)
+
+    assert (NAME in harness.executor.containers and harness.container.started) == starts
 
 
 async def test_status_from_outage_is_reported_on_reconnect() -> None:

@@ -6,6 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from manager.nodes.operations import remove_node
+from manager.orchestrator.claims.core.placement import explain_pending
+from manager.state.objects.backup import GoodBackup, VolumeBackup, backup_record_id
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.containers import Mount
 from skep.api.types.stacks import StackDefaults
@@ -218,3 +220,20 @@ def test_team_recovers_only_its_own_volumes(world, home) -> None:
     assert world.recover(home, "bob").Groups == []
     assert list_problems(world.recover(home, "alice")) == []
     assert len(world.list_nodes("db")) == 1
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_removed) -> None:
+    home = world.run(app("db", PG, labels=STATEFUL), Defaults=StackDefaults.V0_3)
+    world.lose(home)
+    if is_removed:
+        world.call(remove_node(world.env, home, force=True))
+        world.wait(10)
+    (task,) = (t for t in world.view.tasks if t.status.State is TaskState.PENDING)
+    assert "recover" not in explain_pending(world.view, task, "no suitable node")
+
+    backup = GoodBackup(time_ns=1, snapshot_id="a")
+    record = VolumeBackup(id=backup_record_id("shop_pg"), volume="shop_pg", last_good=backup)
+    world.call(world.env.store.update(lambda tx: tx.volume_backups.create(record)))
+
+    assert f"`skep node recover host-{home}`" in explain_pending(world.view, task, "")
