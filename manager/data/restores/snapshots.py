@@ -22,10 +22,12 @@ from manager.data.restores.core.snapshots import (
 )
 from manager.orchestrator.claims.core.consumers import State
 from manager.routing.env import ClusterEnv
+from manager.scheduler.core.scopes import may_run_on
 from manager.services.core.backup_settings import find_backup_settings
 from manager.state.objects.backup import backup_record_id
 from manager.state.objects.node import Node
 from manager.state.queries.node_status import is_schedulable
+from manager.state.queries.scopes import find_stack_scope
 from manager.tunnel.tunnels import OpenStream
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
@@ -135,7 +137,9 @@ def _load_used_repositories(
 
 def _choose_node(state: State, repository: Repository, volume: str) -> Node:
     """Prefer the volume's home for a folder, which may be on that node alone."""
+    scope = find_stack_scope(state, repository.owner)
     for claim in state.claims.by(source=volume) if repository.is_folder else ():
-        if (home := state.nodes.get(claim.node_id)) is not None and is_schedulable(home):
+        home = state.nodes.get(claim.node_id)
+        if home and is_schedulable(home) and (scope is None or may_run_on(scope, home)):
             return home
     return choose_repository_node(state, repository)

@@ -220,7 +220,7 @@ def _select_until(
 ) -> Sequence[StoredSnapshot]:
     if not request.At:
         return snapshots
-    until_ns = from_api_time(request.At)
+    until_ns = from_api_time(request.At) // 1000 * 1000 + 999  # clients keep only microseconds
     if snapshots[0].time_ns > until_ns:
         raise NoSuchSnapshot(
             f"the volume {request.Volume} has no backup that is old enough: the oldest is from "

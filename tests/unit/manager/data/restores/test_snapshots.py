@@ -28,6 +28,12 @@ def test_time_selects_the_newest_snapshot_that_is_not_later(world) -> None:
         choose(world, At=to_api_time(now_ns - 6 * HOUR_NS))
 
 
+def test_time_without_nanoseconds_includes_the_snapshot_that_it_was_copied_from(world) -> None:
+    snapshot = world.back_up("shop_pg", Time="2020-01-01T00:00:00.123456789Z")
+
+    assert choose(world, At="2020-01-01T00:00:00.123456+00:00") == (snapshot.ID, [])
+
+
 def test_empty_snapshot_is_passed_over_with_a_warning_unless_named(world) -> None:
     good, empty = world.back_up("shop_pg", age_h=2), world.back_up("shop_pg", "")
 
