@@ -30,6 +30,8 @@ LEADER_WAIT_S = 4.0
 _FORWARD_TIMEOUT_S = 30.0
 _MIN_FORWARD_BYTES_PER_S = 16 << 10
 _MAX_FORWARD_S = 600.0
+# The leader answers these only when a node has listed a repository of backups.
+_SLOW_PATHS = ("/cluster/volume-snapshots", "/cluster/volume-restores", "/cluster/recoveries")
 # How long to keep waiting for the old leader's response after the leader has changed.
 _RESPONSE_GRACE_S = 0.5
 _RETRY_INTERVAL_S = 0.05
@@ -192,8 +194,9 @@ class LeaderProxy:
                 deadline.reschedule(asyncio.get_running_loop().time() + grace_s)
 
         deadline = asyncio.timeout(_MAX_FORWARD_S)
+        timeout_s = _MAX_FORWARD_S if request.path.endswith(_SLOW_PATHS) else _FORWARD_TIMEOUT_S
         stall_timeout = timeout_without_progress(
-            _FORWARD_TIMEOUT_S + len(request.body) / _MIN_FORWARD_BYTES_PER_S,
+            timeout_s + len(request.body) / _MIN_FORWARD_BYTES_PER_S,
             self._leadership.count_slow_link_bytes,
         )
         watcher = asyncio.create_task(expire_with_leadership())

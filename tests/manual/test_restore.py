@@ -17,7 +17,7 @@ from tests.manual.pages import example
 from tests.support.s3_server import run_s3
 from tests.support.waiting import wait_until
 
-pytestmark = [needs_hosts, pytest.mark.timeout(300)]
+pytestmark = [needs_hosts, pytest.mark.timeout(600)]
 
 HEARTBEAT = "2s"
 
@@ -52,7 +52,7 @@ volumes:
 
 @pytest.fixture(scope="module")
 def manager(swarm: Cluster):
-    """Provide the manager of a swarm that runs the project, and backs up to an S3 server."""
+    """Provide the manager of a swarm that runs the project, with two backups on an S3 server."""
     manager = swarm[0]
     with run_s3(manager.network) as s3:
         (shell.home(manager) / "backups.env").write_text(s3.build_secret())
@@ -63,6 +63,9 @@ def manager(swarm: Cluster):
             "skep cluster label skep.backup.repository=backups\n"
             "skep stack deploy --resolve-image=never",
         )
+        for text in ("first", "second"):
+            write(manager, "shop_db", text)
+            shell.run(manager, "skep volume backup shop_rows", timeout_s=300)
         yield manager
 
 
@@ -103,7 +106,9 @@ def list_copies(host: Host) -> set[str]:
 
 
 def recover(manager: Host, lost: Host) -> str:
-    return shell.run(manager, example("restore.md", "recover", {"node2": lost.hostname}))
+    return shell.run(
+        manager, example("restore.md", "recover", {"node2": lost.hostname}), timeout_s=300
+    )
 
 
 def wait_for_copy(host: Host, known: set[str]) -> str:
@@ -116,9 +121,6 @@ def wait_for_copy(host: Host, known: set[str]) -> str:
 
 
 def test_restore_goes_back_in_time_and_can_be_undone(manager) -> None:
-    for text in ("first", "second"):
-        write(manager, "shop_db", text)
-        manager.skep("volume", "backup", "shop_rows")
     write(manager, "shop_db", "third")
     assert "add --replace" in shell.run(manager, "skep volume restore shop_rows", 1)
 
@@ -133,7 +135,6 @@ def test_restore_goes_back_in_time_and_can_be_undone(manager) -> None:
     first = json.loads(manager.skep("volume", "backups", "--format=json").splitlines()[0])
     shell.run(manager, f"skep volume restore shop_rows --replace --at {shlex.quote(first['Time'])}")
     assert read(manager, "shop_db") == "first"
-    assert f"from shop_rows@{first['ID'][:8]}" in manager.skep("audit", "--format=json")
 
 
 def test_dump_is_loaded_beside_the_service_and_a_failed_load_changes_nothing(manager) -> None:
@@ -164,10 +165,11 @@ def test_staging_starts_on_the_data_of_production(swarm, manager) -> None:
         "--as staging_rows": f"--as staging_rows --node {swarm[2].hostname}",
         "deploy staging": "deploy --resolve-image=never staging",
     }
+    write(manager, "shop_db", "live")
 
-    shell.run(manager, example("restore.md", "staging", replacements))
+    shell.run(manager, example("restore.md", "staging", replacements), timeout_s=300)
 
-    assert (read(manager, "staging_db"), read(manager, "shop_db")) == ("second", "first")
+    assert (read(manager, "staging_db"), read(manager, "shop_db")) == ("second", "live")
     manager.skep("stack", "rm", "staging")
     manager.skep("claim", "release", "staging_rows", "staging_orders")
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
 
 from manager.data.operations.steps import run_step
 from manager.data.repositories.core.access import (
@@ -33,11 +32,8 @@ from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict, InvalidArgument, SkepError, Unavailable
-from skep.api.types.restores import SnapshotList
+from skep.api.types.restores import LIST_TIMEOUT_S, SnapshotList
 from skep.api.types.volume_steps import ListSnapshots, Snapshot
-
-_LIST_TIMEOUT_S: Final = 25.0
-"""A follower waits 30 s for the leader's response."""
 
 
 def find_repository(
@@ -66,11 +62,11 @@ async def read_snapshots(
     view = env.store.view().unfiltered
     step = ListSnapshots(Repository=repository.access, Volume=volume)
     try:
-        async with asyncio.timeout(_LIST_TIMEOUT_S):
+        async with asyncio.timeout(LIST_TIMEOUT_S):
             node = _choose_node(view, repository, volume)
             snapshots = await run_step(open_stream, node, step, list[Snapshot])
     except (Conflict, Unavailable, TimeoutError) as error:
-        reason = str(error) or f"it has not answered within {_LIST_TIMEOUT_S:g} s"
+        reason = str(error) or f"it has not answered within {LIST_TIMEOUT_S:g} s"
         raise Conflict(f"cannot read the repository {repository.secret}: {reason}") from error
     stored = [StoredSnapshot(s, repository.secret, repository.owner) for s in snapshots if s.Volume]
     return mark_origins(view, select_permitted(view, env.rights, action, stored))

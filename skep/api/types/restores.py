@@ -2,7 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec import Struct, field
+
+LIST_TIMEOUT_S: Final = 480.0
+"""How long a node may take to list a repository. Without a cache, it reads every snapshot."""
+RESPONSE_TIMEOUT_S: Final = LIST_TIMEOUT_S + 60.0
 
 
 class SnapshotStatus(Struct, frozen=True, kw_only=True):

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import argparse
 import time
+from functools import partial
 from typing import Final
 
 from skep.api.errors import Conflict
-from skep.api.types.restores import RecoveryPlan, RecoveryRequest
+from skep.api.types.restores import RESPONSE_TIMEOUT_S, RecoveryPlan, RecoveryRequest
 from skep.client.command import Command, UsageError
 from skep.client.commands.volume_operations import add_follow_flags
 from skep.client.commands.volume_restore import add_repository_flag, follow_restores, print_plan
@@ -81,7 +82,8 @@ def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
         DryRun=args.dry_run,
     )
     deadline_s, shown = time.monotonic() + (args.timeout or _DECISION_TIMEOUT_S), ""
-    while (plan := api.post("/cluster/recoveries", RecoveryPlan, body=request)).Undecided:
+    send = partial(api.post, body=request, timeout_s=RESPONSE_TIMEOUT_S)
+    while (plan := send("/cluster/recoveries", RecoveryPlan)).Undecided:
         names = ", ".join(plan.Undecided)
         if time.monotonic() > deadline_s:
             raise Conflict(

@@ -8,6 +8,7 @@ from typing import Final
 
 from skep.api.progress import human_size
 from skep.api.types.restores import (
+    RESPONSE_TIMEOUT_S,
     PlannedVolume,
     RestorePlan,
     RestoreRequest,
@@ -96,7 +97,9 @@ def _add_list_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _list(args: argparse.Namespace) -> ExitCode:
     query = {"volume": args.volume, "repository": args.repository}
-    listing = connect(args).get("/cluster/volume-snapshots", SnapshotList, query=query)
+    listing = connect(args).get(
+        "/cluster/volume-snapshots", SnapshotList, query=query, timeout_s=RESPONSE_TIMEOUT_S
+    )
     if listing.Snapshots or not listing.Failures:
         print_listing(args, listing.Snapshots, _HEADINGS, _format_row)
     for failure in listing.Failures:
@@ -170,7 +173,9 @@ def _restore(args: argparse.Namespace) -> ExitCode:
         Raw=args.raw,
         DryRun=args.dry_run,
     )
-    plan = api.post("/cluster/volume-restores", RestorePlan, body=request)
+    plan = api.post(
+        "/cluster/volume-restores", RestorePlan, body=request, timeout_s=RESPONSE_TIMEOUT_S
+    )
     print_plan(args, plan)
     return follow_restores(args, api, [plan])
 
