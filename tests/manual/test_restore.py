@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import shutil
 
 import pytest
 
@@ -14,10 +15,13 @@ from tests.integration.cluster.swarm import nodes, wait_for_node_state
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import example
-from tests.support.s3_server import run_s3
 from tests.support.waiting import wait_until
 
-pytestmark = [needs_hosts, pytest.mark.timeout(600)]
+pytestmark = [
+    needs_hosts,
+    pytest.mark.skipif(not shutil.which("restic"), reason="needs restic"),
+    pytest.mark.timeout(300),
+]
 
 HEARTBEAT = "2s"
 
@@ -51,22 +55,22 @@ volumes:
 
 
 @pytest.fixture(scope="module")
-def manager(swarm: Cluster):
-    """Provide the manager of a swarm that runs the project, with two backups on an S3 server."""
-    manager = swarm[0]
-    with run_s3(manager.network) as s3:
-        (shell.home(manager) / "backups.env").write_text(s3.build_secret())
-        (shell.home(manager) / "compose.yaml").write_text(PROJECT)
-        shell.run(
-            manager,
-            "docker secret create backups backups.env\n"
-            "skep cluster label skep.backup.repository=backups\n"
-            "skep stack deploy --resolve-image=never",
-        )
-        for text in ("first", "second"):
-            write(manager, "shop_db", text)
-            shell.run(manager, "skep volume backup shop_rows", timeout_s=300)
-        yield manager
+def manager(swarm: Cluster, tmp_path_factory) -> Host:
+    """Provide the manager of a swarm that runs the project, with two backups in a shared folder."""
+    manager, folder = swarm[0], tmp_path_factory.mktemp("repository")
+    secret = f"RESTIC_REPOSITORY={folder}\nRESTIC_PASSWORD=test-repository-password\n"
+    (shell.home(manager) / "backups.env").write_text(secret)
+    (shell.home(manager) / "compose.yaml").write_text(PROJECT)
+    shell.run(
+        manager,
+        "docker secret create backups backups.env\n"
+        "skep cluster label skep.backup.repository=backups\n"
+        "skep stack deploy --resolve-image=never",
+    )
+    for text in ("first", "second"):
+        write(manager, "shop_db", text)
+        shell.run(manager, "skep volume backup shop_rows")
+    return manager
 
 
 def find_home(swarm: Cluster, volume: str = "shop_rows") -> Host:
@@ -106,9 +110,7 @@ def list_copies(host: Host) -> set[str]:
 
 
 def recover(manager: Host, lost: Host) -> str:
-    return shell.run(
-        manager, example("restore.md", "recover", {"node2": lost.hostname}), timeout_s=300
-    )
+    return shell.run(manager, example("restore.md", "recover", {"node2": lost.hostname}))
 
 
 def wait_for_copy(host: Host, known: set[str]) -> str:
@@ -167,7 +169,7 @@ def test_staging_starts_on_the_data_of_production(swarm, manager) -> None:
     }
     write(manager, "shop_db", "live")
 
-    shell.run(manager, example("restore.md", "staging", replacements), timeout_s=300)
+    shell.run(manager, example("restore.md", "staging", replacements))
 
     assert (read(manager, "staging_db"), read(manager, "shop_db")) == ("second", "live")
     manager.skep("stack", "rm", "staging")
