@@ -62,6 +62,7 @@ class PullRequest(Struct, frozen=True):
     layers:      replace the manifest's layers: the same content in another compression.
     local_name:  the tag for an image that is in no registry, which gets no digest reference.
     is_private:  hide the image from scopes, even if it is pulled without credentials.
+    expects_policy:  the node has no access policy yet, but is about to get one.
     """
 
     platform: str
@@ -73,6 +74,7 @@ class PullRequest(Struct, frozen=True):
     layers: list[Descriptor] | None = None
     local_name: str = ""
     is_private: bool = False
+    expects_policy: bool = False
 
 
 async def pull(
@@ -297,7 +299,8 @@ async def _register_image(
     if tags and request.keep_other_platforms and env.access is UNRESTRICTED:
         combined = await combine_platforms(env, tags[0], image, index, holds)
     names = [digest_name] if combined else names
-    is_private = (request.is_private or has_credentials(request.auth)) and env.store.has_policy()
+    has_policy = request.expects_policy or env.store.has_policy()
+    is_private = has_policy and (request.is_private or has_credentials(request.auth))
     if index is None or index.image == image.id:
         image = await put_image(env, image, layers, names, index, is_private=is_private)
     else:

@@ -116,14 +116,19 @@ async def remove_node(env: ClusterEnv, ref: str, *, force: bool) -> None:
             raise ManagerNotDemoted(node.id)
         if node.status.State == NodeState.READY and not force:
             raise NodeNotDown(node.id)
-        tx.nodes.remove(node.id)
-        forget_node(tx, node.id)
-        for cluster in tx.clusters:
-            expiry_ns = latest_expiry_ns(cluster, tx.now_ns)
-            removed = {**_without_expired(cluster.removed_nodes, tx.now_ns), node.id: expiry_ns}
-            tx.clusters.update(replace(cluster, removed_nodes=removed))
+        delete_node(tx, node.id)
 
     await env.store.update(change)
+
+
+def delete_node(tx: Transaction, node_id: str) -> None:
+    """Delete a node that is no Raft member, and revoke its certificate."""
+    tx.nodes.remove(node_id)
+    forget_node(tx, node_id)
+    for cluster in tx.clusters:
+        expiry_ns = latest_expiry_ns(cluster, tx.now_ns)
+        removed = {**_without_expired(cluster.removed_nodes, tx.now_ns), node_id: expiry_ns}
+        tx.clusters.update(replace(cluster, removed_nodes=removed))
 
 
 def latest_expiry_ns(cluster: Cluster, now_ns: int) -> int:

@@ -13,16 +13,17 @@ from skep.process.tasks import run_to_completion
 
 
 async def run_command(
-    *command: str, timeout_s: float, env: Mapping[str, str] | None = None
+    *command: str, timeout_s: float, env: Mapping[str, str] | None = None, stdin: bytes = b""
 ) -> CompletedProcess[bytes]:
-    """Run a command without input, and return its output. Kill it on timeout or cancellation.
+    """Run a command, and return its output. Kill it on timeout or cancellation.
 
     Errors:  TimeoutError; any other OSError if the command cannot start.
     """
-    process = await start_child(*command, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=env)
+    source = PIPE if stdin else DEVNULL
+    process = await start_child(*command, stdin=source, stdout=PIPE, stderr=PIPE, env=env)
     try:
         async with asyncio.timeout(timeout_s):
-            output, error_output = await process.communicate()
+            output, error_output = await process.communicate(stdin or None)
             return CompletedProcess(command, await process.wait(), output, error_output)
     finally:
         if process.returncode is None:

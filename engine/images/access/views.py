@@ -94,6 +94,16 @@ def restrict_to_task(env: ImagesEnv, scopes: ScopeIndex, stack: str) -> ImagesEn
     )
 
 
+def restrict_to_namespace(env: ImagesEnv, namespace: str) -> ImagesEnv:
+    """Return an environment that stores images in a namespace. It needs no policy."""
+    if not namespace:
+        return env
+    access = ImageAccess(
+        rights=None, scopes=ScopeIndex(()), scope_names=frozenset(), default_namespace=namespace
+    )
+    return _restrict_env(env, access)
+
+
 def check_removable(env: ImagesEnv, rights: Rights, ref: str) -> None:
     """Reject the removal of a shared image or name. Errors: PermissionDenied, NoSuchImage."""
     try:

@@ -111,16 +111,18 @@ class ApiClient:
                 unused.close()
 
     def stream(
-        self, path: str, line_type: type[T], **options: Unpack[RequestOptions]
+        self, path: str, line_type: type[T], method: str = "GET", **options: Unpack[RequestOptions]
     ) -> Iterator[T]:
         """Yield the decoded lines of a response as they arrive. No time-out by default."""
-        for line in self.stream_lines(path, **options):
+        for line in self.stream_lines(path, method, **options):
             yield self._decode(line, line_type)
 
-    def stream_lines(self, path: str, **options: Unpack[RequestOptions]) -> Iterator[bytes]:
+    def stream_lines(
+        self, path: str, method: str = "GET", **options: Unpack[RequestOptions]
+    ) -> Iterator[bytes]:
         """Yield each response line as it arrives, without the newline. No timeout by default."""
         options.setdefault("timeout_s", None)
-        with self.open("GET", path, **options) as response:
+        with self.open(method, path, **options) as response:
             partial_line = b""
             for chunk in read_chunks(response):
                 *lines, partial_line = (partial_line + chunk).split(b"\n")
