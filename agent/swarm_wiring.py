@@ -33,7 +33,7 @@ from agent.data.sizes import VolumeMeter
 from agent.health.disks import read_space
 from agent.images.cleanup.collector import ImageCollector
 from agent.images.tracker_client import TrackerClient
-from agent.routes import cluster_volumes
+from agent.routes import cluster_restore, cluster_volumes
 from agent.routes import images as image_routes
 from agent.routes import networks as network_routes
 from agent.routes import node as node_routes
@@ -68,6 +68,7 @@ from skep.registry.credentials import parse_credentials
 
 ROUTERS = (
     auth_routes.router,
+    cluster_restore.router,
     data_routes.router,
     image_routes.router,
     node_routes.router,

@@ -16,6 +16,7 @@ from manager.access.store import build_request_env
 from manager.autoscale import routes as autoscalers
 from manager.ca.issue import CaEnv
 from manager.data.backups import routes as volume_backups
+from manager.data.cluster import routes as cluster_backups
 from manager.data.listing import routes as volume_listing
 from manager.data.moves import routes as volume_moves
 from manager.data.operations import routes as volume_operations
@@ -84,6 +85,7 @@ ROUTERS = (
     summaries.router,
     trust.router,
     volume_backups.router,
+    cluster_backups.router,
     volume_moves.router,
     volume_operations.router,
     volume_restores.router,

@@ -305,6 +305,7 @@ def _create_leader_env(
         unreachable_managers=core.status.unreachable_managers,
         is_host_up=is_host_up,
         keep_verifier_ready=image_verifier.keep_ready,
+        backups=AesGcmBackupCodec(),
         open_stream=tunnels.open,
     )
 

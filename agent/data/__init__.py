@@ -6,6 +6,7 @@
     staging.py     creates, installs and discards staging volumes, and retires old data
     inventory.py   lists the named volumes for the managers; sizes.py measures them
     restic/        backs up volumes to repositories, and fetches them
+    cluster/       writes the whole cluster to a repository, and restores it on a new node
     copy/          copies volumes between nodes with rsync
     sandbox/       runs rsync or restic on one volume, whose files cannot lead it elsewhere
 

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 from agent.data import staging
+from agent.data.cluster import steps as cluster
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
@@ -16,6 +17,11 @@ StepHandler = Callable[[DataEnv, Any, StepProgress], Awaitable[object]]
 """Takes a step and returns its result. The leader retries a step that raises `Unavailable`."""
 
 HANDLERS: Final[Mapping[type, StepHandler]] = {
+    steps.BackUpImage: cluster.back_up_image,
+    steps.BackUpState: cluster.back_up_state,
+    steps.ForgetClusterSnapshots: cluster.forget_cluster_snapshots,
+    steps.ListClusterSnapshots: cluster.list_cluster_snapshots,
+    steps.StageState: cluster.stage_state,
     steps.CreateStaging: staging.create_staging,
     steps.DiscardStaging: staging.discard_staging,
     steps.CheckInstall: staging.check_install,

@@ -28,6 +28,8 @@ class SwarmMembership:
 
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
+        # Held while a restore reads a repository, which is too long to hold `lock`.
+        self.restore_lock = asyncio.Lock()
         self.node: SwarmNode | None = None
         # Why the node could not rejoin its swarm after a daemon restart.
         self.error = ""

@@ -46,6 +46,7 @@ class ManagerInitInput(msgspec.Struct, frozen=True, kw_only=True):
     """The JSON document that the manager reads from stdin to create a cluster.
 
     `Backup` is the path of a backup to start from, and `BackupKey` its key.
+    `IsFromRepository` tells the manager that the backup's nodes are presumed lost.
     """
 
     Request: SwarmInitRequest
@@ -53,10 +54,16 @@ class ManagerInitInput(msgspec.Struct, frozen=True, kw_only=True):
     Networks: HostNetworks
     Backup: str = ""
     BackupKey: str = ""
+    IsFromRepository: bool = False
 
 
 async def init(
-    env: SwarmEnv, request: SwarmInitRequest, *, backup: str = "", backup_key: str = ""
+    env: SwarmEnv,
+    request: SwarmInitRequest,
+    *,
+    backup: str = "",
+    backup_key: str = "",
+    is_from_repository: bool = False,
 ) -> str:
     """Create a swarm, wait until its only manager is ready, and return the node's id.
 
@@ -79,11 +86,20 @@ async def init(
             Networks=await env.host_networks(),
             Backup=backup,
             BackupKey=backup_key,
+            IsFromRepository=is_from_repository,
         )
         await env.file.clear_leftovers()
         timeout_s = env.recovery_timeout_s if backup else env.manager_timeout_s
         mode = CreateSwarm(msgspec.json.encode(init_input))
         return await _create_swarm(env, state, mode, timeout_s)
+
+
+async def check_init(env: SwarmEnv, request: SwarmInitRequest) -> None:
+    """Fail now, before long preparations, if an init would. Errors: AlreadyInSwarm, BadAddress."""
+    if env.membership.node is not None:
+        raise AlreadyInSwarm
+    flags = request.ListenAddr, request.AdvertiseAddr, request.DataPathAddr
+    choose_addresses(await env.host_interfaces(), *flags)
 
 
 async def _create_swarm(

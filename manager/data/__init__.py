@@ -5,6 +5,7 @@
     listing/      `skep volume ls` and `skep volume prune`
     status/       the findings, metrics and notifications about backups
     backups/      `skep volume backup` and `check`, schedules and retention
+    cluster/      the whole cluster in a repository, and its state after a restore
     repositories/ the restic repositories that secrets describe
     restores/     `skep volume backups` and `restore`, and `skep node recover`
     core/         finds a volume's node, and the volumes that must stay with it

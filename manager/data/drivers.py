@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from manager.data.backups.driver import BackupDriver
 from manager.data.backups.upkeep import CheckDriver, PruneDriver
+from manager.data.cluster.expiry import forget_expired
 from manager.data.moves.driver import MoveDriver
 from manager.data.operations.driver import Driver
 from manager.data.restores.driver import RestoreDriver
@@ -13,11 +14,11 @@ from skep.api.types.volume_operations import VolumeOperationKind
 
 
 def create_drivers() -> Mapping[VolumeOperationKind, Driver]:
-    """Return the drivers for one term of the leader."""
+    """Return the drivers for one term, except `ClusterBackupDriver`, which needs other services."""
     return {
         VolumeOperationKind.MOVE: MoveDriver(),
         VolumeOperationKind.BACKUP: BackupDriver(),
-        VolumeOperationKind.PRUNE: PruneDriver(),
+        VolumeOperationKind.PRUNE: PruneDriver(forget_expired),
         VolumeOperationKind.CHECK: CheckDriver(),
         VolumeOperationKind.RESTORE: RestoreDriver(),
     }

@@ -16,6 +16,8 @@ from manager.ca.expire_join_tokens import JoinTokenLoop
 from manager.ca.issuer import Issuer
 from manager.ca.rotate_ca import RootRotationLoop
 from manager.data.backups.loop import BackupLoop
+from manager.data.cluster.driver import ClusterBackupDriver
+from manager.data.cluster.loop import ClusterBackupLoop
 from manager.data.drivers import create_drivers
 from manager.data.operations.loop import OperationLoop
 from manager.dispatcher.agent_sessions import AgentSessions
@@ -48,6 +50,7 @@ from manager.secrets.sources import (
     create_source_clients,
     create_source_loops,
 )
+from manager.state.backup_codec import BackupCodec
 from manager.state.core.tables import VOLUMES
 from manager.state.replicated_store import ReplicatedStore
 from manager.trust.admission import run_verifier_standby
@@ -56,6 +59,7 @@ from manager.tunnel.tunnels import OpenStream
 from manager.upgrades.raise_schema import SchemaLoop
 from manager.volumes.loop import VolumeLoop
 from manager.volumes.plugin import connect_controller
+from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.clock import Clock
 
 T = TypeVar("T")
@@ -83,6 +87,7 @@ class LeaderEnv:
     is_host_up: Callable[[str], Awaitable[bool]]
     keep_verifier_ready: Callable[[], Awaitable[None]]
     open_stream: OpenStream
+    backups: BackupCodec
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,7 +157,9 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     one_offs = OneOffLoop(store, clock)
     images = ImageTracker(store, clock, sessions)
     image_copies = CopyLoop(store, clock, sessions, images)
-    volume_operations = OperationLoop(store, clock, env.open_stream, create_drivers())
+    cluster_backups = ClusterBackupDriver(env.backups, images)
+    drivers = {**create_drivers(), VolumeOperationKind.CLUSTER_BACKUP: cluster_backups}
+    volume_operations = OperationLoop(store, clock, env.open_stream, drivers)
     return LeaderServices(
         sessions=sessions,
         dispatch=dispatch,
@@ -185,6 +192,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "image copies": image_copies.run,
             "volume operations": volume_operations.run,
             "backup schedules": BackupLoop(store, clock).run,
+            "cluster backups": ClusterBackupLoop(store, clock).run,
             **create_source_loops(SourceLoopEnv(store, clock, dispatch, secret_clients)),
             **create_service_loops(
                 store,

@@ -15,6 +15,7 @@ from manager.ca.core.signer import get_signer
 from manager.ca.external_issuer import CfsslIssuer, ExternalIssuerFailed
 from manager.ca.issue import roots_pem, sign
 from manager.ca.issuer import ExternalIssuer, Issuer
+from manager.data.cluster.core.restore import end_operations, give_up_nodes
 from manager.data.repositories.core.records import forget_writer_id
 from manager.networks.operations import add_network, new_ingress_network
 from manager.raft.members import MemberAddress
@@ -115,6 +116,9 @@ async def _init_cluster(
             tx.nodes.create(_set_first_node_address(node, init_config, options.advertise))
             add_network(tx, new_ingress_network())
         else:
+            end_operations(tx)
+            if init_config.IsFromRepository:
+                give_up_nodes(tx)
             remove_former_managers(tx)
             tx.nodes.create(node)
             forget_writer_id(tx)

@@ -62,6 +62,7 @@ class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     Networks:          the first node's host networks, which the ingress network must not overlap.
     Backup, BackupKey: the path and key of a backup to restore, instead of starting empty.
+    IsFromRepository:  the backup is from a repository, so its nodes are presumed lost.
     """
 
     Request: SwarmInitRequest = SwarmInitRequest()
@@ -69,6 +70,7 @@ class InitConfig(msgspec.Struct, frozen=True, kw_only=True):
     Networks: HostNetworks | None = None
     Backup: str = ""
     BackupKey: str = ""
+    IsFromRepository: bool = False
 
 
 def parse_options(arguments: Sequence[str]) -> ManagerOptions:

@@ -10,7 +10,10 @@ import base64
 import re
 from contextlib import suppress
 from enum import StrEnum
+from hashlib import sha256
 from typing import Final, NamedTuple
+
+import msgspec
 
 from skep.api.env_files import decode_text, parse_env_secret
 from skep.api.errors import InvalidArgument
@@ -126,6 +129,11 @@ def parse_repository(data: bytes) -> tuple[RepositoryAccess, str]:
             f"{CLUSTER_KEY_VARIABLE} equals RESTIC_PASSWORD, which workers get: choose another key"
         )
     return access, cluster_key
+
+
+def hash_repository(access: RepositoryAccess) -> str:
+    """Return a hash of a repository's address and credentials, by which to compare two secrets."""
+    return sha256(msgspec.json.encode(access, order="sorted")).hexdigest()
 
 
 def parse_location(address: str) -> RepositoryLocation:

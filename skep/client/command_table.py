@@ -188,7 +188,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("cluster status", "skep.client.commands.cluster:STATUS", "show the managers' Raft roles and replication progress"),
         Entry("cluster label", "skep.client.commands.cluster:LABEL", "set labels of the cluster, such as skep.rebalance=auto"),
         Entry("cluster update", "skep.client.commands.cluster:UPDATE", "set the managers' election time-out and heartbeat interval"),
-        Entry("cluster backup", "skep.client.commands.backup:BACKUP", "write the cluster's whole state to a file"),
+        Entry("cluster backup", "skep.client.commands.backup:BACKUP", "write the cluster to a file or a repository"),
         Entry("cluster verify", "agent.cli.verify_command:COMMAND", "verify a backup by reading all of it"),
         Entry("cluster restore", "skep.client.commands.backup:RESTORE", "create a cluster from a backup"),
         Entry("backup", "skep.client.commands.backup:BACKUP", "short for `skep cluster backup`"),

@@ -29,6 +29,7 @@ from manager.state.core.watch import WatchFilter
 from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.volume_operations import are_backups_paused
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.ids import new_object_id
 from skep.api.labels.backups import list_backup_labels
@@ -88,6 +89,8 @@ class BackupLoop:
             if needs_sync(view, settings):
                 await self._store.update(lambda tx: sync_records(tx, list_backup_settings(tx)))
                 return 0.0
+        if are_backups_paused(view):
+            return NEVER
         now_ns = self._store.now_ns()
         backups = self._map_next_backup_ns(view, settings)
         due = [

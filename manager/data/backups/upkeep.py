@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from manager.data.backups.core.upkeep import choose_check_part, list_expired_ids, record_upkeep
@@ -20,6 +21,8 @@ from skep.api.types.volume_steps import (
     StepDone,
 )
 
+Forget = Callable[[OperationRun, Repository, str], Awaitable[None]]
+
 _MAX_IDS_PER_STEP: Final = 500
 
 
@@ -30,11 +33,19 @@ class _UpkeepDriver(Driver):
 
 
 class PruneDriver(_UpkeepDriver):
-    """Deletes a repository's expired snapshots, and the data that only they have used."""
+    """Deletes a repository's expired snapshots, and the data that only they have used.
+
+    forget_others:  forgets the expired snapshots that are not of volumes, on the given node.
+    """
+
+    def __init__(self, forget_others: Forget | None = None) -> None:
+        self._forget_others = forget_others
 
     async def prepare(self, run: OperationRun) -> None:
         """List the snapshots, and delete those that no retention keeps."""
         repository, node_id = await _open(run)
+        if self._forget_others is not None:
+            await self._forget_others(run, repository, node_id)
         name, access = repository.secret, repository.access
         snapshots = await run.step(node_id, ListSnapshots(Repository=access), list[Snapshot])
         ids = list_expired_ids(run.view(), name, snapshots)

@@ -36,7 +36,13 @@ FIELDS: Final[dict[type[Struct], dict[str, int]]] = {
         "notify_error": 3,
         "history": 3,
     },
-    Cluster: {"trust_policy": 3, "compatibility_level": 4, "backup_writer_id": 4},
+    Cluster: {
+        "trust_policy": 3,
+        "compatibility_level": 4,
+        "backup_writer_id": 4,
+        "former_nodes": 4,
+        "backups_paused_ns": 4,
+    },
     RootCA: {"expiring_tokens": 3},
     JobRun: {"is_waiting": 2, "considered_ns": 2},
     Service: {

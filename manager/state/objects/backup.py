@@ -19,7 +19,10 @@ def backup_record_id(name: str) -> str:
 
 
 class GoodBackup(Struct, frozen=True, kw_only=True):
-    """A complete snapshot. `time_ns` is when it began to read; `repository` names a secret."""
+    """A complete snapshot. `time_ns` is when it began to read; `repository` names a secret.
+
+    state_digest:  for the cluster's own backup, shows whether users have changed anything since.
+    """
 
     time_ns: int
     snapshot_id: str
@@ -28,6 +31,7 @@ class GoodBackup(Struct, frozen=True, kw_only=True):
     size_bytes: int = 0
     file_count: int = 0
     is_dump: bool = False
+    state_digest: str = ""
 
     @property
     def is_empty(self) -> bool:

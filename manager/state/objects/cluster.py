@@ -85,6 +85,14 @@ class LastAllocated(Struct, frozen=True, kw_only=True):
     subnet6: str = ""
 
 
+class FormerNode(Struct, frozen=True, kw_only=True):
+    """A node that the cluster had before it was restored from a repository."""
+
+    id: str
+    hostname: str
+    labels: dict[str, str] = field(default_factory=dict)
+
+
 class Cluster(StoredObject, frozen=True, kw_only=True):
     """The cluster.
 
@@ -93,6 +101,9 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     compatibility_level:  None until schema 4; read it with `state/queries/compatibility.py`.
     backup_writer_id:     marks the snapshots that this cluster may delete. A restored cluster gets
                           a new one, since the original may still run.
+    former_nodes:   the nodes from before a restore whose places no new node has taken.
+    backups_paused_ns:  the time of a restore from a repository, until the next backup of the
+                    cluster. Meanwhile no schedule writes or deletes snapshots.
     """
 
     spec: SwarmSpec = field(default_factory=SwarmSpec)
@@ -108,6 +119,8 @@ class Cluster(StoredObject, frozen=True, kw_only=True):
     trust_policy: TrustPolicy | None = None
     compatibility_level: CompatibilityLevel | None = None
     backup_writer_id: str = ""
+    former_nodes: list[FormerNode] = field(default_factory=list)
+    backups_paused_ns: int = 0
 
     def __repr__(self) -> str:
         return f"Cluster(id={self.id!r}, meta={self.meta!r})"

@@ -30,3 +30,11 @@ def find_hold(state: View | Transaction, claims: Iterable[Claim]) -> VolumeOpera
     """Return the operation that keeps the tasks of one of these claims from running, if any."""
     operations = (o for claim in claims for o in list_claim_operations(state, claim))
     return next((operation for operation in operations if operation.holds_claims), None)
+
+
+def are_backups_paused(state: View | Transaction) -> bool:
+    """Return whether the cluster was restored from a repository, and has not resumed its schedules.
+
+    It may be a rehearsal, whose snapshots would hide those of the original from the next restore.
+    """
+    return any(cluster.backups_paused_ns for cluster in state.unfiltered.clusters)

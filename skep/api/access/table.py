@@ -74,6 +74,9 @@ SKEP_OPERATIONS: Final = (
     Operation("ContainerEventBatches", "GET /skep/events", "watch", "system", EVERY_NODE, STREAM, level=FILTERED),
     Operation("ClusterBackup", "GET /cluster/backup", "reveal", "cluster", MANAGER_LOCAL, STREAM),
     Operation("ClusterRestore", "POST /cluster/restore", "create", "cluster", DAEMON),
+    Operation("ClusterRepositoryRestore", "POST /cluster/restore-repository", "create", "cluster", DAEMON, STREAM),
+    Operation("ClusterRepositoryBackup", "POST /cluster/backups", "reveal", "cluster", LEADER, since=_VOLUME_OPERATIONS),
+    Operation("FormerNodesReplace", "POST /cluster/former-nodes/replace", "update", "cluster", LEADER, since=_VOLUME_OPERATIONS),
 
     Operation("SigningKeyList", "GET /cluster/identity/keys", "inspect", "cluster", LEADER),
     Operation("SigningKeyRotate", "POST /cluster/identity/rotate", "update", "cluster", LEADER, since=IDENTITY_ROUTES),

@@ -10,6 +10,8 @@ from typing import Final, TypeAlias
 
 from msgspec import Raw, Struct, field
 
+from skep.api.types.cluster_backups import BackupImage, SnapshotOrigin
+
 STEP_PATH: Final = "/skep/volumes/step"
 STEP_VERSION_PARAMETER: Final = "version"
 """The query parameter for the version of the leader's state, which reveals a step that is late."""
@@ -278,6 +280,53 @@ class CheckRepository(Struct, frozen=True, kw_only=True, tag=True):
     Parts: int = 1
 
 
+# The cluster's own backups
+
+
+class BackUpImage(Struct, frozen=True, kw_only=True, tag=True):
+    """Write a snapshot of one platform of a local image. Result: the snapshot's short id."""
+
+    OperationID: str
+    Repository: RepositoryAccess
+    Origin: SnapshotOrigin
+    Image: BackupImage
+
+
+class StageState(Struct, frozen=True, kw_only=True, tag=True):
+    """Write a part of the encrypted state to a staging volume. Result: `StepDone`."""
+
+    OperationID: str
+    Offset: int
+    Data: bytes
+
+
+class BackUpState(Struct, frozen=True, kw_only=True, tag=True):
+    """Write a snapshot of the staged state. Result: the snapshot's short id.
+
+    Images, IsComplete:  as in `ClusterSnapshot`.
+    """
+
+    OperationID: str
+    Repository: RepositoryAccess
+    Origin: SnapshotOrigin
+    SHA256: str
+    Images: dict[str, str]
+    IsComplete: bool
+
+
+class ListClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
+    """List the snapshots of states and images. Result: `list[ClusterSnapshot]`, by time."""
+
+    Repository: RepositoryAccess
+
+
+class ForgetClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
+    """Delete snapshots of states and images, but not their data. Result: `StepDone`."""
+
+    Repository: RepositoryAccess
+    IDs: list[str]
+
+
 VolumeStep: TypeAlias = (
     OfferVolumes
     | CopyVolumes
@@ -292,4 +341,9 @@ VolumeStep: TypeAlias = (
     | FetchSnapshot
     | ForgetSnapshots
     | CheckRepository
+    | BackUpImage
+    | StageState
+    | BackUpState
+    | ListClusterSnapshots
+    | ForgetClusterSnapshots
 )

@@ -1,4 +1,4 @@
-"""`skep cluster backup` and `restore`: save the cluster's state to a file, or restore it."""
+"""`skep cluster backup` and `restore`, with a file. `cluster_repository.py` has the repository."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from skep.api.errors import InvalidArgument, SkepError, Unavailable, Unsupported
-from skep.client.command import Command
+from skep.client.command import Command, UsageError
 from skep.client.command_table import import_node_module
 from skep.client.commands.backup_key import (
     add_key_file_flag,
@@ -18,8 +18,15 @@ from skep.client.commands.backup_key import (
     read_or_prompt_key,
     save_key,
 )
-from skep.client.connection.api_client import DEFAULT_TIMEOUT_S, connect, read_chunks
+from skep.client.commands.cluster_repository import (
+    add_repository_flags,
+    back_up_to_repository,
+    has_repository_file,
+    restore_from_repository,
+)
+from skep.client.connection.api_client import DEFAULT_TIMEOUT_S, ApiClient, connect, read_chunks
 from skep.client.core.backup_folder import format_backup_name, select_backups_to_prune
+from skep.client.exit_codes import ExitCode
 from skep.client.output.terminal import print_lines, print_warning
 from skep.client.waiting import add_timeout_flag
 from skep.process.atomic_files import fsync_paths
@@ -30,7 +37,19 @@ _TIMEOUT_HELP = f"fail if the manager is silent for this long (default: {DEFAULT
 
 def _add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "file", type=Path, metavar="FILE", help="a file, or a directory for dated backups"
+        "file",
+        type=Path,
+        nargs="?",
+        metavar="FILE",
+        help="a file, or a directory for dated backups",
+    )
+    parser.add_argument(
+        "--repository",
+        nargs="?",
+        const="",
+        metavar="SECRET",
+        help="write the state and the local images to a restic repository instead of a file "
+        "(default: the swarm's skep.backup.repository)",
     )
     parser.add_argument(
         "--keep",
@@ -42,7 +61,21 @@ def _add_backup_arguments(parser: argparse.ArgumentParser) -> None:
     add_timeout_flag(parser, _TIMEOUT_HELP)
 
 
-def _back_up(args: argparse.Namespace) -> None:
+def _back_up(args: argparse.Namespace) -> ExitCode:
+    if (args.file is None) == (args.repository is None):
+        raise UsageError("name either a FILE or --repository")
+    if args.repository is None:
+        _back_up_to_file(args)
+        return ExitCode.OK
+    if args.keep is not None or args.key_file is not None:
+        raise UsageError(
+            "--keep and --key-file are for files: a repository has the label skep.backup.keep, "
+            "and SKEP_CLUSTER_KEY in its secret"
+        )
+    return back_up_to_repository(args)
+
+
+def _back_up_to_file(args: argparse.Namespace) -> None:
     target, key_file, verifier = args.file, args.key_file, None
     if args.keep is not None:
         if not target.is_dir() or key_file is None or args.keep < 1:
@@ -117,8 +150,11 @@ def _open_private(path: str, flags: int) -> int:
 
 
 def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("file", metavar="FILE", help="the backup, on the node that restores it")
+    parser.add_argument(
+        "file", nargs="?", metavar="FILE", help="the backup, on the node that restores it"
+    )
     add_key_file_flag(parser)
+    add_repository_flags(parser)
     for flag in ("--advertise-addr", "--listen-addr", "--data-path-addr"):
         parser.add_argument(
             flag, default="", metavar="ADDRESS", help=f"same as {flag} of docker swarm init"
@@ -127,7 +163,18 @@ def _add_restore_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _restore(args: argparse.Namespace) -> None:
+    is_from_repository = has_repository_file(args)
     api = connect(args)
+    (restore_from_repository if is_from_repository else _restore_from_file)(api, args)
+    with suppress(SkepError):  # most clusters have no policy, and the restore has succeeded anyway
+        api.get("/cluster/access", object)
+        print_warning(
+            "the access policy, users and credentials are those of the backup: apply your current "
+            "policy, and repeat any later `skep user revoke`, `skep user rm` and `skep token rm`"
+        )
+
+
+def _restore_from_file(api: ApiClient, args: argparse.Namespace) -> None:
     is_local = api.endpoint.scheme == "unix"
     if not is_local and not args.file.startswith("/"):
         raise InvalidArgument(
@@ -151,29 +198,31 @@ def _restore(args: argparse.Namespace) -> None:
     print_lines(
         [f"The cluster is restored with this node ({node_id}) as its only manager.", advice]
     )
-    with suppress(SkepError):  # most clusters have no policy, and the restore has succeeded anyway
-        api.get("/cluster/access", object)
-        print_warning(
-            "the access policy, users and credentials are those of the backup: apply your current "
-            "policy, and repeat any later `skep user revoke`, `skep user rm` and `skep token rm`"
-        )
 
 
 BACKUP = Command(
     description="Write the cluster's whole state to an encrypted file on this machine, while the "
-    "cluster runs. Without --key-file, the key is printed once. Images are not included: "
-    "`docker save` those that are in no registry.",
+    "cluster runs. Without --key-file, the key is printed once. A file has no images.\n\n"
+    "With --repository, write the state and the images that are in no registry to a restic "
+    "repository. Its secret needs a line SKEP_CLUSTER_KEY. Volumes have their own backups.",
     examples=(
         "skep cluster backup cluster.bak --key-file backup.key",
         "skep backup /var/backups/skep --key-file /etc/skep/backup.key --keep 14",
+        "skep cluster backup --repository",
     ),
     add_arguments=_add_backup_arguments,
     run=_back_up,
 )
 RESTORE = Command(
     description="Create a cluster from a backup, on a node that is in no swarm. The node becomes "
-    "the only manager. It reads FILE from its own disk; --key-file is read on this machine.",
-    examples=("skep cluster restore cluster.bak --key-file backup.key --advertise-addr 10.0.0.1",),
+    "the only manager. It reads FILE from its own disk; --key-file is read on this machine.\n\n"
+    "With --repository-file, the node reads the state and the images from a restic repository. "
+    "Then join new nodes, and restore the volumes with `skep node recover --all`.",
+    examples=(
+        "skep cluster restore cluster.bak --key-file backup.key --advertise-addr 10.0.0.1",
+        "skep cluster restore --repository-file backups.env",
+        "skep cluster restore --repository-file backups.env --at 2026-01-31T12:00:00Z",
+    ),
     add_arguments=_add_restore_arguments,
     run=_restore,
 )

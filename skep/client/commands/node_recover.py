@@ -10,6 +10,7 @@ from typing import Final
 from skep.api.errors import Conflict
 from skep.api.types.restores import RESPONSE_TIMEOUT_S, RecoveryPlan, RecoveryRequest
 from skep.client.command import Command, UsageError
+from skep.client.commands.cluster_repository import replace_former_nodes
 from skep.client.commands.volume_operations import add_follow_flags
 from skep.client.commands.volume_restore import add_repository_flag, follow_restores, print_plan
 from skep.client.connection.api_client import ApiClient, connect
@@ -51,6 +52,8 @@ def _recover(args: argparse.Namespace) -> ExitCode:
     if bool(args.node) == args.all:
         raise UsageError("name either the lost node, or --all")
     api = connect(args)
+    is_quiet = args.quiet or args.detach
+    is_paused = args.all and not args.dry_run and replace_former_nodes(api, is_quiet=is_quiet)
     plan = _start(args, api)
     for group in plan.Groups:
         print_plan(args, group)
@@ -67,6 +70,8 @@ def _recover(args: argparse.Namespace) -> ExitCode:
     if not (plan.Groups or problems or args.quiet or args.detach):
         nodes = ", ".join(plan.Nodes) or "any lost node"
         print_lines([f"No volume is left to restore from {nodes}."])
+    if is_paused and not is_quiet:
+        print_lines(["When all data is back, resume the backups: skep cluster backup --repository"])
     return ExitCode.FAILED if problems else exit_code
 
 

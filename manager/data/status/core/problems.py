@@ -20,6 +20,7 @@ from manager.state.objects.backup import (
     VolumeBackup,
 )
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.volume_operations import are_backups_paused
 from skep.api.access.redaction import hide_in_text
 from skep.api.labels.table.backups import BACKUP_CHECK
 from skep.api.types.overview import Finding
@@ -61,7 +62,15 @@ def list_problems(view: View, now_ns: int) -> list[DataProblem]:
         for operation in view.volume_operations
         if is_stuck(operation, now_ns)
     ]
-    return [*backups, *repositories, *operations]
+    return [*_check_pause(view), *backups, *repositories, *operations]
+
+
+def _check_pause(view: View) -> Iterator[DataProblem]:
+    if are_backups_paused(view) and any(record.schedule for record in view.volume_backups):
+        message = "no backup schedule runs since the restore: recover the volumes, and then back up"
+        command = "skep cluster backup --repository"
+        finding = get_subject(CLUSTER_STATE).report(Level.ERROR, "backups-paused", message, command)
+        yield DataProblem("paused", finding)
 
 
 def get_subject(volume: str) -> FindingSubject:

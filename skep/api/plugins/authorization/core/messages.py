@@ -89,7 +89,8 @@ BODY_TYPES: Final[dict[str, type]] = {
 }
 
 WITHHELD_REQUESTS: Final = frozenset(
-    {"ClusterRestore", "ImagePush", "SwarmUnlock", "SystemAuth", "VolumeStep"}
+    {"ClusterRepositoryRestore", "ClusterRestore", "ImagePush", "SwarmUnlock", "SystemAuth"}
+    | {"VolumeStep"}
 )
 _WITHHELD_RESPONSES: Final = frozenset({"SwarmInspect", "SystemAuth"})
 _CREDENTIAL_FIELDS: Final[dict[type, tuple[str, ...]]] = {

@@ -30,7 +30,7 @@ MODULES_WITHOUT_RESPONSES = {
     "usage",
 }
 """The messages between Skep's processes."""
-MODULES_FOR_ADMINISTRATORS = {"identity", "plugins"}
+MODULES_FOR_ADMINISTRATORS = {"cluster_backups", "identity", "plugins"}
 TYPES_OUTSIDE_RESPONSES = {
     *("AssignedVolume", "VolumeReport", "User", "Credential", "ProviderMetadata"),  # internal
     *("AuthConfig", "ContentVersion", "GroupChange", "LoadManifestItem"),  # parts of requests

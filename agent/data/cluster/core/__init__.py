@@ -1,0 +1,1 @@
+"""Decisions about the cluster's backups in a repository, without I/O."""

@@ -1,0 +1,58 @@
+"""Choose the backup to restore."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot
+from skep.process.times import SECOND_NS, from_api_time, to_api_time
+
+
+def choose_backup(
+    snapshots: Sequence[ClusterSnapshot], choice: BackupChoice
+) -> tuple[ClusterSnapshot, list[str]]:
+    """Return the snapshot of the state to restore, and warnings.
+
+    Errors:  NotFound; InvalidArgument if the choice is ambiguous.
+    """
+    states = _select_cluster(sorted((s for s in snapshots if s.IsState), key=_get_ns), choice)
+    # Messages show whole seconds, and a user may pass such a time back.
+    due = [s for s in states if not choice.AtNs or _truncate(_get_ns(s)) <= choice.AtNs]
+    if not due:
+        raise NotFound(f"no backup is that old: the oldest is of {describe_time(states[0])}")
+    usable = [state for state in due if state.IsComplete or choice.AllowMissingImages]
+    problem = (
+        f"the backup of {describe_time(due[-1])} lacks images: "
+        "use --allow-missing-images to take it anyway"
+    )
+    if not usable:
+        raise NotFound(problem)
+    return usable[-1], [] if usable[-1] is due[-1] else [problem]
+
+
+def describe_time(snapshot: ClusterSnapshot) -> str:
+    """Return a snapshot's time in a form that `--at` accepts."""
+    return to_api_time(_truncate(_get_ns(snapshot)))
+
+
+def _get_ns(snapshot: ClusterSnapshot) -> int:
+    return from_api_time(snapshot.Origin.Time)
+
+
+def _truncate(time_ns: int) -> int:
+    return time_ns - time_ns % SECOND_NS
+
+
+def _select_cluster(states: list[ClusterSnapshot], choice: BackupChoice) -> list[ClusterSnapshot]:
+    if not states:
+        raise NotFound(
+            "the repository has no backup of a cluster: check its address; "
+            "`skep cluster backup --repository` writes one"
+        )
+    selected = [s for s in states if s.Origin.ClusterID.startswith(choice.ClusterID)]
+    if len({state.Origin.ClusterID for state in selected}) == 1:
+        return selected
+    newest = {state.Origin.ClusterID: describe_time(state) for state in states}
+    clusters = ", ".join(f"{id_} (last backup {time})" for id_, time in sorted(newest.items()))
+    raise InvalidArgument(f"choose one of the repository's clusters with --cluster: {clusters}")

@@ -1,0 +1,1 @@
+"""Decisions about the backup and the restore of the whole cluster, without I/O."""

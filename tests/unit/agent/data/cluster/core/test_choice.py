@@ -1,0 +1,56 @@
+"""Which backup a restore takes."""
+
+import pytest
+
+from agent.data.cluster.core.choice import choose_backup
+from skep.api.errors import InvalidArgument, NotFound
+from skep.api.types.cluster_backups import BackupChoice, ClusterSnapshot, SnapshotOrigin
+from skep.process.times import from_api_time
+
+
+def snapshot(day, cluster="prod", **fields):
+    origin = SnapshotOrigin(ClusterID=cluster, Time=f"2026-01-0{day}T00:00:00.5Z")
+    return ClusterSnapshot(ID=str(day), Origin=origin, **fields)
+
+
+def choose(snapshots, at="", **fields):
+    chosen, warnings = choose_backup(snapshots, BackupChoice(AtNs=from_api_time(at), **fields))
+    return chosen.ID, warnings
+
+
+def test_newest_state_is_taken():
+    assert choose([snapshot(2), snapshot(1), snapshot(3, IsState=False)]) == ("2", [])
+
+
+def test_time_in_a_message_selects_that_backup():
+    assert choose([snapshot(1), snapshot(2), snapshot(3)], "2026-01-02T00:00:00Z") == ("2", [])
+
+
+def test_time_before_all_backups_names_the_oldest():
+    with pytest.raises(NotFound, match="the oldest is of 2026-01-02T00:00:00Z"):
+        choose([snapshot(2), snapshot(3)], "2026-01-01T00:00:00Z")
+
+
+def test_repository_without_a_state_is_an_error():
+    with pytest.raises(NotFound, match="has no backup of a cluster"):
+        choose([snapshot(1, IsState=False)])
+
+
+def test_incomplete_backup_is_taken_only_on_request():
+    snapshots = [snapshot(1), snapshot(2, IsComplete=False)]
+
+    chosen, [warning] = choose(snapshots)
+
+    assert (chosen, "2026-01-02T00:00:00Z lacks images" in warning) == ("1", True)
+    assert choose(snapshots, AllowMissingImages=True) == ("2", [])
+    with pytest.raises(NotFound, match="--allow-missing-images"):
+        choose(snapshots[1:])
+
+
+@pytest.mark.parametrize("cluster", ["", "other"])
+def test_several_clusters_need_a_choice(cluster):
+    snapshots = [snapshot(1), snapshot(2, "staging")]
+
+    with pytest.raises(InvalidArgument, match=r"--cluster: prod \(last backup .*\), staging"):
+        choose(snapshots, ClusterID=cluster)
+    assert choose(snapshots, ClusterID="pr") == ("1", [])

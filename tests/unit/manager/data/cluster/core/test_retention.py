@@ -1,0 +1,36 @@
+"""Which snapshots of the cluster expire."""
+
+from manager.data.cluster.core.retention import list_expired_ids
+from skep.api.labels.table.backups import Retention
+from skep.api.types.cluster_backups import ClusterSnapshot, SnapshotOrigin
+
+
+def snapshot(day, name, **fields):
+    origin = SnapshotOrigin(ClusterID="c", Time=f"2026-01-0{day}T00:00:00Z")
+    return ClusterSnapshot(ID=name, Origin=origin, **fields)
+
+
+def test_image_expires_with_the_last_state_that_names_it():
+    snapshots = [
+        *(snapshot(1, name, IsState=False) for name in ("old", "shared", "orphan")),
+        snapshot(1, "first", Images={"a": "old", "b": "shared"}),
+        snapshot(2, "second", Images={"b": "shared"}),
+    ]
+
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC") == ["first", "old", "orphan"]
+
+
+def test_incomplete_states_displace_no_complete_one():
+    snapshots = [
+        snapshot(1, "good"),
+        snapshot(2, "lacking", IsComplete=False),
+        snapshot(3, "newest", IsComplete=False),
+    ]
+
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC") == ["lacking"]
+
+
+def test_last_good_backup_stays_after_the_clock_was_set_back():
+    snapshots = [snapshot(1, "last"), snapshot(2, "future")]
+
+    assert list_expired_ids(snapshots, Retention(last=1), "UTC", "last") == []

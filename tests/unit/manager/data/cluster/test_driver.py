@@ -1,0 +1,145 @@
+"""The content of a cluster's backup, and the backups that fail or are refused."""
+
+import msgspec
+import pytest
+
+from manager.services.create import create_service
+from manager.state.core.codec import FieldReader
+from manager.state.core.query import View
+from manager.state.core.snapshot import decode_snapshot
+from manager.state.objects.backup import CLUSTER_STATE
+from manager.swarm.backup_file import AesGcmBackupCodec
+from skep.api.errors import InvalidArgument
+from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from skep.api.types.volume_steps import BackUpImage, BackUpState
+from tests.stateful.specs import KINDS, with_container
+from tests.unit.manager.data.cluster.world import KEY
+
+
+def run_image(shop, image):
+    spec = msgspec.structs.replace(with_container(KINDS["plain"], Image=image), Name="web")
+    shop.call(create_service(shop.env, spec))
+
+
+def list_uploads(shop):
+    uploads = ((node, s) for node, s in shop.restic.steps if isinstance(s, BackUpImage))
+    return [
+        (node_id, step.Image.Grant.Digest[-1], step.Image.Platform) for node_id, step in uploads
+    ]
+
+
+def test_state_is_a_backup_file_whose_key_no_node_gets(shop, tmp_path):
+    run_image(shop, "nginx")
+
+    operation = shop.back_up_cluster()
+
+    (tmp_path / "state").write_bytes(shop.restic.staged)
+    chunks = tuple(AesGcmBackupCodec().open(tmp_path / "state", KEY))
+    state = View(decode_snapshot(chunks, FieldReader()))
+    assert [service.spec.Name for service in state.services] == ["web"]
+    assert KEY.encode() not in msgspec.json.encode([step for _, step in shop.restic.steps])
+    assert (operation.phase, operation.cleanups) == (Phase.COMPLETED, [])
+    assert shop.record(CLUSTER_STATE).last_good.snapshot_id == shop.restic.states[0].ID[:8]
+
+
+def test_each_platform_of_an_image_is_uploaded_once(shop):
+    run_image(shop, shop.add_image("a", "w2", platforms=("linux/amd64", "linux/arm64")))
+
+    shop.back_up_cluster()
+    shop.back_up_cluster()
+
+    assert list_uploads(shop) == [("w2", "a", "linux/amd64"), ("w2", "a", "linux/arm64")]
+    assert [len(state.Images) for state in shop.restic.states] == [2, 2]
+
+
+def test_image_whose_upload_no_state_names_is_uploaded_again(shop):
+    run_image(shop, shop.add_image("a", "w2"))
+    shop.restic.errors[BackUpState] = "the disk is full"
+    assert shop.back_up_cluster().phase is Phase.FAILED
+    shop.restic.errors.clear()
+
+    shop.back_up_cluster()
+
+    assert len(list_uploads(shop)) == 2
+
+
+def test_another_node_sends_an_image_that_the_first_cannot(shop):
+    run_image(shop, shop.add_image("a", "w2", "w3"))
+    shop.restic.refusing_ids = {"w2"}
+
+    assert shop.back_up_cluster().phase is Phase.COMPLETED
+    assert list_uploads(shop) == [("w3", "a", "linux/amd64")]
+
+
+def test_backup_without_a_needed_image_fails_but_saves_the_state(shop):
+    run_image(shop, shop.add_image("a", "w2"))
+    shop.cut_off("w2", loses_power=True)
+    shop.wait(60)
+
+    operation = shop.back_up_cluster()
+
+    record = shop.record(CLUSTER_STATE)
+    assert (operation.phase, record.last_good) == (Phase.FAILED, None)
+    assert "lacks an image: app@aaaaaaaaaaaa (it is only on" in record.failure.message
+    assert [state.IsComplete for state in shop.restic.states] == [False]
+
+
+def test_backup_fails_for_a_local_image_without_a_digest(shop):
+    shop.add_image("a", "w2", is_recorded=False)
+    run_image(shop, "app:a")
+
+    operation = shop.back_up_cluster()
+
+    assert "lacks an image: app:a of web, which has no digest" in operation.message
+
+
+def test_lost_image_that_no_service_runs_is_only_noted(shop):
+    shop.add_image("a")
+
+    operation = shop.back_up_cluster()
+
+    assert operation.phase is Phase.COMPLETED
+    assert operation.notes == [
+        "a rollback's image is not in the backup: app@aaaaaaaaaaaa (no node has it any more)"
+    ]
+
+
+def test_backup_waits_until_the_state_knows_a_new_image(shop):
+    run_image(shop, shop.add_image("a", "w2", is_recorded=False))
+    status = shop.start_cluster_backup()
+    shop.wait(20)
+    assert shop.restic.states == []
+
+    shop.add_image("a", "w2")
+
+    assert shop.finish([status])[0].message.endswith("with 1 local image")
+
+
+def test_new_leader_finishes_the_backup(shop):
+    run_image(shop, shop.add_image("a", "w2"))
+    status = shop.start_cluster_backup()
+    while not list_uploads(shop):
+        shop.wait(0.5)
+
+    shop.replace_leader(1, from_snapshot=True)
+
+    assert shop.finish([status])[0].phase is Phase.COMPLETED
+    assert [len(state.Images) for state in shop.restic.states] == [1]
+
+
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ({"key": ""}, "has no SKEP_CLUSTER_KEY"),
+        ({"key": "a password"}, "has an invalid SKEP_CLUSTER_KEY"),
+        ({"labels": {NAMESPACE_LABEL: "shop"}}, "the scope shop can change the secret"),
+    ],
+)
+def test_unfit_repository_is_refused(shop, options, problem):
+    shop.add_keyed_repository("shop_other", **options)
+
+    with pytest.raises(InvalidArgument, match=problem):
+        shop.start_cluster_backup("shop_other")
+
+    assert [*shop.view.volume_operations] == []
