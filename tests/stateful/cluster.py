@@ -125,5 +125,6 @@ class Cluster:
     async def _lead(self) -> None:
         self.leader.log.on_commit = lambda: self.disruptions.record(self.view)
         self.leader.lead()
+        self.elected_ns = self.clock.now_ns()
         for agent in self.agents.values():
             agent.connect(self.leader)

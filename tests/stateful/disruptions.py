@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from manager.orchestrator.claims.core.consumers import list_task_claims
 from manager.state.core.query import View
 from manager.state.objects.task import Task
 from manager.state.queries.stacks import has_new_defaults
@@ -16,7 +17,8 @@ Slot = tuple[str, int]
 class Disruptions:
     """peaks: by service name, the most slots that were stopped by choice at one time.
 
-    A stop is forced, and does not count, if the task's node is down or its drain is past moving.
+    A stop is forced, and does not count, if the task's node is down or its drain is past moving,
+    or if a move, a backup or a restore holds its data.
     """
 
     def __init__(self, view: View) -> None:
@@ -109,4 +111,9 @@ def _may_stay(view: View, task: Task) -> bool:
     is_emptied = node.spec.Availability == "drain" and (
         node.drain is None or node.drain.state != "moving"
     )
-    return node.status.State != "down" and not is_emptied
+    is_held = any(
+        operation.holds_claims
+        and not {*operation.claim_ids}.isdisjoint(c.id for c in list_task_claims(view, task))
+        for operation in view.volume_operations
+    )
+    return node.status.State != "down" and not is_emptied and not is_held

@@ -84,12 +84,14 @@ def check_drains(cluster: Cluster) -> None:
     for node in cluster.view.nodes:
         if node.drain is None or node.spec.Availability != "drain":
             continue
-        due_ns = node.drain.ended_ns or node.drain.deadline_ns
+        # A deadline may pass while there is no leader.
+        due_ns = max(node.drain.ended_ns or node.drain.deadline_ns, cluster.elected_ns)
         if cluster.leader.store.now_ns() > due_ns + 10**9:
             staying = [
                 task.name
                 for task in cluster.view.tasks.by(node=node.id)
                 if task.desired_state <= S.COMPLETE and task.status.State <= S.RUNNING
+                if not task.pull_for  # it never starts
             ]
             assert staying == [], f"{node.id} keeps tasks after its drain"
 

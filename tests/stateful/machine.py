@@ -80,7 +80,6 @@ from tests.stateful.specs import (
 from tests.unit.manager.orchestrator.core.world import replicas
 
 _MAX_SERVICES = 3
-_CONVERGE_S = 400
 _QUIET_S = 20
 
 kinds = st.sampled_from([*KINDS])
@@ -103,9 +102,12 @@ class ClusterMachine(RuleBasedStateMachine):
     completed: by job, the slots with a completed task, and the tasks that they had at that time.
     """
 
+    cluster_type = Cluster
+    converge_s = 400
+
     def __init__(self) -> None:
         super().__init__()
-        self.cluster = Cluster()
+        self.cluster = self.cluster_type()
         self.min_values: dict[str, dict[str, int]] = {}
         self.completed: dict[str, dict[int | str, set[str]]] = {}
         self.earlier_runs: set[str] = set()
@@ -566,7 +568,7 @@ class ClusterMachine(RuleBasedStateMachine):
             cluster.reconnect(node_id)
             self.set_availability(node_id, "active", pause_s=0.1)
         one_offs.wait_for_leases(cluster)
-        quiet_s, deadline_s = 0, cluster.clock.now_s() + _CONVERGE_S
+        quiet_s, deadline_s = 0, cluster.clock.now_s() + self.converge_s
         while quiet_s < _QUIET_S:
             assert cluster.clock.now_s() < deadline_s, "the cluster does not come to rest"
             version = cluster.view.version
@@ -574,7 +576,8 @@ class ClusterMachine(RuleBasedStateMachine):
             cluster.wait(4)
             self.check_all()
             self._continue_paused(finishes_rollouts)
-            quiet_s = quiet_s + 4 if cluster.view.version == version else 0
+            quiet_s = quiet_s + 4 if cluster.view.version == version and not self.is_busy() else 0
+        self.check_at_rest()
         assert [service.spec.Name for service in cluster.view.services if service.is_removed] == []
         gateway.check_hosts_served(cluster)
         autoscale.check_load_is_met(cluster)
@@ -589,6 +592,13 @@ class ClusterMachine(RuleBasedStateMachine):
                 values = content_values(cluster.view, service.spec.TaskTemplate)
                 if not self.stack.may_roll_back(service):
                     self.min_values[service.id] = values
+
+    def is_busy(self) -> bool:
+        """Return whether work goes on that does not write to the store."""
+        return False
+
+    def check_at_rest(self) -> None:
+        """Check the properties that a subclass adds."""
 
     def _continue_paused(self, finishes_rollouts: bool) -> None:
         """Act as the user that a paused update or rollout waits for."""

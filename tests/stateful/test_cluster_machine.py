@@ -10,6 +10,7 @@ import structlog
 from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from tests.stateful.data.machine import DataMachine
 from tests.stateful.machine import ClusterMachine
 from tests.support.examples import scaled
 
@@ -27,3 +28,10 @@ def _log_only_errors() -> Iterator[None]:
 def test_invariants_hold_in_random_sequences_of_operations_and_faults() -> None:
     limits = settings(max_examples=scaled(100), stateful_step_count=30, report_multiple_bugs=False)
     run_state_machine_as_test(ClusterMachine, settings=limits)
+
+
+@pytest.mark.hypothesis
+@pytest.mark.timeout(scaled(600))
+def test_data_is_safe_in_random_sequences_of_moves_backups_restores_and_faults() -> None:
+    limits = settings(max_examples=scaled(15), stateful_step_count=20, report_multiple_bugs=False)
+    run_state_machine_as_test(DataMachine, settings=limits)
