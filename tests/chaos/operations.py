@@ -3,6 +3,7 @@
 import secrets
 from itertools import cycle
 
+from tests.chaos.data import DataOperator
 from tests.integration.cluster.services import running_tasks
 from tests.manual.pages import example
 
@@ -29,8 +30,10 @@ class Operator:
     then say so, and succeed when it is repeated. `repeats` counts that.
     """
 
-    def __init__(self, shop):
+    def __init__(self, shop, s3):
         self.shop = shop
+        self.data = DataOperator(shop, s3)
+        self.move, self.back_up, self.restore = self.data.move, self.data.back_up, self.data.restore
         self.versions = {"shop": "1", "catalog": "1"}
         self.token = "first"
         self.replicas = 3
@@ -43,6 +46,7 @@ class Operator:
         self.shop.run("docker swarm update --snapshot-interval 500 --dispatcher-heartbeat 5s")
         self.shop.run(example("tutorial.md", "first"))
         self.shop.run(_CREATE_CATALOG.format(registry=self.shop.registry.host))
+        self.data.set_up()
 
     def set_rebalancing(self, *, is_on):
         change = "--label-add skep.rebalance=auto" if is_on else "--label-rm skep.rebalance"
@@ -88,11 +92,12 @@ class Operator:
         yield
 
     def drain(self, chance):
-        """Drain a node without data; if each has some, there is nothing to do."""
+        """Drain a node without the shop's data; if each has some, there is nothing to do."""
         homes = [self.shop.find_machine(name) for name in ("web", "db", "redis")]
         names = [machine.hostname for machine in self.shop.machines if machine not in homes]
         names = chance.sample(names, min(1, len(names)))
         for name in names:
+            self.data.move_off(name)
             self.shop.run(f"skep node drain --detach {name}")
         yield
         for name in names:
@@ -127,3 +132,4 @@ class Operator:
 
 
 OPERATIONS = ("rest", "rest", "deploy", "update", "release_canary", "rotate", "scale", "drain")
+OPERATIONS += ("move", "back_up", "restore")

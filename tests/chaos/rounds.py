@@ -132,6 +132,8 @@ class Round:
                 self.violations.append(line)
 
     def _may_fail(self, route, hostname, *, has_spare):
+        if self._operation == "move" and route is Route.ORDER:  # it stops a part of the shop
+            return True
         if self._fault.harm is Harm.NONE:
             return False
         if self._fault.harm is Harm.BETWEEN_TWO_NODES or hostname == self._victim.hostname:

@@ -17,6 +17,7 @@ from tests.chaos.traffic import Traffic
 from tests.chaos.usage import compare_quarters, list_growth, sample_usage
 from tests.integration.application.deployment import prepare_deployment
 from tests.manual.conftest import needs_hosts
+from tests.support.s3_server import run_s3
 
 MINUTES = float(os.environ.get("SKEP_CHAOS_MINUTES", "0"))
 SEED = int(os.environ.get("SKEP_TEST_SEED", "1"))
@@ -34,17 +35,26 @@ def select_faults():
     return names.split(",")
 
 
+def select_operations():
+    """Return the names in SKEP_CHAOS_OPERATIONS, which may also be `all`."""
+    names = os.environ.get("SKEP_CHAOS_OPERATIONS", "all")
+    selected = OPERATIONS if names == "all" else names.split(",")
+    assert {*selected} <= {*OPERATIONS}, f"the operations are: {', '.join(sorted({*OPERATIONS}))}"
+    return selected
+
+
 def plan_rounds(faults):
     """Yield each round's random numbers, operation and fault; every fault comes once per pass."""
+    operations = select_operations()
     for turn in count():
         for fault in random.Random(f"{SEED}/{turn}").sample(faults, len(faults)):
             chance = random.Random(f"{SEED}/{turn}/{fault}")
-            yield chance, chance.choice(OPERATIONS), fault
+            yield chance, chance.choice(operations), fault
 
 
-def run_rounds(shop, faults):
+def run_rounds(shop, s3, faults):
     """Return the broken invariants, and the usage after each round."""
-    operator, violations, samples = Operator(shop), [], []
+    operator, violations, samples = Operator(shop, s3), [], []
     operator.set_up()
     end_s = time.monotonic() + 60 * MINUTES
     with Traffic(shop.machines).run(shop.netns) as traffic:
@@ -61,7 +71,7 @@ def run_rounds(shop, faults):
             if time.monotonic() > end_s:
                 break
     print(f"{len(samples)} rounds, {traffic.sent} requests, {len(traffic.orders)} orders")
-    print(f"{operator.repeats} operations were repeated")
+    print(f"{operator.repeats + operator.data.repeats} operations were repeated")
     return violations, samples
 
 
@@ -71,9 +81,9 @@ def test_invariants_hold_under_faults():
         pytest.skip("make test-chaos")
     faults = select_faults()
     _LOGS.mkdir(parents=True, exist_ok=True)
-    with prepare_deployment(FaultyMachine) as shop:
+    with prepare_deployment(FaultyMachine) as shop, run_s3(shop.machines[0].network) as s3:
         try:
-            violations, samples = run_rounds(shop, faults)
+            violations, samples = run_rounds(shop, s3, faults)
         finally:
             for machine in shop.machines:
                 shutil.copy(machine.log, _LOGS / f"{machine.hostname}.log")

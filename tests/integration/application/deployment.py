@@ -26,6 +26,7 @@ class Deployment:
         self.manager = machines[0]
         self.customer = Customer(machine.address for machine in machines)
         self.netns = machines[0].network.add_server_address()[1][1].removeprefix("--net=")
+        self.other_volumes = set()
         self._first_copies = set()
 
     def run(self, commands, exit_code=0):
@@ -90,12 +91,17 @@ class Deployment:
         self.check_orders(self.customer.acknowledged.copy())
         assert self.customer.failures == []
 
+    def forget_copies(self):
+        """Accept the volumes' nodes anew, after a move."""
+        self._first_copies = set()
+
     def check_orders(self, numbers):
         """Check that these orders are whole, and that no volume has a second copy."""
         copies = {
             (machine.hostname, volume["Name"])
             for machine in self.machines
             for volume in machine.get("/volumes")["Volumes"]
+            if volume["Name"] not in self.other_volumes
         }
         self._first_copies = self._first_copies or copies
         assert copies == self._first_copies
