@@ -83,7 +83,7 @@ HELP: Mapping[str, str] = {
     "max-concurrent-downloads": "maximum number of concurrent layer downloads",
     "max-concurrent-uploads": "maximum number of concurrent layer uploads",
     "max-download-attempts": "attempts to download a layer before a pull fails",
-    "image-peer-port": "TCP port on which a swarm's node sends images to other nodes; 0 for none",
+    "image-peer-port": "TCP port on which a swarm's node sends images and volumes; 0 for none",
     "swarm-default-advertise-addr": "address or interface that a node advertises in a swarm",
     "allow-service-privileges": "privilege that services may have on this node: privileged, "
     "devices, host-namespaces or security-options",

@@ -8,7 +8,7 @@
     client.py           fetches from one peer
     server.py           serves peers: stored images, and the pulls in progress (shared_pulls.py)
     documents.py        the manifests and the configuration of an image: export and verification
-    wire.py             the messages between peers
+    wire.py             the messages; `agent/peers` carries them
     cleanup/            removes the images that the node no longer needs
 
 Invariants:
