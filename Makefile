@@ -1,6 +1,6 @@
 # Each target does its own set-up, with the scripts in packaging/.
 .DEFAULT_GOAL := help
-.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-rollouts bench-deploy bench-gateway bench-operations bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
+.PHONY: help up cluster down upgrade test test-all test-quick test-environment test-long test-soak test-chaos test-keycloak flaky test-clients test-vm lint type format protos sim bench bench-swarm bench-footprint bench-overhead bench-logs bench-scale bench-networks bench-paths bench-rollouts bench-deploy bench-gateway bench-operations bench-data bench-secrets bench-access bench-dashboard bench-upgrade bench-durability bench-builds bench-build-speed deb helm-lint helm-test bench-install clean environment dashboard dashboard-tools
 SHELL := /bin/bash
 BIN := .venv/bin
 TESTS ?= tests
@@ -180,6 +180,11 @@ bench-gateway: test-environment ## measure the HTTP gateway: rollouts on three n
 
 bench-operations: test-environment ## measure the client, remote tasks, stack plans, statistics, drains and autoscaling
 	@$(WITH_DOCKER) missed=0; for name in client tunnel compose stacks stalls stats drain autoscaling; do \
+		$(BIN)/python -m bench.$$name || missed=1; \
+	done; exit $$missed
+
+bench-data: test-environment ## measure a move of PostgreSQL beside plain rsync, and a backup beside plain restic
+	@$(WITH_DOCKER) missed=0; for name in volume_move volume_backup; do \
 		$(BIN)/python -m bench.$$name || missed=1; \
 	done; exit $$missed
 
