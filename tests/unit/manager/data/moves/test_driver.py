@@ -1,0 +1,231 @@
+"""Moves from start to end, on simulated nodes whose tasks keep writing."""
+
+from __future__ import annotations
+
+import pytest
+
+from manager.data.moves.start import move_volumes
+from manager.data.operations.queries import cancel_operation
+from manager.orchestrator.claims.operations import release_claim
+from manager.state.queries.volume_operations import VolumeBusy
+from skep.api.errors import Conflict
+from skep.api.types.services import ReplicatedJob, ServiceMode
+from skep.api.types.stacks import StackDefaults
+from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import MoveRequest
+from skep.api.types.volume_operations import VolumeOperationPhase as Phase
+from tests.stateful.cluster import NODES
+from tests.stateful.data.cluster import DataCluster
+from tests.unit.manager.orchestrator.claims.world import app, volume
+from tests.unit.manager.stacks.harness import Shop, stack
+
+PG, LOGS = volume("pg"), volume("logs", "/logs")
+ACTIVE_PHASES = [Phase.PREPARING, Phase.STOPPING, Phase.FINISHING, Phase.STARTING]
+
+
+class MoveShop(Shop, DataCluster):
+    """old: the node of the volume pg after the deploy. new: another node."""
+
+    def launch(self, *services, **options):
+        self.deploy(stack(*(services or [app("db", PG)])), **options)
+        self.wait(3)
+        (self.old,) = self.list_nodes()
+        self.new = next(node_id for node_id in NODES if node_id != self.old)
+
+    def list_nodes(self, name="db"):
+        tasks = self.view.tasks.by(service=self.get(name).id)
+        return [task.node_id for task in tasks if task.status.State is TaskState.RUNNING]
+
+    def list_volumes(self, node_id):
+        return sorted(name.replace(self.id[:8], "ID") for name in self.agents[node_id].files)
+
+    def move(self, *names):
+        request = MoveRequest(Volumes=[*names] or ["pg"], Node=self.new)
+        moves = self.call(move_volumes(self.env, request))
+        self.id = moves[0].ID
+        return [move.ID for move in moves]
+
+    @property
+    def operation(self):
+        return self.view.volume_operations.require(self.id)
+
+    def wait_for(self, phase):
+        for _ in range(20_000):
+            if self.operation.phase is phase:
+                return
+            assert self.operation.is_active, self.operation.message
+            self.wait(0.05)
+        raise AssertionError(self.operation)
+
+
+@pytest.fixture
+def shop():
+    shop = MoveShop()
+    yield shop
+    assert shop.model.violations == []
+    assert [error for agent in shop.agents.values() for error in agent.errors] == []
+    shop.close()
+
+
+def check_moved(shop):
+    shop.wait_for(Phase.COMPLETED)
+    (kept,) = shop.agents[shop.old].files.values()
+    assert shop.list_nodes() == [shop.new]
+    assert (shop.list_volumes(shop.old), shop.list_volumes(shop.new)) == (["pg.moved-ID"], ["pg"])
+    assert shop.agents[shop.new].files["pg"].writes[: len(kept.writes)] == kept.writes
+
+
+def check_not_moved(shop, reason):
+    shop.wait_for(Phase.FAILED)
+    shop.wait(5)
+    assert reason in shop.operation.message
+    assert shop.list_nodes() == [shop.old]
+    assert (shop.list_volumes(shop.old), shop.list_volumes(shop.new)) == (["pg"], [])
+
+
+@pytest.mark.parametrize("defaults", StackDefaults)
+def test_service_runs_during_the_copy_and_then_has_all_its_writes(shop, defaults) -> None:
+    shop.launch(Defaults=defaults)
+
+    shop.move()
+    shop.wait(1)
+
+    assert (shop.operation.message, shop.list_nodes()) == ("copying the data", [shop.old])
+    check_moved(shop)
+    assert shop.operation.message == f"pg is now on host-{shop.new}"
+    assert [task for task in shop.view.tasks if task.pull_for] == []
+
+
+@pytest.mark.parametrize("phase", ACTIVE_PHASES)
+def test_new_leader_finishes_the_move(shop, phase) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(phase)
+
+    shop.replace_leader(1, from_snapshot=True)
+
+    check_moved(shop)
+
+
+@pytest.mark.parametrize("phase", ACTIVE_PHASES[:3])
+def test_cancelled_move_leaves_the_service_on_its_node(shop, phase) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(phase)
+
+    shop.call(cancel_operation(shop.env, "pg"))
+
+    check_not_moved(shop, "it was cancelled")
+
+
+@pytest.mark.parametrize("step", ["CopyVolumes", "InstallVolume"])
+def test_full_disk_leaves_the_service_on_its_node(shop, step) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(Phase.STOPPING)
+
+    shop.agents[shop.new].failing_step = step
+
+    check_not_moved(shop, "no space left")
+
+
+def test_target_that_is_lost_during_the_stop_is_cleaned_up_when_it_returns(shop) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(Phase.FINISHING)
+    shop.wait(0.5)
+
+    shop.cut_off(shop.new, loses_power=True)
+    shop.wait(40)
+    assert shop.list_nodes() == [shop.old]
+    shop.reconnect(shop.new)
+
+    check_not_moved(shop, f"host-{shop.new}")
+
+
+def test_service_is_not_stopped_for_a_node_that_cannot_get_its_image(shop) -> None:
+    shop.launch()
+    (task,) = shop.view.tasks
+    shop.agents[shop.new].missing_images.add(task.spec.ContainerSpec.Image)
+
+    shop.move()
+
+    check_not_moved(shop, f"host-{shop.new} cannot get the image of shop_db")
+    assert [other.id for other in shop.view.tasks] == [task.id]
+
+
+def test_move_fails_but_keeps_the_data_on_the_target_if_the_service_does_not_start(shop) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(Phase.FINISHING)
+
+    shop.crashing_images.add("v1")
+    shop.wait_for(Phase.FAILED)
+
+    assert shop.operation.message.startswith(
+        f"pg is now on host-{shop.new}, but shop_db.1 has fail"
+    )
+    assert shop.list_volumes(shop.new) == ["pg"]
+
+
+def test_move_waits_for_a_job_that_uses_the_volume(shop) -> None:
+    shop.launch()
+    shop.agents[shop.old].planned_exits["migration"] = 60, TaskState.COMPLETE
+    job = app("migrate", PG, image="migration", mode=ServiceMode(ReplicatedJob=ReplicatedJob()))
+    shop.start(stack(app("db", PG), job))
+    shop.wait(5)
+
+    shop.move()
+    shop.wait(30)
+
+    assert shop.operation.message == "waits for the job shop_migrate to end"
+    check_moved(shop)
+    (run,) = shop.view.tasks.by(service=shop.get("migrate").id)
+    assert run.status.State is TaskState.COMPLETE
+
+
+def test_update_during_the_stop_starts_on_the_new_node(shop) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(Phase.FINISHING)
+
+    shop.update("db", app("db", PG, image="v2"))
+
+    check_moved(shop)
+    assert shop.images == {"db": ["v2"]}
+
+
+def test_move_fails_if_the_service_has_got_another_volume_meanwhile(shop) -> None:
+    shop.launch()
+    shop.agents[shop.new].slow_images.add("v1")
+    shop.move()
+    shop.deploy(stack(app("db", PG, LOGS)))
+    shop.wait(3)
+
+    shop.agents[shop.new].slow_images.clear()
+    shop.agents[shop.new].connect(shop.leader)
+    shop.wait_for(Phase.FAILED)
+
+    assert "its services now also mount logs" in shop.operation.message
+    assert shop.list_nodes() == [shop.old]
+
+
+def test_repeated_request_follows_the_move_and_other_changes_are_refused(shop) -> None:
+    shop.launch()
+    ids = shop.move()
+
+    assert shop.move() == ids
+    with pytest.raises(VolumeBusy):
+        shop.call(release_claim(shop.env, "pg"))
+    shop.new = next(node_id for node_id in NODES if node_id not in (shop.old, shop.new))
+    with pytest.raises(VolumeBusy):
+        shop.move()
+
+
+def test_ended_move_cannot_be_cancelled(shop) -> None:
+    shop.launch()
+    shop.move()
+    check_moved(shop)
+
+    with pytest.raises(Conflict, match="the move has already ended"):
+        shop.call(cancel_operation(shop.env, shop.id[:12]))
