@@ -97,7 +97,7 @@ def read(manager: Host, service: str) -> str:
 
 def call_database(manager: Host) -> set[str]:
     """Return the responses to several requests from another service, by the database's name."""
-    loop = "for _ in 1 2 3 4 5 6 7 8; do wget -T 5 -qO- http://db/row; done"
+    loop = "for _ in 1 2 3 4 5 6 7 8; do timeout 10 wget -qO- http://db/row; done"
     return {*run_in(manager, "shop_orders", loop).split()}
 
 
@@ -236,6 +236,7 @@ def test_partitioned_node_stops_its_task_and_its_newer_data_can_come_back(swarm,
     assert call_database(manager) == {"second"}
     copy = wait_for_copy(lost, known)
 
-    wait_until(lambda: copy in manager.skep("volume", "ls"), "the report of the copy", 60)
+    prune = ("volume", "prune", "shop_rows", "--dry-run")
+    wait_until(lambda: copy in manager.skep(*prune, check=False), "the report of the copy", 60)
     manager.skep("volume", "restore", "shop_rows", "--from-copy", copy, "--replace")
     assert (find_home(swarm) is lost, call_database(manager)) == (True, {"newest"})

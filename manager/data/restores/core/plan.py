@@ -137,7 +137,8 @@ def _find_copy(state: State, rights: Rights | Unrestricted, request: RestoreRequ
     if not copies:
         raise NotFound(
             f"{f'{request.Node} keeps no' if node_id else 'no node keeps a'} copy of "
-            f"{request.Volume} named {request.Copy}: `skep volume ls` lists the copies"
+            f"{request.Volume} named {request.Copy}: "
+            f"`skep volume prune {request.Volume} --dry-run` lists the copies"
         )
     if len(copies) > 1:
         raise Conflict(f"several nodes keep a copy named {request.Copy}: choose one with --node")
