@@ -77,6 +77,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "ScalingDecision": classify("Time", Reason=MESSAGE),
         "AutoscalerStatus": classify("ID Service", Message=MESSAGE, Problem=MESSAGE),
     },
+    "skep.api.types.backups": {
+        "ResetResponse": classify("Volumes"),
+    },
     "skep.api.types.claims": {
         "ClaimStatus": classify("Name Service NodeID Hostname Volumes", Reason=MESSAGE),
     },
@@ -340,7 +343,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "FieldChange": classify("Path", Old=CHANGED_VALUE, New=CHANGED_VALUE),
         "TaskForecast": classify("Unplaced"),
         "StackChange": classify("Kind Name Action Strategy"),
-        "PlannedPhase": classify("Services Jobs Images"),
+        "PlannedPhase": classify("Services Jobs Images Volumes"),
         "StackBuild": classify("Repositories Services Platforms Node Reason"),
         "StackPlan": classify("Stack ID", Warnings=MESSAGE, Errors=MESSAGE),
         "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
@@ -419,7 +422,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "Signer": classify("Name", Annotations=CREDENTIALS),
     },
     "skep.api.types.volume_operations": {
-        "VolumeOperationStatus": classify("ID Output Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
+        "VolumeOperationStatus": classify("ID Output Repository Volumes Services SourceNode TargetNode CreatedAt UpdatedAt", Message=MESSAGE, Notes=MESSAGE),
     },
     "skep.api.types.node_volumes": {
         "ReportedVolume": classify("Name Driver Storage CreatedAt Owner CopyOf"),

@@ -28,6 +28,7 @@ MODULES_WITHOUT_RESPONSES = {
     "overlay",
     "stack_builds",  # except its plans, which FIELD_CLASSES lists
     "usage",
+    "volume_steps",
 }
 """The messages between Skep's processes."""
 MODULES_FOR_ADMINISTRATORS = {"cluster_backups", "identity", "plugins"}
