@@ -62,7 +62,7 @@ def prepare_skep(host: Host, s3: S3Server, volume: Path, bucket: str) -> Callabl
 def main() -> int:
     """Print the results; return 1 if the target is missed."""
     parser = argparse.ArgumentParser(prog="bench.volume_backup", description=__doc__)
-    parser.add_argument("--size", type=int, default=2000, metavar="MB")
+    parser.add_argument("--size", type=int, default=3000, metavar="MB")
     parser.add_argument("--rounds", type=int, default=2)
     options = parser.parse_args()
     sides = {"restic": prepare_restic, "skep": prepare_skep}
