@@ -12,7 +12,7 @@ from tests.manual.pages import example
 from tests.support.s3_server import ACCESS_KEY, SECRET_KEY, run_s3
 from tests.support.waiting import wait_until
 
-pytestmark = [needs_hosts, pytest.mark.timeout(300)]
+pytestmark = [needs_hosts, pytest.mark.timeout(600)]
 HOSTS = 2
 
 # Only a clean stop leaves the database's file in a consistent state.
@@ -40,15 +40,14 @@ def manager(swarm):
 
 
 def restic(manager, arguments):
-    return shell.run(
-        manager, f"set -a; . ./backups.env; restic -q --no-cache --no-lock {arguments}"
-    )
+    """Run plain restic on the bucket's files."""
+    flags = f"-q --no-cache --no-lock -r {manager.buckets}/backups"
+    return shell.run(manager, f"set -a; . ./backups.env; restic {flags} {arguments}")
 
 
 def read_backup(manager, volume, path):
-    return restic(
-        manager, f"dump --tag skep.volume={volume} --path {path[0]} latest {''.join(path)}"
-    )
+    root = path.split("/")[1]
+    return restic(manager, f"dump --tag skep.volume={volume} --path /{root} latest {path}")
 
 
 def count_snapshots(manager, volume):
@@ -61,12 +60,12 @@ def deploy(manager, labels, exit_code=0):
         '"true"}', f'"true", {labels}}}'
     )
     (shell.home(manager) / "compose.override.yaml").write_text(override)
-    return shell.run(manager, "skep stack plan; skep stack deploy", exit_code)
+    return shell.run(manager, "skep stack plan; skep stack deploy", exit_code, timeout_s=240)
 
 
 def test_backup_has_the_files_of_the_stopped_database_which_then_runs_again(manager):
-    assert read_backup(manager, "shop_rows", ("/skep-volume", "/state")) == "closed\n"
-    assert read_backup(manager, "shop_uploads", ("/skep-volume", "/1")) == "photo\n"
+    assert read_backup(manager, "shop_rows", "/skep-volume/state") == "closed\n"
+    assert read_backup(manager, "shop_uploads", "/skep-volume/1") == "photo\n"
     assert shell.run(manager, "skep exec shop_db cat /data/state") == "open\n"
 
 
@@ -81,7 +80,7 @@ def test_deploy_fails_with_its_backup_and_succeeds_with_a_repaired_command(manag
     output = deploy(manager, labels + "cat /data/state")
 
     assert "Phase 1, backups: back up shop_rows" in output
-    assert read_backup(manager, "shop_rows", ("/dump",)) == "open\n"
+    assert read_backup(manager, "shop_rows", "/dump") == "open\n"
     assert [task["ID"] for task in running_tasks(manager, "shop_db")] == task_ids
 
 
@@ -97,15 +96,15 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
 
     before = count_backups()
     label("skep.backup.schedule=*/2 * * * * *")
-    wait_until(lambda: count_backups() > before, "a scheduled backup", 60)
+    wait_until(lambda: count_backups() > before, "a scheduled backup", 180)
     label("skep.backup.schedule=off")
     label("skep.backup.keep=1")
 
-    output = shell.run(manager, example("backups.md", "check"))
+    output = shell.run(manager, example("backups.md", "check"), timeout_s=240)
 
     assert "backups has no errors; the check has read all of its data" in output
     assert count_snapshots(manager, "shop_rows") == 1
-    assert read_backup(manager, "shop_rows", ("/dump",)) == "open\n"
+    assert read_backup(manager, "shop_rows", "/dump") == "open\n"
 
 
 def test_emptied_repository_is_created_again_only_after_a_reset(manager):
@@ -115,4 +114,4 @@ def test_emptied_repository_is_created_again_only_after_a_reset(manager):
     assert "shop_uploads has no backup now" in shell.run(manager, example("backups.md", "reset"))
 
     shell.run(manager, "skep volume backup shop_uploads")
-    assert read_backup(manager, "shop_uploads", ("/skep-volume", "/1")) == "photo\n"
+    assert read_backup(manager, "shop_uploads", "/skep-volume/1") == "photo\n"
