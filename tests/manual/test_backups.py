@@ -1,7 +1,6 @@
 """The examples of docs/backups.md, with restic and S3. The tests build on each other."""
 
 import json
-import shutil
 
 import pytest
 
@@ -34,14 +33,14 @@ def manager(swarm):
         address = {"https://s3.example.com": s3.url}
         shell.run(manager, keys + example("backups.md", "repository", address))
         (shell.home(manager) / "compose.yaml").write_text(example("backups.md", "compose.yaml"))
-        manager.buckets = s3.buckets
+        manager.s3 = s3
         shell.run(manager, example("backups.md", "back-up"))
         yield manager
 
 
 def restic(manager, arguments):
     """Run plain restic on the bucket's files."""
-    flags = f"-q --no-cache --no-lock -r {manager.buckets}/backups"
+    flags = f"-q --no-cache --no-lock -r {manager.s3.buckets}/backups"
     return shell.run(manager, f"set -a; . ./backups.env; restic {flags} {arguments}")
 
 
@@ -108,7 +107,7 @@ def test_schedule_takes_backups_and_a_prune_deletes_the_expired_ones(manager):
 
 
 def test_emptied_repository_is_created_again_only_after_a_reset(manager):
-    shutil.rmtree(manager.buckets / "backups")
+    manager.s3.delete_bucket()
 
     assert "--reset" in shell.run(manager, "skep volume backup shop_uploads", exit_code=1)
     assert "shop_uploads has no backup now" in shell.run(manager, example("backups.md", "reset"))

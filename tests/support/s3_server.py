@@ -69,8 +69,7 @@ class S3Server:
         """Start the server, with the data that it had before."""
         self.buckets.mkdir(exist_ok=True)
         flags = [f"--addr={self.ip}:{self.port}", f"--auth-key={ACCESS_KEY},{SECRET_KEY}"]
-        # Without a cache of directories, it sees the files that a test changes or damages.
-        flags += ["--dir-cache-time=0", "--config=", "--etag-hash=", "--no-cleanup"]
+        flags += ["--config=", "--etag-hash=", "--no-cleanup"]
         if self.has_tls:
             if not (self.work_dir / "ca.pem").exists():
                 make_certificates(self.work_dir, self.ip)
@@ -90,6 +89,12 @@ class S3Server:
             return "Starting s3 server" in log_path.read_text()
 
         wait_until(is_listening, "the S3 server", 60)
+
+    def delete_bucket(self, bucket: str = "backups") -> None:
+        """Delete a bucket's files. The server restarts, since it caches directories."""
+        self.stop()
+        shutil.rmtree(self.buckets / bucket)
+        self.start()
 
     def stop(self) -> None:
         """Kill the server."""
