@@ -46,11 +46,11 @@ def restic(manager, arguments):
 
 def read_backup(manager, volume, path):
     root = path.split("/")[1]
-    return restic(manager, f"dump --tag skep.volume={volume} --path /{root} latest {path}")
+    return restic(manager, f"dump --tag skep.source={volume} --path /{root} latest {path}")
 
 
 def count_snapshots(manager, volume):
-    found = restic(manager, f"snapshots --json --tag skep.volume={volume} --path /receipt")
+    found = restic(manager, f"snapshots --json --tag skep.source={volume} --path /receipt")
     return len(json.loads(found))
 
 

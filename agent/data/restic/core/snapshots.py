@@ -21,12 +21,12 @@ from skep.process.times import from_api_time, to_api_time
 
 RECEIPT_FILE: Final = "receipt"
 
-_VOLUME: Final = "skep.volume"
+_VOLUME: Final = "skep.source"
 _CLUSTER: Final = "skep.cluster"
 _WRITER: Final = "skep.writer"
 _OWNER: Final = "skep.owner"
 _CONTENT: Final = "skep.content"
-_BACKUP: Final = "skep.backup"
+_BACKUP: Final = "skep.run"
 _RECEIPT: Final = "skep.receipt"
 _BYTES: Final = "skep.bytes"
 _FILES: Final = "skep.files"

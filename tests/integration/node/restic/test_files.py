@@ -77,7 +77,7 @@ async def test_files_keep_their_metadata_also_with_plain_restic(node, tmp_path):
     assert describe(restored) == describe(node.volume)
     assert (restored / "sparse").stat().st_blocks * 512 < 2 << 20
     receipt = node.run_restic(
-        "dump", "--tag=skep.volume=data", "--path=/receipt", "latest", "/receipt"
+        "dump", "--tag=skep.source=data", "--path=/receipt", "latest", "/receipt"
     )
     node.run_restic("restore", receipt.strip(), "--target", tmp_path / "plain")
     assert describe(tmp_path / "plain/skep-volume") == describe(node.volume)

@@ -56,7 +56,7 @@ def test_snapshots_are_listed_by_time_in_utc():
     assert [snapshot.Time for snapshot in listed] == ["2025-12-31T23:30:00Z", STEP.Time]
 
 
-@pytest.mark.parametrize("tag", ["skep.volume=../etc", "skep.bytes=-1", "skep.files=" + "9" * 30])
+@pytest.mark.parametrize("tag", ["skep.source=../etc", "skep.bytes=-1", "skep.files=" + "9" * 30])
 def test_snapshot_with_an_invalid_tag_hides_no_other(tag):
     invalid = [replace(entry, tags=[tag, *entry.tags]) for entry in write_backup("b")]
 
