@@ -17,8 +17,10 @@ from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name
+from manager.state.queries.secret_versions import get_current_since_ns, get_original_name
 from skep.api.types.restores import PlannedVolume, RestorePlan
 from skep.api.types.volume_operations import VolumeOperationKind
+from skep.process.times import from_api_time
 
 
 def start_restore(
@@ -89,3 +91,17 @@ def _iter_warnings(tx: Transaction, restore: Restore, group: DataGroup) -> Itera
                 f"no service of {volume.name} can load the dump, so {loader.spec.Name} does: the "
                 "new database gets the users and passwords that this service would give it"
             )
+        if volume.snapshot and (names := _list_newer_secrets(tx, volume, group)):
+            yield (
+                f"the snapshot of {volume.name} is older than the secret {', '.join(names)}: if "
+                "the data stores that password, set it there again after the restore"
+            )
+
+
+def _list_newer_secrets(state: State, volume: RestoredVolume, group: DataGroup) -> list[str]:
+    """Return the secrets of a volume's services that have changed since its snapshot."""
+    time_ns = from_api_time(volume.snapshot.Time) if volume.snapshot else 0
+    containers = (slot.spec.TaskTemplate.ContainerSpec for slot in group.slots)
+    references = (ref for container in containers if container for ref in container.Secrets)
+    secrets = filter(None, (state.secrets.get(ref.SecretID) for ref in references))
+    return sorted({get_original_name(s) for s in secrets if get_current_since_ns(s) > time_ns})

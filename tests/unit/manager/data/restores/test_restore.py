@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from manager.secrets.kinds import SECRET
+from manager.secrets.operations import create_object
 from skep.api.errors import Conflict, InvalidArgument, NotFound
+from skep.api.types.secrets import SecretSpec
 from skep.api.types.services import GlobalService, ServiceMode
 from skep.api.types.stacks import StackDefaults
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
@@ -33,6 +36,16 @@ def test_dry_run_gives_the_age_and_changes_nothing(world, home) -> None:
     assert (plan.OperationID, plan.Node, plan.Services) == ("", f"host-{home}", ["shop_db"])
     assert plan.Volumes[0].Snapshot.AgeSeconds // 3600 == 1
     assert [*world.view.volume_operations] == []
+
+
+def test_secret_that_is_newer_than_the_snapshot_gets_a_warning(world) -> None:
+    world.back_up("shop_pg")
+    world.call(create_object(world.env, SECRET, SecretSpec(Name="password", Data=b"new")))
+    world.run(app("db", PG, secrets=("password",)))
+
+    (warning,) = world.start_restore("shop_pg", Replace=True, DryRun=True).Warnings
+
+    assert warning.startswith("the snapshot of shop_pg is older than the secret password")
 
 
 def test_service_runs_during_the_fetch_and_old_data_is_kept(world, home) -> None:
