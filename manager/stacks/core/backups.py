@@ -80,7 +80,7 @@ def start_backups(tx: Transaction, stack: str) -> None:
                 message=error.message,
             )
         if find_conflict(tx, operation) is None:
-            start_operation(tx, operation)
+            start_operation(tx, replace(operation, is_for_deploy=True))
 
 
 def iter_backup_progress(

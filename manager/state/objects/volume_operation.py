@@ -47,6 +47,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     target_node_id:  the node that gets the data; "" if the data stays as it is.
     sequence:        orders the operations, so that a node can recognize an outdated step.
     is_irreversible: a node may have replaced the data, so the operation can only go forward.
+    is_for_deploy:   a deploy waits for it, and will replace any rollout that is in progress.
     message:         what it does or waits for; once it has ended, its result or its error.
     copied:          the volumes of a move, once its final pass is done.
     stopped_ns:      when it began to stop the tasks.
@@ -63,6 +64,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     target_node_id: str = ""
     sequence: int = 0
     is_irreversible: bool = False
+    is_for_deploy: bool = False
     is_cancelled: bool = False
     message: str = ""
     notes: list[str] = field(default_factory=list)

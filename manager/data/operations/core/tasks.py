@@ -58,7 +58,7 @@ def explain_delayed_stop(state: State, operation: VolumeOperation) -> str:
             return f"waits for a one-off task of {task.service_name} to end"
         if task.job_iteration is not None:
             return f"waits for the job {task.service_name} to end"
-        if active_rollout(state, task.service_id) is not None:
+        if not operation.is_for_deploy and active_rollout(state, task.service_id) is not None:
             return f"waits for the rollout of {task.service_name} to end"
     return ""
 
