@@ -83,6 +83,13 @@ def claim_group(tx: Transaction, group: DataGroup) -> list[str]:
     return [claim.id for claim in (*group.claims, *new)]
 
 
+def is_slot_mounting(state: State, claim: Claim) -> bool:
+    """Return whether a claim is a slot's, and the slot's service exists and still uses it."""
+    service = state.services.find(name=claim.service_name) if claim.slot else None
+    consumer = service and not service.is_removed and get_service_consumer(state, service)
+    return bool(consumer and claim in list_consumer_claims(state, consumer.in_slot(claim.slot)))
+
+
 def _iter_slots(state: State) -> Iterator[tuple[VolumeConsumer, list[str]]]:
     """Yield each slot that keeps data on its node, with the names of that data."""
     for service in state.services.scan():

@@ -10,6 +10,8 @@ from manager.orchestrator.claims.core.consumers import State, get_task_consumer
 from manager.orchestrator.claims.core.mounts import DataKind
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
+from manager.state.objects.owners import get_owner
+from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
@@ -47,15 +49,22 @@ def locate_data(
     Errors:  UnknownVolume; Conflict if the name stands for data on several nodes.
     """
     state = state.unfiltered
-    claims = [c for c in state.claims.by(source=name) if c.node_id and _may_list(rights, c.owner)]
+    claims = [c for c in state.claims.by(source=name) if c.node_id and may_list(rights, c.owner)]
+    copies = [copy for copy in state.node_volumes.by(volume=name) if may_list(rights, copy.owner)]
+    owners = _select_owners(state, name, {item.owner for item in (*claims, *copies)}, owner)
+    claims = [claim for claim in claims if claim.owner in owners]
     claims = [claim for claim in claims if claim.owner == owner] or claims
-    copies = [copy for copy in state.node_volumes.by(volume=name) if _may_list(rights, copy.owner)]
-    copies = [copy for copy in copies if copy.owner == owner] or copies
+    copies = [copy for copy in copies if copy.owner in owners]
     places = {c.node_id: c.owner for c in claims} or {c.node_id: c.owner for c in copies}
+    places = places or _find_unreported(state, name, rights)
     if not places or name.startswith("/"):
         raise UnknownVolume(name)
     if len(places) > 1:
-        remedy = "" if claims else f": choose one with `skep claim adopt {name} NODE`"
+        remedy = (
+            ": log in as a user of its scope, or give one of them another name"
+            if claims
+            else f": choose one with `skep claim adopt {name} NODE`"
+        )
         raise Conflict(
             f"the nodes {format_node_names(state, sorted(places))} each have their own volume "
             f"{name}{remedy}"
@@ -82,12 +91,32 @@ def list_node_data(state: State, node_id: str, rights: Rights | Unrestricted) ->
     for name, owner in sorted(owners.items()):
         copy = state.node_volumes.get(node_volume_id(node_id, name))
         is_local = copy.storage == VolumeStorage.LOCAL if copy else False
-        if _may_list(rights, owner) and (is_local or has_volume(state, node_id, name) is None):
+        if may_list(rights, owner) and (is_local or has_volume(state, node_id, name) is None):
             claims = [claim for claim in state.claims.by(source=name) if claim.node_id == node_id]
             at_home = DataLocation(name=name, owner=owner, node_id=node_id, claims=claims)
             locations.append(at_home if claims else locate_data(state, name, rights, owner))
     return [at for at in locations if at.node_id == node_id and not at.name.startswith("/")]
 
 
-def _may_list(rights: Rights | Unrestricted, stack: str) -> bool:
+def _select_owners(state: State, name: str, owners: set[str], preferred: str | None) -> set[str]:
+    """Return the stacks whose volume a name stands for, if several scopes use it.
+
+    Any team can create a volume with the name of another's. That must not hide the original.
+    """
+    stack = preferred or ""
+    return {owner for owner in owners if may_use_volume(state, stack, name, owner)} or owners
+
+
+def _find_unreported(state: State, name: str, rights: Rights | Unrestricted) -> dict[str, str]:
+    """Return the nodes, with the owner, on which tasks mount a volume that no report lists."""
+    return {
+        task.node_id: get_owner(service)
+        for service in state.services.by(mount=name)
+        for task in filter(is_live_task, state.tasks.by(service=service.id))
+        if may_list(rights, get_owner(service)) and has_volume(state, task.node_id, name) is None
+    }
+
+
+def may_list(rights: Rights | Unrestricted, stack: str) -> bool:
+    """Return whether a user may see where a stack's data is."""
     return rights is UNRESTRICTED or rights.allows("list", "claim", stack)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from manager.data.core.locations import may_list
 from manager.data.operations.core.machine import request_cancellation
 from manager.data.operations.core.tasks import list_tasks
 from manager.data.operations.loop import OperationLoop
@@ -38,12 +39,12 @@ def list_operations(env: DataEnv) -> list[VolumeOperationStatus]:
 
 def inspect_operation(env: DataEnv, ref: str) -> VolumeOperationStatus:
     """Return an operation. Errors: NotFound, InvalidArgument."""
-    return _render_with_progress(env, _resolve(env.store.view(), ref))
+    return _render_with_progress(env, _resolve(env, env.store.view(), ref))
 
 
 async def cancel_operation(env: DataEnv, ref: str) -> VolumeOperationStatus:
     """Ask the leader to end an operation. Errors: NotFound, InvalidArgument, Conflict."""
-    operation_id = _resolve(await env.store.read_current(), ref).id
+    operation_id = _resolve(env, await env.store.read_current(), ref).id
 
     def change(tx: Transaction) -> None:
         operation = tx.volume_operations.require(operation_id)
@@ -85,12 +86,11 @@ def _render_with_progress(env: DataEnv, operation: VolumeOperation) -> VolumeOpe
     return replace(status, Output=output)
 
 
-def _resolve(state: State, ref: str) -> VolumeOperation:
+def _resolve(env: DataEnv, state: State, ref: str) -> VolumeOperation:
     """Find an operation by its id, by a prefix of it, or by a volume that it works on now."""
-    operations = state.volume_operations
-    if (operation := operations.get(ref)) is not None:
-        return operation
-    matches = [operation for operation in operations.by(volume=ref) if operation.is_active]
+    # The view of a request that writes is not filtered.
+    operations = [o for o in state.volume_operations if may_list(env.rights, o.owner)]
+    matches = [o for o in operations if ref == o.id or (o.is_active and ref in o.volumes)]
     matches = matches or [operation for operation in operations if operation.id.startswith(ref)]
     name = sanitize_line(ref[:255])
     if not matches:

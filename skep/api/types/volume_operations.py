@@ -65,7 +65,7 @@ class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
 class MoveRequest(Struct, frozen=True, kw_only=True):
     """Move `Volumes`, or all volumes whose home is one of `FromNodes`.
 
-    Node:  the target; by default the least busy node that suits the volumes' services.
+    Node:  the target; by default a node that suits the volumes' services.
     """
 
     Volumes: list[str] = field(default_factory=list)

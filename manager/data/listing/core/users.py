@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final, TypeAlias
 
+from manager.data.core.groups import is_slot_mounting
 from manager.inventory.core.mounts import has_named_volumes, list_service_mounts
 from manager.orchestrator.core.replicated import get_replicas
 from manager.state.core.query import View
@@ -29,7 +30,8 @@ def index_users(view: View) -> ServicesByVolume:
 def _list_volumes(view: View, service: Service) -> set[str]:
     spec = service.spec
     # The specs do not name the unnamed volumes that carry over.
-    names = {c.source for c in view.claims.by(service=spec.Name) if c.source and c.slot}
+    claims = view.claims.by(service=spec.Name)
+    names = {c.source for c in claims if c.source and c.slot and is_slot_mounting(view, c)}
     if has_named_volumes(spec.TaskTemplate):
         is_per_slot = any("{{" in (mount.Source or "") for mount in list_mounts(spec.TaskTemplate))
         slot_count = min(max(get_replicas(spec), 1), _MAX_SLOTS) if is_per_slot else 1

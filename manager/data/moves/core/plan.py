@@ -2,30 +2,25 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup, claim_group, find_group
 from manager.data.core.locations import DataLocation, locate_data
+from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict, start_operation
 from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
-from manager.orchestrator.claims.core.consumers import State, get_task_consumer
-from manager.orchestrator.claims.core.node_choice import (
-    iter_nodes_with_capacity,
-    list_suitable_nodes,
-)
+from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_task_consumer
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.local_images import shares_images
-from manager.state.queries.node_status import assume_registered, get_node_name, is_up
+from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.targets import is_live_task
 from skep.api.errors import Conflict
 from skep.api.types.node_volumes import VolumeStorage
-from skep.api.types.nodes import NodeAvailability, NodeState
 from skep.api.types.volume_operations import VolumeOperationKind
 
 
@@ -45,10 +40,11 @@ def start_moves(
 ) -> list[VolumeOperation]:
     """Start a move for each group of volumes. A move that is in progress is returned as it is.
 
-    Without a target, each group goes to the least busy node that suits it, outside `avoided_ids`.
+    Without a target, each group goes to the best node that suits it, outside `avoided_ids`.
     Errors:  MoveRefused, VolumeBusy.
     """
     moves: dict[str, VolumeOperation] = {}
+    arrivals: dict[str, list[VolumeConsumer]] = {}
     for location in locations:
         if target is not None and location.node_id == target.id:
             continue
@@ -65,9 +61,9 @@ def start_moves(
             moves[other.id] = other
             continue
         _check_source(tx, location, group)
-        node = target or _choose_target(tx, location, group, avoided_ids)
-        if reason := _explain_unfit(tx, group, node):
-            raise MoveRefused(location.name, reason)
+        others = [node for node in tx.nodes if node.id not in (group.node_id, *avoided_ids)]
+        node = _choose_target(tx, location, group, [target] if target else others, arrivals)
+        arrivals.setdefault(node.id, []).extend(group.slots)
         move = replace(move, target_node_id=node.id, claim_ids=claim_group(tx, group))
         moves[move.id] = start_operation(tx, move)
     return [*moves.values()]
@@ -83,8 +79,7 @@ def check_move(state: State, move: VolumeOperation) -> None:
         raise MoveRefused(location.name, f"its services now also mount {new[0]}: start a new move")
     if target is None:
         raise MoveRefused(location.name, "the target node was removed from the swarm")
-    if reason := _explain_unfit(state, group, target):
-        raise MoveRefused(location.name, reason)
+    _choose_target(state, location, group, [target], {})
 
 
 def explain_queue(state: State, move: VolumeOperation) -> str:
@@ -156,50 +151,20 @@ def _explain_immovable(state: State, group: DataGroup, source: str, *, is_mounte
 
 
 def _choose_target(
-    state: State, location: DataLocation, group: DataGroup, avoided_ids: Collection[str]
+    state: State,
+    location: DataLocation,
+    group: DataGroup,
+    nodes: Sequence[Node],
+    arrivals: Mapping[str, Sequence[VolumeConsumer]],
 ) -> Node:
-    arrivals = Counter(o.target_node_id for o in state.volume_operations if o.is_active)
-    nodes = sorted(
-        (node for node in state.nodes if node.id not in (group.node_id, *avoided_ids)),
-        key=lambda node: (arrivals[node.id], state.tasks.count(node=node.id), node.display_name),
+    demand = Demand(
+        volumes=group.sources,
+        owner=location.owner,
+        source_id=group.node_id,
+        slots=group.slots,
+        arrivals=arrivals,
     )
-    reasons = []
-    for node in nodes:
-        if not (reason := _explain_unfit(state, group, node)):
-            return node
-        reasons.append(reason)
-    raise MoveRefused(location.name, "; ".join(reasons[:3]) or "the swarm has no other node")
-
-
-def _explain_unfit(state: State, group: DataGroup, node: Node) -> str:
-    """Return why a node cannot take the group; "" if it can."""
-    name, services = node.display_name, ", ".join(sorted(c.name for c in group.consumers))
-    if reason := _explain_unavailable(node):
-        return f"{name} {reason}"
-    if taken := [source for source in group.sources if _has_other_data(state, group, node, source)]:
-        return f"{name} has another volume named {taken[0]}"
-    if node.id not in {other.id for other in list_suitable_nodes(state, group.consumers)}:
-        return (
-            f"{name} does not meet the constraints of {services}: first let them allow both nodes"
-        )
-    if next(iter_nodes_with_capacity(state, group.consumers, [node]), None) is None:
-        return f"{name} lacks the resources or the ports for {services}"
-    return ""
-
-
-def _explain_unavailable(node: Node) -> str:
-    if node.spec.Availability != NodeAvailability.ACTIVE:
-        return "is paused" if node.spec.Availability == NodeAvailability.PAUSE else "is drained"
-    if assume_registered(node).status.State != NodeState.READY:
-        return "is not ready" if is_up(node) else "is down"
-    return "" if shares_images(node) else "runs a release before 0.4.0"
-
-
-def _has_other_data(state: State, group: DataGroup, node: Node, name: str) -> bool:
-    """Return whether a node's volume of this name is more than an outdated copy of the group's."""
-    ours, theirs = (
-        state.node_volumes.get(node_volume_id(node_id, name))
-        for node_id in (group.node_id, node.id)
-    )
-    is_claimed = any(claim.node_id == node.id for claim in state.claims.by(source=name))
-    return is_claimed or (ours is not None and theirs is not None and ours.owner != theirs.owner)
+    try:
+        return choose_node(state, demand, nodes)
+    except Conflict as error:
+        raise MoveRefused(location.name, error.message) from error

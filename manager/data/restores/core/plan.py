@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup, find_group
 from manager.data.core.locations import DataLocation
+from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict
 from manager.data.restores.core.snapshots import StoredSnapshot, choose_snapshot
 from manager.data.restores.core.start import start_restore
-from manager.data.restores.core.targets import Demand, choose_node
 from manager.data.restores.core.volumes import (
     check_no_other_users,
     choose_new_owner,

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup
 from manager.data.core.locations import DataLocation
+from manager.data.core.targets import Demand, choose_node
 from manager.data.restores.core.lost_nodes import is_gone
 from manager.data.restores.core.snapshots import NoSuchSnapshot, StoredSnapshot, choose_snapshot
 from manager.data.restores.core.start import start_restore
-from manager.data.restores.core.targets import Demand, choose_node
 from manager.data.restores.core.volumes import check_no_other_users, define_volume, list_loaders
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_service_consumer
 from manager.orchestrator.claims.core.mounts import describe_data

@@ -53,7 +53,7 @@ def find_location(state: State, name: str, rights: Rights | Unrestricted) -> Dat
 def choose_new_owner(
     state: State, rights: Rights | Unrestricted, name: str, source: str, source_owner: str
 ) -> str:
-    """Return the stack of a volume that does not exist yet. Errors: PermissionDenied."""
+    """Return the stack of a volume that does not exist yet. Errors: Conflict, PermissionDenied."""
     owner = _infer_owner(state, rights, name, source, source_owner)
     if rights is UNRESTRICTED:
         return owner
@@ -63,6 +63,8 @@ def choose_new_owner(
     if scope is not None and name not in scope.Volumes:
         check_name(rights, "volume", name, owner)
         check_name_unlisted(rights.scopes, "volume", name)
+    if not name.startswith(f"{owner}_") and state.unfiltered.claims.count(source=name):
+        raise Conflict(f"another scope has a volume named {name}: use another name")
     return owner
 
 

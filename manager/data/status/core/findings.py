@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from manager.data.core.groups import is_slot_mounting
 from manager.data.status.core.problems import get_subject, is_stuck, list_problems
 from manager.reporting.finding import FindingSubject, join_names
 from manager.services.core.backup_settings import (
@@ -83,6 +84,5 @@ def _list_unprotected(view: View) -> list[str]:
 
 def _is_mounted(view: View, claim: Claim, name: str) -> bool:
     """Return whether a service mounts a claimed volume, and so can carry its labels."""
-    services = view.services.by(name=claim.service_name) if claim.slot else []
-    services += view.services.by(mount=name)
-    return any(not service.is_removed for service in services)
+    services = view.services.by(mount=name)
+    return is_slot_mounting(view, claim) or any(not service.is_removed for service in services)

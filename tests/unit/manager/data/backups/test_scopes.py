@@ -4,7 +4,10 @@ import pytest
 from msgspec.structs import replace
 
 from manager.data.backups.start import reset_repository
+from manager.data.core.locations import locate_data
+from manager.data.operations.queries import cancel_operation
 from manager.state.objects.access import ACCESS_SETTINGS_ID
+from manager.state.objects.claim import Claim
 from skep.api.errors import InvalidArgument, NotFound
 from skep.api.types.access import AccessRole, Grant, RoleRule
 from skep.api.types.backups import ResetRequest
@@ -132,3 +135,23 @@ def test_labels_of_another_scope_do_not_set_a_volumes_backups(shop):
     shop.wait(1)
 
     assert shop.record("archive") is None
+
+
+def test_team_cannot_see_or_cancel_the_operation_of_another(shop):
+    shop.deploy(stack(app("db", volume("shop_rows"))))
+    operation = shop.back_up("shop_rows")
+
+    with pytest.raises(NotFound):
+        shop.call(cancel_operation(shop.env_of("bob"), operation.id))
+
+
+def test_teams_volume_does_not_hide_the_administrators_of_the_same_name(shop):
+    claims = [
+        Claim(id=owner or "admin", owner=owner, node_id=node_id, source="rows", volumes=["rows"])
+        for owner, node_id in (("shop", "w1"), ("", "w2"))
+    ]
+    shop.call(shop.env.store.update(lambda tx: [*map(tx.claims.create, claims)]))
+
+    assert locate_data(shop.view, "rows").node_id == "w2"
+    assert locate_data(shop.view, "rows", owner="shop").node_id == "w1"
+    assert locate_data(shop.view, "rows", shop.env_of("alice").rights).node_id == "w1"

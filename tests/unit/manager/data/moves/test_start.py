@@ -9,6 +9,7 @@ from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.containers import Mount
 from skep.api.types.services import GlobalService, ServiceMode
 from skep.api.types.stacks import StackDefaults
+from skep.api.types.tasks import Placement
 from skep.api.types.volume_operations import MoveRequest
 from tests.stateful.cluster import NODES
 from tests.unit.manager.orchestrator.claims.world import DataShop, app, volume
@@ -56,6 +57,27 @@ def test_slot_moves_without_the_other_slots(shop) -> None:
     assert (move.Volumes, move.SourceNode) == (["pg-2"], f"host-{shop.homes['pg-2']}")
 
 
+def test_slot_needs_room_only_for_itself(shop) -> None:
+    spread = Placement(MaxReplicas=1)
+    deploy(shop, app("db", volume("pg-{{.Task.Slot}}"), count=2, Placement=spread))
+    (free,) = {*NODES} - {*shop.list_nodes("db")}
+
+    assert [move.TargetNode for move in plan(shop, "pg-1")] == [f"host-{free}"]
+    with pytest.raises(Conflict, match="has no room for the tasks of shop_db"):
+        plan(shop, "pg-1", Node=shop.homes["pg-2"])
+
+
+def test_volume_on_a_node_of_an_older_release_is_found_and_refused(shop) -> None:
+    shop.deploy(stack(app("db", PG)), Defaults=StackDefaults.V0_3)
+    (home,) = shop.list_nodes("db")
+    shop.agents[home].wire_version = 2
+    shop.agents[home].connect(shop.leader)
+    shop.wait(1)
+
+    with pytest.raises(Conflict, match=f"host-{home} runs a release before 0.4.0"):
+        plan(shop, "pg")
+
+
 def test_cache_stays_behind(shop) -> None:
     _, other = deploy(shop, app("db", PG, volume("tmp", "/cache", use="cache")))
 
@@ -96,7 +118,7 @@ def test_drained_node_is_refused(shop) -> None:
     _, other = deploy(shop, app("db", PG))
     shop.change_node(other, Availability="drain")
 
-    with pytest.raises(Conflict, match=f"cannot move pg: host-{other} is drained"):
+    with pytest.raises(Conflict, match=f"cannot move pg: host-{other} takes no tasks until"):
         plan(shop, "pg", Node=other)
 
 

@@ -1,4 +1,4 @@
-"""Choose the node that gets restored volumes, and explain why another cannot take them."""
+"""Choose the node that gets moved or restored volumes, and explain why another cannot take them."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ from skep.api.types.nodes import NodeAvailability, NodeState, has_engine
 
 
 class Demand(Struct, frozen=True, kw_only=True):
-    """What restored volumes need of a node.
+    """What volumes need of a node.
 
     source_id:  the node that has their present data, if any.
     slots:      the replicas that mount them.
     loaders:    the services whose one-off tasks load their dumps.
-    arrivals:   the replicas that other groups of the same recovery bring, by the node's id.
+    arrivals:   the replicas that other groups of the same request bring, by the node's id.
     """
 
     volumes: list[str]
