@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NoReturn
 
-from agent.data.restic.core.failures import ErrorLog
+from agent.data.restic.core.failures import ErrorLog, LockGone, is_lock_gone
 from agent.data.restic.core.ssh import build_ssh_config
 from agent.data.sandbox.process import ProgramMissing, VolumeMount, run_in_sandbox
 from skep.api.backup_repository import RepositoryKind, parse_location
@@ -129,6 +129,8 @@ async def _follow(process: Process, invocation: Invocation, errors: ErrorLog) ->
         while not stderr.at_eof():
             with suppress(ValueError):  # a line beyond the reader's limit is dropped
                 line = (await stderr.readline()).decode(errors="replace")
+                if is_lock_gone(line):
+                    raise LockGone("other runs of restic keep changing the repository's locks")
                 if errors.add(line) >= invocation.max_retries:
                     raise errors.to_error(invocation.arguments[0], None)
 

@@ -14,6 +14,7 @@ from agent.data.restic import locks
 from agent.data.restic.cache import trim_cache
 from agent.data.restic.core.failures import (
     IncompleteSnapshot,
+    LockGone,
     RepositoryLocked,
     ResticFailed,
 )
@@ -26,6 +27,7 @@ from skep.process.tasks import finish_in_thread, wait_first
 
 OPEN_TIMEOUT_S: Final = 30.0
 PROBE_INTERVAL_S: Final = 60.0
+_LOCK_RACE_RETRIES: Final = 4
 
 
 class _Config(Struct, frozen=True):
@@ -53,6 +55,12 @@ class CommandRunner:
 
     async def run_locked(self, invocation: Invocation) -> None:
         """Run a command that takes a lock, after removing the locks that are known to be stale."""
+        for _ in range(_LOCK_RACE_RETRIES):
+            with suppress(LockGone):
+                return await self._run_unless_locked(invocation)
+        return await self._run_unless_locked(invocation)
+
+    async def _run_unless_locked(self, invocation: Invocation) -> None:
         await self._remove_own_locks()
         try:
             await self._run_recorded(invocation)

@@ -27,6 +27,7 @@ _KEPT_LINES: Final = 50
 _SHOWN_LINES: Final = 3
 _MAX_COUNTED_REQUESTS: Final = 1000
 _RETRY: Final = re.compile(r"(\S[^:]*) returned error, retrying after \S+: ")
+_LOCK_GONE: Final = re.compile(r"Load\(<lock/.*(?:does not exist|no such file or directory)")
 _NOISE: Final = re.compile(
     r"Is there a repository|the `unlock` command|storage ID|signal interrupt|github\.com/|\s|"
     r"(?:main|runtime)\.\w|using temporary cache"
@@ -50,6 +51,10 @@ class RepositoryMissing(NotFound):
 
 class RepositoryLocked(Unavailable):
     """Another run of restic has a lock that excludes this one."""
+
+
+class LockGone(Unavailable):
+    """Another run has removed its lock just as this one was about to read it."""
 
 
 class ResticFailed(Internal):
@@ -121,6 +126,11 @@ class ErrorLog:
         if exit_code is not None and exit_code < 0:
             return Unavailable(f"restic {command} was killed by signal {-exit_code}")
         return ResticFailed(f"restic {command} failed on {subject}: {detail}")
+
+
+def is_lock_gone(line: str) -> bool:
+    """Return whether restic retries reading a lock that has been removed, as 0.14 does for long."""
+    return bool(_RETRY.match(line) and _LOCK_GONE.match(line))
 
 
 def _unwrap_json(line: str) -> str:

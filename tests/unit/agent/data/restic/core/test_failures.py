@@ -51,3 +51,18 @@ def test_retries_are_counted_for_each_request():
 
     assert [log.add(line) for line in (*lines, "other")] == [1, 1, 2, 0]
     assert log.to_error("backup", None).message.endswith("backups: full; other")
+
+
+@pytest.mark.parametrize(
+    ("request_name", "reason", "expected"),
+    [
+        ("Load(<lock/3ab5e4885d>, 0, 0)", "The specified key does not exist.", True),
+        ("Load(<lock/3ab5e4885d>, 0, 0)", "open /r/locks/3ab: no such file or directory", True),
+        ("Load(<lock/3ab5e4885d>, 0, 0)", "connection refused", False),
+        ("Load(<data/3ab5e4885d>, 0, 0)", "The specified key does not exist.", False),
+    ],
+)
+def test_removed_lock_is_told_from_other_failed_reads(request_name, reason, expected):
+    line = f"{request_name} returned error, retrying after 552.330144ms: {reason}\n"
+
+    assert failures.is_lock_gone(line) is expected
