@@ -8,7 +8,7 @@ import pytest
 from tests.integration.application.images import save_hub_images
 from tests.integration.cluster.hosts import hosts_on_a_lan, start_all
 from tests.integration.cluster.services import running_tasks
-from tests.integration.cluster.swarm import create_swarm, nodes, wait_for_node_state
+from tests.integration.cluster.swarm import create_swarm, wait_for_node_state
 from tests.manual import shell
 from tests.manual.conftest import needs_hosts
 from tests.manual.pages import ROOT, example
@@ -84,7 +84,7 @@ def test_shop_survives_a_move_the_loss_of_a_node_and_the_loss_of_the_cluster():
         run(manager, example("disaster-recovery.md", "back-up-volumes"))
         target.network.unplug(target.number)
         target.kill_processes()
-        wait_for_node_state(manager, target, "down")
+        wait_for_node_state(manager, target, "Down")
         run(manager, example("disaster-recovery.md", "recover-node", node))
         check_orders(manager, 3)
 
@@ -104,7 +104,7 @@ def test_shop_survives_a_move_the_loss_of_a_node_and_the_loss_of_the_cluster():
         run(manager, example("disaster-recovery.md", "recover-all"))
         check_orders(manager, 5)
 
-        assert nodes(manager)["host1"]["Spec"]["Labels"] == {"zone": "b"}
+        assert manager.get("/nodes/host1")["Spec"]["Labels"] == {"zone": "b"}
         assert query(manager, "table migrations") == "1|1\n"
         uploads = run(manager, "docker exec shop_web.1 ls /uploads")
         assert uploads.split() == ["1", "2", "3", "4", "5"]
