@@ -16,7 +16,7 @@ from manager.services.core.backup_settings import find_cron_schedule
 from manager.state.core.transaction import Transaction
 from manager.state.objects.backup import CLUSTER_STATE, VolumeBackup, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.scopes import find_stack_scope, get_access_policy
 from manager.state.refs import get_cluster
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.backup_repository import CLUSTER_KEY_VARIABLE
@@ -55,11 +55,12 @@ def list_active_backups(state: State) -> list[VolumeOperation]:
 
 def check_repository(state: State, repository: Repository) -> None:
     """Check that a repository may get the cluster's state. Errors: InvalidArgument."""
-    name = repository.secret
-    if scope := find_stack_scope(state, repository.owner):
+    name, policy = repository.secret, get_access_policy(state)
+    readers = (scope for scope in (policy.Scopes if policy else ()) if name in scope.Secrets)
+    if scope := find_stack_scope(state, repository.owner) or next(readers, None):
         raise InvalidArgument(
-            f"the scope {scope.Name} can change the secret {name}, and could so get all of the "
-            "cluster's secrets: use a repository whose secret belongs to no scope"
+            f"the scope {scope.Name} can read the secret {name}, and could so get all of the "
+            "cluster's secrets: use a repository whose secret no scope owns or lists"
         )
     if not _KEY.fullmatch(repository.cluster_key):
         raise InvalidArgument(

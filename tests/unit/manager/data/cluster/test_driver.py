@@ -129,17 +129,18 @@ def test_new_leader_finishes_the_backup(shop):
 
 
 @pytest.mark.parametrize(
-    ("options", "problem"),
+    ("name", "options", "problem"),
     [
-        ({"key": ""}, "has no SKEP_CLUSTER_KEY"),
-        ({"key": "a password"}, "has an invalid SKEP_CLUSTER_KEY"),
-        ({"labels": {NAMESPACE_LABEL: "shop"}}, "the scope shop can change the secret"),
+        ("other", {"key": ""}, "has no SKEP_CLUSTER_KEY"),
+        ("other", {"key": "a password"}, "has an invalid SKEP_CLUSTER_KEY"),
+        ("shop_own", {"labels": {NAMESPACE_LABEL: "shop"}}, "the scope shop can read the secret"),
+        ("shared", {}, "the scope shop can read the secret"),
     ],
 )
-def test_unfit_repository_is_refused(shop, options, problem):
-    shop.add_keyed_repository("shop_other", **options)
+def test_unfit_repository_is_refused(shop, name, options, problem):
+    shop.add_keyed_repository(name, **options)
 
     with pytest.raises(InvalidArgument, match=problem):
-        shop.start_cluster_backup("shop_other")
+        shop.start_cluster_backup(name)
 
     assert [*shop.view.volume_operations] == []
