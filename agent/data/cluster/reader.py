@@ -7,8 +7,9 @@ import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeVar
 
 import msgspec
 
@@ -30,10 +31,12 @@ from skep.api.types.cluster_backups import (
 from skep.process.commands import run_command
 from skep.process.tasks import finish_in_thread
 
+T = TypeVar("T")
 Report = Callable[[RestoreEvent], None]
 UseImage = Callable[[BackupImage, ImageArchive], Awaitable[None]]
 
 _CHECK_TIMEOUT_S: Final = 600.0
+_RETRIES: Final = 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +63,7 @@ class ClusterBackup:
         for number, (image, *aliases) in enumerate(groups.values(), 1):
             self.report(RestoreEvent(Message=f"Image {number} of {len(groups)}: {image.Name}"))
             try:
-                await self._read_image(image, aliases, use)
+                await _retry(partial(self._read_image, image, aliases, use), self.report)
                 count += 1
             except (Unavailable, NoSpaceLeft):
                 raise
@@ -96,8 +99,9 @@ async def open_backup(
     if not key:
         raise InvalidArgument(f"the repository's file does not set {CLUSTER_KEY_VARIABLE}")
     restic = Restic(access, work_dir)
-    await restic.open()
-    snapshot, warnings = choose_backup(read_snapshots(await restic.list_snapshots(FILTER)), choice)
+    await _retry(restic.open, report)
+    entries = await _retry(partial(restic.list_snapshots, FILTER), report)
+    snapshot, warnings = choose_backup(read_snapshots(entries), choice)
     report(RestoreEvent(Message=f"Reading the backup of {describe_time(snapshot)}"))
     name = f"{VOLUME_PATH.lstrip('/')}/{STATE_FILE}"
     async with _fetch(restic, snapshot.ID, name, work_dir) as file:
@@ -121,6 +125,16 @@ async def open_backup(
             allows_missing_images=choice.AllowMissingImages,
             report=report,
         )
+
+
+async def _retry(work: Callable[[], Awaitable[T]], report: Report) -> T:
+    """Repeat a read that has lost the repository, since a failure discards all earlier images."""
+    for _ in range(_RETRIES):
+        try:
+            return await work()
+        except Unavailable as error:
+            report(RestoreEvent(Warning=f"{error.message}; trying again"))
+    return await work()
 
 
 @asynccontextmanager
