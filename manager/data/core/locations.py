@@ -51,7 +51,8 @@ def locate_data(
     state = state.unfiltered
     claims = [c for c in state.claims.by(source=name) if c.node_id and may_list(rights, c.owner)]
     copies = [copy for copy in state.node_volumes.by(volume=name) if may_list(rights, copy.owner)]
-    owners = _select_owners(state, name, {item.owner for item in (*claims, *copies)}, owner)
+    stacks = {claim.owner for claim in claims} | {copy.owner for copy in copies}
+    owners = _select_owners(state, name, stacks, owner)
     claims = [claim for claim in claims if claim.owner in owners]
     claims = [claim for claim in claims if claim.owner == owner] or claims
     copies = [copy for copy in copies if copy.owner in owners]
