@@ -85,7 +85,7 @@ def check_drains(cluster: Cluster) -> None:
         if node.drain is None or node.spec.Availability != "drain":
             continue
         # A deadline may pass while there is no leader.
-        due_ns = max(node.drain.ended_ns or node.drain.deadline_ns, cluster.elected_ns)
+        due_ns = node.drain.ended_ns or max(node.drain.deadline_ns, cluster.elected_ns)
         if cluster.leader.store.now_ns() > due_ns + 10**9:
             staying = [
                 task.name

@@ -64,7 +64,9 @@ def _recover(args: argparse.Namespace) -> ExitCode:
     for group in filter(lambda group: group.Problems, plan.Groups):
         problems += group.Problems
         if group.Services:
-            problems.append(f"not started, for lack of data: {', '.join(group.Services)}")
+            problems.append(
+                f"still down: {', '.join(group.Services)}; solve that, and run the command again"
+            )
     for problem in problems:
         print_error(f"{args.prog}: {problem}")
     if not (plan.Groups or problems or args.quiet or args.detach):
@@ -96,7 +98,9 @@ def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
                 "remove it with `docker node rm --force`, and try again"
             )
         if names != shown and not args.quiet:
-            print_error(f"{args.prog}: waiting until the leader counts {names} as up or down")
+            print_error(
+                f"{args.prog}: waiting until {names} counts as down, and reading the backups"
+            )
         shown = names
         time.sleep(_DECISION_POLL_S)
     return plan
