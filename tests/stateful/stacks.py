@@ -75,9 +75,12 @@ def build_release(
 
 @dataclass
 class _Expectation:
+    """updating: the services to be pruned, whose own update may still fail and roll back."""
+
     number: int
     before: Release
     after: Release
+    updating: frozenset[str] = frozenset()
 
 
 class StackModel:
@@ -126,7 +129,12 @@ class StackModel:
         self._min_key = floor
         key = max(key, self.key)
         after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
-        self._expected = _Expectation(response.Revision, before, after)
+        updating = frozenset(
+            s.spec.Name
+            for s in self.services
+            if s.spec.Name not in after and s.update_status and s.update_status.State == "updating"
+        )
+        self._expected = _Expectation(response.Revision, before, after, updating)
 
     async def deploy_hotfix(self, spec: StackSpec, skips_canary: bool) -> None:
         """Replace the deploy in progress: a failure must return to the release before that one."""
@@ -138,7 +146,9 @@ class StackModel:
         after = {s.Name: (invariants.image_of(s.TaskTemplate), key) for s in spec.Services}
         previous = self._cluster.view.stack_revisions.get(f"{_STACK}.{number - 1}")
         is_known = replaced is not None and previous.reason.endswith(f"by revision {number}")
-        self._expected = _Expectation(number, replaced.before, after) if is_known else None
+        self._expected = (
+            _Expectation(number, replaced.before, after, replaced.updating) if is_known else None
+        )
 
     async def roll_back(self) -> None:
         before, floor = self._read_release(), self._find_floor()
@@ -169,7 +179,9 @@ class StackModel:
         assert latest.number == expected.number
         assert latest.state is not DeployState.SUPERSEDED, latest.reason
         is_deployed = latest.state is DeployState.DEPLOYED
-        assert self._read_release() == (expected.after if is_deployed else expected.before)
+        release = self._read_release()
+        before = expected.before | {n: release[n] for n in expected.updating if n in release}
+        assert release == (expected.after if is_deployed else before)
 
     def check_keeps_rotations(self) -> None:
         """Check that no deploy or rollback has undone a rotation that came before it."""
