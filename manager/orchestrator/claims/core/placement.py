@@ -103,7 +103,9 @@ def _explain_pinned(
     writer = (
         None if unavailability else _find_former_writer(state, replace(task, node_id=pin.node_id))
     )
-    if writer is not None and reason == "no suitable node":
+    if not unavailability and reason == "no suitable node":  # the task was held; no filter ran
+        if writer is None:  # the hold has ended since, so the scheduler is about to decide again
+            return task.status.Err
         return f"waits for the task {writer.slot_name} to stop, which writes to the same data"
     data = describe_data(claim.sources[0]) if claim.source or claim.volumes else "its volume"
     cause = unavailability or f"cannot take the task: {reason}"

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from manager.data.moves.start import move_volumes
 from manager.data.operations.queries import cancel_operation
+from manager.orchestrator.claims.core.placement import explain_pending
 from manager.orchestrator.claims.operations import release_claim
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.errors import Conflict
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import StackDefaults
-from skep.api.types.tasks import TaskState
+from skep.api.types.tasks import TaskState, TaskStatus
 from skep.api.types.volume_operations import MoveRequest
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.stateful.cluster import NODES
@@ -229,3 +231,13 @@ def test_ended_move_cannot_be_cancelled(shop) -> None:
 
     with pytest.raises(Conflict, match="the move has already ended"):
         shop.call(cancel_operation(shop.env, shop.id[:12]))
+
+
+def test_decision_from_the_time_of_the_hold_does_not_blame_the_new_node(shop) -> None:
+    shop.launch()
+    shop.move()
+    shop.wait_for(Phase.COMPLETED)
+    status = TaskStatus(State=TaskState.PENDING, Err="waits for the move of pg")
+    task = replace(shop.view.tasks.by(service=shop.get("db").id)[0], node_id="", status=status)
+
+    assert explain_pending(shop.view, task, "no suitable node") == "waits for the move of pg"
