@@ -29,10 +29,14 @@ from manager.state.queries.compatibility import get_level
 from manager.state.queries.revisions import record_revision
 from manager.state.queries.secret_versions import describe_older_versions
 from manager.trust.admission import ImageChange, TrustEnv
+from skep.api.access.ownership import choose_owner
 from skep.api.access.principal import SYSTEM, Principal
+from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.ids import new_object_id
+from skep.api.labels.backups import list_backup_labels
 from skep.api.labels.check import normalize_labels
 from skep.api.types.services import ServiceCreateResponse, ServiceSpec
+from skep.api.types.stacks import NAMESPACE_LABEL
 
 _GENERATED_NAME_ID_LENGTH = 10
 
@@ -67,13 +71,20 @@ async def create_service(
         return [
             *admission_warnings,
             *list_create_warnings(tx, tx.services.require(service_id)),
-            *review_service_backups(tx, None, stored),
+            *review_service_backups(tx, None, stored, _predict_backup_owner(env, stored)),
             *image.record(tx, service_id),
             *describe_ignored_count(sent, stored),
         ]
 
     warnings += await env.store.update(change)
     return ServiceCreateResponse(ID=service_id, Warnings=warnings or None)
+
+
+def _predict_backup_owner(env: TrustEnv, spec: ServiceSpec) -> str:
+    """Return the owner that admission will give a restricted user's service with backup labels."""
+    if env.rights is UNRESTRICTED or not list_backup_labels(spec):
+        return ""
+    return choose_owner(env.rights, "service", spec.Name, spec.Labels.get(NAMESPACE_LABEL, ""))
 
 
 def add_service(

@@ -6,6 +6,8 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.claims.core.mounts import DataKind, list_data_mounts
 from manager.orchestrator.core.cron_schedule import parse_cron, parse_zone
@@ -106,15 +108,18 @@ def _asks_for_backups(labels: Labels) -> bool:
     return bool(labels.keys() - {BACKUP_SCHEDULE.name} or BACKUP_SCHEDULE.parse_text(schedule))
 
 
-def review_service_backups(state: State, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
+def review_service_backups(
+    state: State, old: ServiceSpec | None, new: ServiceSpec, new_owner: str = ""
+) -> list[str]:
     """Check a stored service's backup labels against the cluster; return warnings.
 
+    new_owner:  the stack that admission gives a new service at the end of the transaction.
     Errors:  InvalidSpec, if the labels are new or have changed.
     """
     if not list_backup_labels(new) or (old and list_backup_labels(old) == list_backup_labels(new)):
         return []
     # `docker stack deploy` writes one service at a time, so a stack's may disagree for a moment.
-    errors, warnings = review_backups(state, {new.Name}, is_stack_complete=False)
+    errors, warnings = review_backups(state, {new.Name}, is_stack_complete=False, owner=new_owner)
     if errors:
         raise InvalidSpec(errors[0])
     return warnings
@@ -126,10 +131,17 @@ def review_backups(
     removed_names: Collection[str] = (),
     *,
     is_stack_complete: bool = True,
+    owner: str = "",
 ) -> tuple[list[str], list[str]]:
-    """Return the errors and the warnings about the backups of these stored services' volumes."""
+    """Return the errors and the warnings about the backups of these stored services' volumes.
+
+    owner:  the stack of these services, if it is not stored yet.
+    """
     state, errors, warnings = state.unfiltered, list[str](), list[str]()
-    labelled = iter_labelled_mounts(state, dict.fromkeys(removed_names))
+    labelled = (
+        replace(mount, owner=owner) if owner and mount.spec.Name in service_names else mount
+        for mount in iter_labelled_mounts(state, dict.fromkeys(removed_names))
+    )
     for volume, all_mounts in group_by_volume(labelled).items():
         mounts = select_own_mounts(state, all_mounts)
         if not any(mount.spec.Name in service_names for mount in mounts):

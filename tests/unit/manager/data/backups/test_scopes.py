@@ -137,6 +137,17 @@ def test_labels_of_another_scope_do_not_set_a_volumes_backups(shop):
     assert shop.record("archive") is None
 
 
+def test_new_service_does_not_conflict_with_the_labels_of_another_scope(shop):
+    archive = mount("volume", "archive")
+    shop.create("root", "st", archive, labels(backup(schedule="@daily")))
+    shop.wait(1)
+
+    shop.create("bob", "blog_web", archive, labels(backup(schedule="@hourly")))
+    shop.wait(1)
+
+    assert shop.record("archive").schedule == "0 0 * * *"
+
+
 def test_team_cannot_see_or_cancel_the_operation_of_another(shop):
     shop.deploy(stack(app("db", volume("shop_rows"))))
     operation = shop.back_up("shop_rows")
