@@ -9,6 +9,7 @@
     changeset.py            collect the changes, warnings and errors of those writes
     phases.py               split the writes into steps (core/phases.py, core/pulls.py)
     core/backups.py         back up volumes before anything changes
+    core/restores.py        wait for the restore of a lost volume that a new service loads
     transitions.py          start a revision; carry out the state machine's decisions
     loop.py                 run the state machine (core/machine.py) on the leader
     core/hotfix.py          let a new deploy supersede the one in progress

@@ -27,6 +27,7 @@ from manager.orchestrator.data_loss.core.hazards import list_data_hazards
 from manager.orchestrator.drain.core import budget
 from manager.stacks.changeset import Changeset
 from manager.stacks.core.exited_servers import has_exited_server, list_completed_tasks
+from manager.stacks.core.restores import find_awaited_dump, list_awaited_dumps
 from manager.stacks.core.scheduling_dry_run import forecast_tasks
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Service
@@ -69,6 +70,12 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
     if changeset.defaults is StackDefaults.V0_3:  # newer defaults pin all data to a node
         kept = [s for s in list_services(tx, changeset.stack) if s.id not in changeset.pruned_ids]
         changeset.hazards += list_data_hazards(tx, kept, placed)
+    dumps = list_awaited_dumps(tx, changeset.created_ids, tx.now_ns)
+    for service in services:
+        name = service.spec.Name
+        if (dump := find_awaited_dump(tx, dumps, service)) is not None:
+            changeset.warnings.append(f"service {name}: {dump.reason}")
+            forecasts[name] = replace(forecasts[name], Unplaced={})
     for name, forecast in forecasts.items():
         for reason, count in forecast.Unplaced.items():
             tasks = "1 task" if count == 1 else f"{count} tasks"

@@ -24,6 +24,7 @@ from manager.stacks.core.crash_loops import find_new_crash_loop, is_any_unavaila
 from manager.stacks.core.hotfix import is_running_job
 from manager.stacks.core.members import with_network_names
 from manager.stacks.core.pulls import assess_pulls
+from manager.stacks.core.restores import AwaitedDump, find_awaited_dump, list_awaited_dumps
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.rollout import Rollout, RolloutState
@@ -71,6 +72,8 @@ def assess_deploy(
     services = [_assess_service(view, revision, watched, now_ns) for watched in revision.watched]
     if revision.state is DeployState.ROLLING_BACK:
         return [*services, *_iter_stopping_services(view, revision)]
+    if dumps := list_awaited_dumps(view, revision.created_ids, revision.meta.created_ns):
+        services = [_await_restore(view, revision, s, dumps, now_ns) for s in services]
     services = [_check_crash_loop(view, revision, s, services, now_ns) for s in services]
     services += _iter_pending_services(view, revision, now_ns)
     return _with_backups(view, revision, services) if revision.backups else services
@@ -113,6 +116,31 @@ def _with_backups(
             service_id = "" if service is None else service.id
             by_name[name] = ServiceProgress(service_id, name, state, sanitize_line(message))
     return [*by_name.values()]
+
+
+def _await_restore(
+    view: View | Transaction,
+    revision: StackRevision,
+    progress: ServiceProgress,
+    dumps: list[AwaitedDump],
+    now_ns: int,
+) -> ServiceProgress:
+    """Keep a service that lacks its data from failing. A restore counts as progress."""
+    service = view.services.get(progress.id)
+    dump = service and find_awaited_dump(view, dumps, service)
+    if not service or not dump or progress.state in (ServiceState.READY, ServiceState.SUPERSEDED):
+        return progress
+    restored_ns = 0
+    if dump.restore is not None:
+        restored_ns = now_ns if dump.restore.is_active else dump.restore.meta.updated_ns
+    progress = replace(progress, progress_ns=max(progress.progress_ns, restored_ns))
+    has_only_earlier_crashes = progress.state is ServiceState.CRASHING and all(
+        task.ended_ns <= restored_ns for task in list_failures(view, revision, service)
+    )
+    if not dump.reason and not has_only_earlier_crashes:
+        return progress
+    message = sanitize_line(dump.reason or "its data is restored")
+    return replace(progress, state=ServiceState.STARTING, message=message, errors=())
 
 
 def _is_inherited_job_running(

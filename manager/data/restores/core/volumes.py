@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from manager.data.core.groups import DataGroup
 from manager.data.core.locations import DataLocation, UnknownVolume, locate_data
 from manager.data.restores.core.snapshots import StoredSnapshot
+from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
 from manager.orchestrator.claims.core.consumers import (
     State,
@@ -24,6 +25,7 @@ from manager.state.objects.node import Node
 from manager.state.objects.owners import get_owner
 from manager.state.objects.restore import DumpLoad, RestoredVolume
 from manager.state.queries.mounts import list_mounts
+from manager.state.queries.node_status import is_up
 from manager.state.queries.scopes import find_stack_scope, get_access_policy
 from manager.state.queries.stacks import list_services
 from manager.state.queries.targets import is_live_task
@@ -177,8 +179,27 @@ def _find_load(state: State, volume: RestoredVolume, stored: StoredSnapshot) -> 
             )
     raise Conflict(
         f"the snapshot {stored.short_id} of {snapshot.Volume} is a dump, and no service that "
-        f"mounts {volume.name} has the label {BACKUP_LOAD.name}: deploy it with that label, or get "
-        f"the dump as a file with `skep volume restore {snapshot.Volume} --raw --as NAME`"
+        f"mounts {volume.name} has the label {BACKUP_LOAD.name}: "
+        f"{_suggest_deploy(state, volume)}; or get the dump as a file with "
+        f"`skep volume restore {snapshot.Volume} --raw --as NAME`"
+    )
+
+
+def _suggest_deploy(state: State, volume: RestoredVolume) -> str:
+    """Return how to get a service that loads the dump, while no client sees an empty database."""
+    claims = state.claims.by(source=volume.name)
+    claim = next((c for c in claims if c.owner == volume.owner and volume.name in c.volumes), None)
+    if claim is not None and (
+        not is_up(state.nodes.get(claim.node_id))
+        or has_volume(state, claim.node_id, volume.name) is False
+    ):
+        return (
+            "run `skep stack deploy --detach` with that label, and repeat this command while the "
+            "deploy waits for the volume"
+        )
+    return (
+        "deploy that service with the label, but without its clients, and repeat the restore "
+        "with --replace"
     )
 
 
