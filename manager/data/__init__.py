@@ -8,7 +8,7 @@
     cluster/      the whole cluster in a repository, and its state after a restore
     repositories/ the restic repositories that secrets describe
     restores/     `skep volume backups` and `restore`, and `skep node recover`
-    core/         finds a volume's node, and the volumes that must stay with it
+    core/         finds a volume's node, its kept copies, and the volumes that must stay with it
     drivers.py    the driver of each kind of operation
 
 Invariants:

@@ -119,6 +119,7 @@ def wait_for_copy(host: Host, known: set[str]) -> str:
     assert list_containers(host) == []
     assert "shop_rows" not in host.docker("volume", "ls", "-q").stdout.split()
     (copy,) = list_copies(host) - known
+    assert copy.startswith("shop_rows.lost-")
     return copy
 
 

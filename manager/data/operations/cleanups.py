@@ -8,6 +8,7 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
+from manager.data.core.copies import CopyKind
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import OperationRun
 from manager.state.core.transaction import Transaction
@@ -69,7 +70,12 @@ async def _clean_up(run: OperationRun, cleanup: Cleanup) -> str:
 
 def describe_kept_copy(node_name: str, volume: str, kept_name: str) -> str:
     """Return the note about a copy that a node keeps."""
-    return f"{node_name} keeps its old copy of {volume} as {kept_name}, until `skep volume prune`"
+    command = (
+        f"skep volume prune {kept_name}"
+        if CopyKind.LOST.matches(kept_name)
+        else "skep volume prune"
+    )
+    return f"{node_name} keeps its old copy of {volume} as {kept_name}, until `{command}`"
 
 
 def _remove_cleanup(

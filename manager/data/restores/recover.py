@@ -74,6 +74,7 @@ async def recover_nodes(
             snapshots=snapshots,
             target=target,
             without=request.Without,
+            use_copies=request.UseCopies,
             is_forced=not is_gone(view.nodes.get(group.node_id)),
             arrivals=arrivals,
         )

@@ -45,7 +45,7 @@ class Restore(Struct, frozen=True, kw_only=True):
 
     new_claim_ids:   the claims that the restore has created. A failure removes them.
     given_up:        the volumes and folders that leave their claims, and so start empty.
-    recovered_node:  the name of the source node, if the restore is part of its recovery.
+    recovered_node:  the name of the source node, if it is recovered, or was down at the start.
     is_source_lost:  the restore relies on the loss of its source node, and fails if that returns.
     is_installing:   the target node may have installed some of the volumes.
     output:          the last lines of a load command that has failed.

@@ -97,9 +97,11 @@ class RestorePlan(Struct, frozen=True, kw_only=True):
 class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The lost node whose volumes are restored; "" with `All`.
 
-    To:       the node that gets the volumes; by default the managers choose for each group.
-    Without:  the volumes and folders that are given up, so that their services start without them.
-    Force:    recover a node that is not known to be lost.
+    To:         the node that gets the volumes; by default the managers choose for each group.
+    Without:    the volumes and folders that are given up, so that services start without them.
+    Force:      recover a node that is not known to be lost.
+    UseCopies:  whether a copy that a move has left is taken if it is newer than the backups.
+                While this is null, a group with such a copy is refused.
     """
 
     Node: str = ""
@@ -108,6 +110,7 @@ class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     Repository: str = ""
     Without: list[str] = field(default_factory=list)
     Force: bool = False
+    UseCopies: bool | None = None
     DryRun: bool = False
 
 

@@ -37,6 +37,21 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         help="give up a volume or a folder, so that its services start without its data; may be "
         "repeated",
     )
+    source = parser.add_mutually_exclusive_group()
+    source.add_argument(
+        "--from-copies",
+        dest="use_copies",
+        action="store_const",
+        const=True,
+        help="take the copy that a move has left on another node, if it is newer than the backups",
+    )
+    source.add_argument(
+        "--from-backups",
+        dest="use_copies",
+        action="store_const",
+        const=False,
+        help="take the backups, even if a move has left a newer copy",
+    )
     add_repository_flag(parser)
     parser.add_argument(
         "--force",
@@ -86,6 +101,7 @@ def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
         Repository=args.repository,
         Without=args.without,
         Force=args.force,
+        UseCopies=args.use_copies,
         DryRun=args.dry_run,
     )
     deadline_s, shown = time.monotonic() + (args.timeout or _DECISION_TIMEOUT_S), ""

@@ -174,7 +174,8 @@ LS = Command(
 PRUNE = Command(
     description="Delete the copies that moves and restores have kept. The command shows them, and "
     "asks first. It deletes no other volume, and spares a copy while its volume is missing, is on "
-    "a node that does not answer, or is being moved, backed up or restored.\n\n"
+    "a node that does not answer, or is being moved, backed up or restored. The copy of a "
+    "recovered node (`VOLUME.lost-ID`) is deleted only if you name it, or with --force.\n\n"
     "It exits with 1 if a deletion fails, or if it spares a copy of a volume that you have named.",
     examples=(
         "skep volume prune --dry-run",

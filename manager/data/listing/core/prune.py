@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from manager.data.core.copies import CopyKind
 from manager.data.listing.core.rows import Answers, VolumeGroup, group_volumes
 from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.core.query import View
@@ -35,7 +36,7 @@ def plan_prune(
     if unknown := sorted(names - known):
         raise NotFound(f"volume {sanitize_line(unknown[0])} not found: see `skep volume ls`")
     verdicts = (
-        _judge(view, answers, group, copy, is_forced=request.Force)
+        _judge(view, answers, group, copy, request)
         for group in groups
         for copy in sorted(group.copies, key=lambda copy: (copy.Node, copy.Name))
         if copy.IsKept
@@ -51,14 +52,17 @@ def _is_old_enough(copy: ListedCopy, age_ns: int, now_ns: int) -> bool:
 
 
 def _judge(
-    view: View, answers: Answers, group: VolumeGroup, copy: ListedCopy, *, is_forced: bool
+    view: View, answers: Answers, group: VolumeGroup, copy: ListedCopy, request: CopyPruneRequest
 ) -> PrunedCopy:
     reason = _find_need(view, answers, group)
+    if not reason and CopyKind.LOST.matches(copy.Name) and copy.Name not in request.Volumes:
+        reason = f"it may have writes that the restored {group.name} lacks"
+        reason += "" if request.Force else "; name this copy to delete it"
     return PrunedCopy(
         ID=node_volume_id(copy.NodeID, copy.Name),
         Volume=group.name,
         Copy=copy,
-        Outcome=CopyOutcome.SPARED if reason and not is_forced else CopyOutcome.REMOVABLE,
+        Outcome=CopyOutcome.SPARED if reason and not request.Force else CopyOutcome.REMOVABLE,
         Reason=reason,
     )
 

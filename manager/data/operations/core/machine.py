@@ -15,6 +15,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from manager.data.core.copies import CopyKind
 from manager.data.operations.core.pulls import remove_pull_tasks
 from manager.data.operations.core.tasks import explain_delayed_stop, list_tasks
 from manager.orchestrator.claims.core.consumers import State
@@ -114,5 +115,10 @@ def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOper
 
 def build_kept_name(operation: VolumeOperation, volume: str, node_id: str) -> str:
     """Return the name under which a node keeps the copy of a volume that an operation outdates."""
-    reason = "replaced" if node_id == operation.target_node_id else "moved"
-    return f"{volume[:_MAX_KEPT_PREFIX_LENGTH]}.{reason}-{operation.id[:8]}"
+    if node_id == operation.target_node_id:
+        kind = CopyKind.REPLACED
+    elif operation.restore is None:
+        kind = CopyKind.MOVED
+    else:
+        kind = CopyKind.LOST if operation.restore.recovered_node else CopyKind.REPLACED
+    return f"{volume[:_MAX_KEPT_PREFIX_LENGTH]}.{kind}-{operation.id[:8]}"

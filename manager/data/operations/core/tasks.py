@@ -10,10 +10,11 @@ from manager.orchestrator.claims.core.consumers import State, list_claim_service
 from manager.orchestrator.core.restart import is_finished
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.node_status import is_up
+from manager.state.queries.node_status import get_node_name, is_up
 from manager.state.queries.rollouts import active_rollout
 from manager.state.queries.targets import is_live_task, is_target
 from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import VolumeOperationKind
 from skep.process.times import SECOND_NS
 
 STABLE_NS: Final = 2 * SECOND_NS
@@ -71,8 +72,32 @@ def assess_start(state: State, operation: VolumeOperation, now_ns: int) -> Start
         if is_replica and task.desired_state < TaskState.REMOVE:
             slots.setdefault(task.slot_name, []).append(task)
     waits = [_assess_slot(name, tasks, operation, now_ns) for name, tasks in sorted(slots.items())]
-    return max(
+    worst = max(
         waits, key=lambda wait: (wait.has_failed, bool(wait.reason)), default=StartProgress()
+    )
+    # An operation that waited for a lost node would block the recovery of its volumes.
+    if worst.reason and (loss := _explain_lost_target(state, operation)):
+        return StartProgress(loss, has_failed=True)
+    return worst
+
+
+def _explain_lost_target(state: State, operation: VolumeOperation) -> str:
+    """Return the way out if the target node is down or was removed; "" otherwise."""
+    target_id = operation.target_node_id
+    if not target_id or is_up(node := state.nodes.get(target_id)):
+        return ""
+    if node is None:
+        claims = filter(None, map(state.claims.get, operation.claim_ids))
+        name = next((claim.hostname for claim in claims), target_id)
+        loss = f"{name} was removed from the swarm:"
+    else:
+        name = node.display_name
+        loss = f"{name} is down: bring it back, or"
+    if operation.kind is not VolumeOperationKind.MOVE:
+        return f"{loss} use `skep node recover {name}`"
+    source_name = get_node_name(state, operation.source_node_id)
+    return (
+        f"{loss} go back to the data on {source_name} with `skep node recover {name} --from-copies`"
     )
 
 
@@ -96,4 +121,6 @@ def _assess_slot(
         return StartProgress(f"{name} has failed: {failed[-1].status.Err}", has_failed)
     if last.status.State is TaskState.COMPLETE:
         return StartProgress("" if is_finished(last, now_ns) else f"{name} has exited")
-    return StartProgress(f"{name} {f'waits: {last.status.Err}' if last.status.Err else 'starts'}")
+    if (error := last.status.Err) and not error.startswith("waits "):
+        return StartProgress(f"{name} waits: {error}")
+    return StartProgress(f"{name} {error or 'starts'}")

@@ -112,7 +112,10 @@ def plan_restore(
     for node_id in replaced_ids:
         check_no_other_users(tx, node_id, [name])
     volume = replace(volume, copy=request.Copy, may_replace=request.Replace)
-    plan = start_restore(tx, operation_id, Restore(volumes=[volume]), _narrow(group, name), node)
+    home = tx.nodes.get(location.node_id)
+    lost_name = "" if home is None or is_up(home) else home.display_name
+    restore = Restore(volumes=[volume], recovered_node=lost_name)
+    plan = start_restore(tx, operation_id, restore, _narrow(group, name), node)
     return replace(plan, Warnings=[*warnings, *plan.Warnings])
 
 

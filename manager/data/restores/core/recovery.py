@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from manager.data.core.copies import MovedCopy, list_moved_copies
 from manager.data.core.groups import DataGroup
 from manager.data.core.locations import DataLocation
 from manager.data.core.targets import Demand, choose_node
@@ -26,6 +27,7 @@ from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.restores import RestorePlan, RestoreRequest
+from skep.process.times import SECOND_NS, from_api_time, to_api_time
 
 
 class NodeData(Struct, frozen=True, kw_only=True):
@@ -39,8 +41,9 @@ class NodeData(Struct, frozen=True, kw_only=True):
 class GroupRequest(Struct, frozen=True, kw_only=True):
     """The recovery of one group.
 
-    snapshots:  the snapshots of each volume, or the reason why they could not be listed.
-    arrivals:   the replicas that earlier groups bring, by the node's id.
+    snapshots:   the snapshots of each volume, or the reason why they could not be listed.
+    use_copies:  as `RecoveryRequest.UseCopies`.
+    arrivals:    the replicas that earlier groups bring, by the node's id.
     """
 
     operation_id: str
@@ -50,6 +53,7 @@ class GroupRequest(Struct, frozen=True, kw_only=True):
     snapshots: Mapping[str, Sequence[StoredSnapshot] | str]
     target: Node | None
     without: Collection[str]
+    use_copies: bool | None
     is_forced: bool
     arrivals: Mapping[str, Sequence[VolumeConsumer]]
 
@@ -116,8 +120,9 @@ def plan_group(tx: Transaction, request: GroupRequest) -> tuple[RestorePlan, str
     """
     group = request.group
     _check_unchanged(tx, request)
-    volumes, plan = _choose_volumes(tx, request)
-    if plan.Problems:
+    volumes, copies, plan = _choose_volumes(tx, request)
+    given_up = [source for source in group.sources if source in request.without]
+    if plan.Problems or not (volumes or given_up or group.slots):
         return plan, ""
     names = [volume.name for volume in volumes]
     demand = Demand(
@@ -128,12 +133,13 @@ def plan_group(tx: Transaction, request: GroupRequest) -> tuple[RestorePlan, str
         loaders=list_loaders(tx, volumes),
         arrivals=request.arrivals,
     )
-    nodes = [request.target] if request.target else tx.nodes
+    target = _find_copy_node(tx, copies, request.target) if copies else request.target
+    nodes = [target] if target else tx.nodes
     node = choose_node(tx, demand, [node for node in nodes if node.id != group.node_id])
     check_no_other_users(tx, node.id, names)
     restore = Restore(
         volumes=volumes,
-        given_up=[source for source in group.sources if source in request.without],
+        given_up=given_up,
         recovered_node=request.node_name,
         is_source_lost=not request.is_forced,
     )
@@ -157,8 +163,9 @@ def _check_unchanged(tx: Transaction, request: GroupRequest) -> None:
 
 def _choose_volumes(
     state: State, request: GroupRequest
-) -> tuple[list[RestoredVolume], RestorePlan]:
-    group, volumes = request.group, []
+) -> tuple[list[RestoredVolume], list[MovedCopy], RestorePlan]:
+    """Return the volumes to restore, the copies that they use, and the warnings and problems."""
+    group, volumes, copies = request.group, [], []
     plan = RestorePlan(Services=sorted({slot.name for slot in group.slots}))
     for source in _list_data(group):
         if source in request.without:
@@ -169,19 +176,71 @@ def _choose_volumes(
             plan.Problems.append(f"the backups of {source} cannot be listed: {snapshots}")
             continue
         owner = next((c.owner for c in group.claims if source in c.sources), request.owner)
+        stored, warnings, lack = None, list[str](), ""
         try:
             choice = choose_snapshot(state, RestoreRequest(Volume=source), snapshots, owner)
+            stored, warnings = choice.stored, choice.warnings
         except NoSuchSnapshot as error:
-            reason = error.message if snapshots else f"{describe_data(source)} has no backup"
-            if _is_needed(group, source):
-                plan.Problems.append(f"{reason}; `--without {source}` gives it up")
-            else:
-                plan.Warnings.append(f"{reason}; no service mounts it any more")
-            continue
-        volume = define_volume(state, source, owner, group, choice.stored)
-        volumes.append(replace(volume, may_replace=True))
-        plan.Warnings.extend(choice.warnings)
-    return volumes, plan
+            lack = error.message if snapshots else f"{describe_data(source)} has no backup"
+        newer = _list_newer_copies(state, request, source, owner, stored)
+        copy = next((copy for copy in newer if is_up(state.nodes.get(copy.node_id))), None)
+        if newer and newer[0] != copy:
+            plan.Warnings.append(f"{_describe_copy(state, newer[0])}, but that node is down")
+        if copy and request.use_copies:
+            volume = define_volume(state, source, owner, group, None)
+            volumes.append(replace(volume, copy=copy.name, may_replace=True))
+            copies.append(copy)
+            plan.Warnings.append(f"{source} gets its data as it was at {_format_time(copy)}")
+        elif copy:
+            other = "--from-backups" if stored else f"--without {source}"
+            messages = plan.Problems if stored or _is_needed(group, source) else plan.Warnings
+            messages.append(
+                f"{_describe_copy(state, copy)}: `skep node recover {request.node_name} "
+                f"--from-copies` takes it, and `{other}` passes it over"
+            )
+        elif stored:
+            volume = define_volume(state, source, owner, group, stored)
+            volumes.append(replace(volume, may_replace=True))
+            plan.Warnings.extend(warnings)
+        elif _is_needed(group, source):
+            plan.Problems.append(f"{lack}; `--without {source}` gives it up")
+        else:
+            plan.Warnings.append(f"{lack}; no service mounts it any more")
+    return volumes, copies, plan
+
+
+def _list_newer_copies(
+    state: State, request: GroupRequest, volume: str, owner: str, stored: StoredSnapshot | None
+) -> list[MovedCopy]:
+    """Return the copies that moves have left on other nodes since a snapshot, newest first."""
+    copies = [] if request.use_copies is False else list_moved_copies(state, volume, owner)
+    time_ns = from_api_time(stored.snapshot.Time) if stored else -1
+    return [c for c in copies if c.time_ns > time_ns and c.node_id != request.group.node_id]
+
+
+def _describe_copy(state: State, copy: MovedCopy) -> str:
+    return (
+        f"a move has left {copy.name} on {get_node_name(state, copy.node_id)}, with data of "
+        f"{_format_time(copy)} that no backup has"
+    )
+
+
+def _format_time(copy: MovedCopy) -> str:
+    return to_api_time(copy.time_ns // SECOND_NS * SECOND_NS)
+
+
+def _find_copy_node(state: State, copies: Sequence[MovedCopy], named: Node | None) -> Node:
+    """Return the node that has a group's copies. Errors: Conflict."""
+    node = state.nodes.require(copies[0].node_id)
+    place = f"{copies[0].name} is on {node.display_name}"
+    if other := next((copy for copy in copies if copy.node_id != node.id), None):
+        raise Conflict(
+            f"{place}, but {other.name} is on {get_node_name(state, other.node_id)}: use "
+            "--from-backups, or give up a volume with --without"
+        )
+    if named is not None and named.id != node.id:
+        raise Conflict(f"{place}, and can be restored only there: omit --to, and move it later")
+    return node
 
 
 def _list_data(group: DataGroup) -> list[str]:
@@ -194,10 +253,9 @@ def _list_data(group: DataGroup) -> list[str]:
 
 
 def _is_needed(group: DataGroup, source: str) -> bool:
-    """Return whether a source is more than an earlier volume of a stateful slot."""
-    return (
-        not group.slots
-        or any(claim.source == source for claim in group.claims)
+    """Return whether a source has services, and is more than an earlier volume of their slot."""
+    return bool(group.slots) and (
+        any(claim.source == source for claim in group.claims)
         or any(mount.source == source for slot in group.slots for mount in slot.mounts)
     )
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from manager.data.core.copies import CopyKind
 from manager.data.core.groups import is_slot_mounting
 from manager.data.status.core.problems import get_subject, is_stuck, list_problems
 from manager.reporting.finding import FindingSubject, join_names
@@ -18,6 +19,7 @@ from manager.state.core.query import View
 from manager.state.objects.backup import backup_record_id
 from manager.state.objects.claim import Claim
 from manager.state.queries.compatibility import is_change_disabled
+from manager.state.queries.node_status import get_node_name
 from skep.api.compatibility import BACKUP_ADVICE
 from skep.api.labels.table.backups import BACKUP_SCHEDULE
 from skep.api.types.overview import Finding, StatusAdvice
@@ -50,6 +52,27 @@ def check_data(view: View, now_ns: int) -> Iterator[Finding]:
 
 
 def list_advice(view: View) -> list[StatusAdvice]:
+    """Return the advice about the copies of returned nodes, and about missing backups."""
+    return [*_advise_on_lost_copies(view), *_advise_on_backups(view)]
+
+
+def _advise_on_lost_copies(view: View) -> list[StatusAdvice]:
+    copies = [c for c in view.node_volumes if c.copy_of and CopyKind.LOST.matches(c.name)]
+    if not copies:
+        return []
+    places = [f"{copy.name} on {get_node_name(view, copy.node_id)}" for copy in copies]
+    advice = StatusAdvice(
+        Reason="lost-copy",
+        Names=sorted(copy.name for copy in copies)[:_MAX_NAMES],
+        Message=f"{join_names(places)} may have writes that were missing when a lost node's data "
+        "was restored. Read such a copy on its node, or bring it back with `skep volume restore "
+        "VOLUME --from-copy COPY --replace`, or delete it with `skep volume prune COPY`",
+        Command="skep volume ls --filter copies=true",
+    )
+    return [advice]
+
+
+def _advise_on_backups(view: View) -> list[StatusAdvice]:
     """Return one piece of advice for all volumes that have a home and no backup."""
     if is_change_disabled(view, BACKUP_ADVICE) or not (names := _list_unprotected(view)):
         return []

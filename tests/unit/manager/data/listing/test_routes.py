@@ -168,6 +168,17 @@ async def test_copy_that_may_be_needed_is_deleted_only_by_force(swarm, need):
     assert await swarm.prune(Volumes=["rows"], Force=True) == {"rows.moved-1": "removed"}
 
 
+@pytest.mark.parametrize(
+    "fields", [{"Volumes": ["rows.lost-1"]}, {"Volumes": ["rows"], "Force": True}]
+)
+async def test_copy_of_a_recovered_node_is_deleted_only_by_name_or_force(swarm, fields):
+    await swarm.add("w3", "rows.lost-1", owner="shop")
+
+    assert await swarm.prune() == {"rows.moved-1": "removed", "rows.lost-1": "spared"}
+    assert await swarm.prune(Volumes=["rows"]) == {"rows.lost-1": "spared"}
+    assert await swarm.prune(**fields) == {"rows.lost-1": "removed"}
+
+
 async def test_copy_that_its_node_refuses_to_delete_fails_alone(swarm):
     await swarm.add("w2", "rows.moved-2")
     swarm.in_use.add("rows.moved-1")

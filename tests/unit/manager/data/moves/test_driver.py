@@ -7,10 +7,14 @@ from msgspec.structs import replace
 
 from manager.data.moves.start import move_volumes
 from manager.data.operations.queries import cancel_operation
+from manager.data.restores.recover import recover_nodes
+from manager.nodes.operations import remove_node
 from manager.orchestrator.claims.core.placement import explain_pending
 from manager.orchestrator.claims.operations import release_claim
 from manager.state.queries.volume_operations import VolumeBusy
 from skep.api.errors import Conflict
+from skep.api.types.nodes import NodeAvailability
+from skep.api.types.restores import RecoveryRequest
 from skep.api.types.services import ReplicatedJob, ServiceMode
 from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import TaskState, TaskStatus
@@ -168,6 +172,45 @@ def test_move_fails_but_keeps_the_data_on_the_target_if_the_service_does_not_sta
         f"pg is now on host-{shop.new}, but shop_db.1 has fail"
     )
     assert shop.list_volumes(shop.new) == ["pg"]
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_target_that_is_lost_after_the_switch_is_recovered_from_the_copies(
+    shop, is_removed
+) -> None:
+    shop.launch(app("db", PG, LOGS))
+    shop.move()
+    shop.wait_for(Phase.STARTING)
+    name = f"host-{shop.new}"
+
+    shop.cut_off(shop.new, loses_power=True)
+    if is_removed:
+        shop.call(remove_node(shop.env, shop.new, force=True))
+    shop.wait(40)
+
+    assert shop.operation.phase is Phase.FAILED
+    assert shop.operation.message.endswith(f"`skep node recover {name} --from-copies`")
+    files = shop.agents[shop.old].files
+    kept = {copy.copy_of: [*copy.writes] for copy in files.values()}
+    request = RecoveryRequest(Node=name, UseCopies=True)
+    shop.call(recover_nodes(shop.env, shop.open_stream, request))
+    shop.wait(20)
+    assert (shop.list_nodes(), shop.list_volumes(shop.old)) == ([shop.old], ["logs", "pg"])
+    assert {name: files[name].writes[: len(writes)] for name, writes in kept.items()} == kept
+
+
+def test_move_names_the_reason_why_its_task_waits(shop) -> None:
+    def drain(node):
+        return replace(node, spec=replace(node.spec, Availability=NodeAvailability.DRAIN))
+
+    shop.launch()
+    shop.move()
+    shop.wait_for(Phase.STARTING)
+
+    shop.call(shop.leader.change_node(shop.new, drain))
+    shop.wait(10)
+
+    assert shop.operation.message.startswith("shop_db.1 waits for the volume pg")
 
 
 def test_move_waits_for_a_job_that_uses_the_volume(shop) -> None:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from manager.data.status.core.findings import list_advice
 from manager.nodes.operations import remove_node
 from manager.orchestrator.claims.core.placement import explain_pending
+from manager.services.remove import remove_service
 from manager.state.objects.backup import GoodBackup, VolumeBackup, backup_record_id
 from skep.api.errors import Conflict, NotFound
 from skep.api.types.containers import Mount
@@ -14,6 +16,7 @@ from skep.api.types.stacks import StackDefaults
 from skep.api.types.tasks import Placement, TaskState
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from skep.api.types.volume_steps import ListSnapshots
+from skep.process.times import HOUR_NS, to_api_time
 from tests.unit.manager.data.restores.world import find_other
 from tests.unit.manager.orchestrator.claims.world import app, volume
 
@@ -136,7 +139,7 @@ def test_returning_node_stops_its_task_and_keeps_its_volume_as_a_copy(
         TaskState.FAILED,
         TaskState.SHUTDOWN,
     }
-    assert (world.list_nodes("db"), world.read(home)) == (nodes, {"shop_pg.moved": "live"})
+    assert (world.list_nodes("db"), world.read(home)) == (nodes, {"shop_pg.lost": "live"})
 
 
 def test_node_that_returns_during_the_fetch_keeps_its_newer_data(world, home) -> None:
@@ -159,7 +162,7 @@ def test_node_that_is_up_needs_force(world, home) -> None:
 
     world.recover(home, Force=True)
 
-    assert world.read(home) == {"shop_pg.moved": "live"}
+    assert world.read(home) == {"shop_pg.lost": "live"}
 
 
 def test_node_that_still_serves_needs_force(world) -> None:
@@ -237,3 +240,74 @@ def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_remov
     world.call(world.env.store.update(lambda tx: tx.volume_backups.create(record)))
 
     assert f"`skep node recover host-{home}`" in explain_pending(world.view, task, "")
+
+
+def keep_copy(world, node_id, name, age_h=0, kind="moved", owner="shop"):
+    copy, created = f"{name}.{kind}-k3x9q2mw", world.env.store.now_ns() - age_h * HOUR_NS
+    world.agents[node_id].disk.volumes.add(copy)
+    world.nodes.data[node_id, copy] = "copy"
+    marks = {"Owner": owner, "CopyOf": name, "CreatedAt": to_api_time(created)}
+    world.nodes.marks[node_id, copy] = marks
+    world.call(world.nodes.report(node_id))
+
+
+@pytest.mark.parametrize(("use_copies", "text"), [(True, "copy"), (False, "backup")])
+def test_copy_that_is_newer_than_the_backup_needs_a_choice(world, home, use_copies, text) -> None:
+    keep_copy(world, find_other(home), "shop_pg")
+    world.lose(home)
+
+    (problem,) = list_problems(world.recover(home, DryRun=True))
+    assert list_problems(world.recover(home)) == [problem]
+    assert f"`skep node recover host-{home} --from-copies` takes it" in problem
+    assert list_problems(world.recover(home, UseCopies=use_copies)) == []
+
+    (node_id,) = world.list_nodes("db")
+    assert world.read(node_id)["shop_pg"] == text
+
+
+@pytest.mark.parametrize("fields", [{"age_h": 2}, {"kind": "replaced"}, {"owner": "blog"}])
+def test_older_replaced_or_foreign_copy_is_not_taken(world, home, fields) -> None:
+    keep_copy(world, find_other(home), "shop_pg", **fields)
+    world.lose(home)
+
+    world.recover(home, UseCopies=True)
+
+    assert world.read(world.homes["shop_pg"])["shop_pg"] == "backup"
+
+
+def test_copy_is_restored_only_on_its_node_and_gets_a_warning_if_that_is_down(world, home) -> None:
+    keep_copy(world, keeper := find_other(home), "shop_pg")
+    world.lose(home)
+
+    (problem,) = list_problems(world.recover(home, UseCopies=True, To=find_other(home, keeper)))
+    world.lose(keeper)
+    (group,) = world.recover(home).Groups
+
+    assert "omit --to" in problem
+    assert (group.Problems, group.Warnings[0].endswith("that node is down")) == ([], True)
+
+
+@pytest.mark.parametrize("is_recovery", [True, False])
+def test_status_names_the_copy_of_a_node_that_has_returned(world, home, is_recovery) -> None:
+    world.lose(home)
+    if is_recovery:
+        world.recover(home)
+    else:
+        world.restore("shop_pg", Replace=True)
+
+    world.reconnect(home)
+    world.wait(30)
+
+    (advice,) = (advice for advice in list_advice(world.view) if advice.Reason == "lost-copy")
+    assert f"{advice.Names[0]} on host-{home} may have writes" in advice.Message
+
+
+def test_unused_volume_without_a_backup_is_a_warning_and_keeps_its_home(world) -> None:
+    home = world.run(app("db", PG))
+    world.call(remove_service(world.env, "shop_db"))
+    world.lose(home)
+
+    (group,) = world.recover(home).Groups
+
+    assert group.Warnings == ["the volume shop_pg has no backup; no service mounts it any more"]
+    assert (group.Problems, group.OperationID, world.homes) == ([], "", {"shop_pg": home})

@@ -86,7 +86,7 @@ def test_restore_on_another_node_takes_the_service_along(world, home) -> None:
     world.restore("shop_pg", Replace=True, Node=other)
 
     assert (world.list_nodes("db"), world.read(other)) == ([other], {"shop_pg": "backup"})
-    assert world.read(home) == {"shop_pg.moved": "live"}
+    assert world.read(home) == {"shop_pg.replaced": "live"}
 
 
 def test_kept_copy_comes_back_with_its_service(world, home) -> None:
@@ -97,7 +97,7 @@ def test_kept_copy_comes_back_with_its_service(world, home) -> None:
     world.restore("shop_pg", Copy=copy, Replace=True)
 
     assert (world.list_nodes("db"), world.read(home)) == ([home], {"shop_pg": "live"})
-    assert world.read(other) == {"shop_pg.moved": "backup"}
+    assert world.read(other) == {"shop_pg.replaced": "backup"}
 
 
 def test_deleted_volume_needs_no_replace(world, home) -> None:

@@ -1,0 +1,54 @@
+"""The kinds of kept copies, which their names show, and the copies that moves have left."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from msgspec import Struct
+
+from manager.orchestrator.claims.core.consumers import State
+from manager.state.objects.node import NodeVolume
+from manager.state.queries.scopes import may_use_volume
+from skep.process.times import from_api_time
+
+
+class CopyKind(StrEnum):
+    """Why a node keeps a copy, whose name is `VOLUME.KIND-ID`."""
+
+    MOVED = "moved"
+    """A move has taken the same data to another node."""
+    REPLACED = "replaced"
+    """Other data has taken its place."""
+    LOST = "lost"
+    """The volume was restored without its node, so only the copy may have the last writes."""
+
+    def matches(self, copy_name: str) -> bool:
+        """Return whether a kept copy is of this kind."""
+        return copy_name.rpartition(".")[2].startswith(f"{self}-")
+
+
+class MovedCopy(Struct, frozen=True):
+    """A copy that a move has left, with the data as it was at `time_ns`."""
+
+    name: str
+    node_id: str
+    time_ns: int
+
+
+def list_moved_copies(state: State, volume: str, owner: str) -> list[MovedCopy]:
+    """Return the copies that moves of a volume have left, newest first."""
+    copies = [
+        MovedCopy(copy.name, copy.node_id, _find_time_ns(state, copy))
+        for copy in state.node_volumes
+        if copy.copy_of == volume
+        and CopyKind.MOVED.matches(copy.name)
+        and may_use_volume(state, owner, volume, copy.owner)
+    ]
+    return sorted(copies, key=lambda copy: (-copy.time_ns, copy.name))
+
+
+def _find_time_ns(state: State, copy: NodeVolume) -> int:
+    # A node that was down at the end of the move has renamed its volume only later.
+    prefix = copy.name.rpartition("-")[2]
+    moves = (o for o in state.volume_operations.by(volume=copy.copy_of) if o.id.startswith(prefix))
+    return next((move.stopped_ns for move in moves), 0) or from_api_time(copy.created_at)
