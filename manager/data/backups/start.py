@@ -122,5 +122,6 @@ def _list_own_repositories(env: ClusterEnv, tx: Transaction) -> list[str]:
     if not names:
         raise InvalidArgument(
             "no repository of yours has a backup yet: name its secret, or run `skep volume backup`"
+            + ("" if env.rights is UNRESTRICTED else "; only administrators check the swarm's")
         )
     return sorted(names)

@@ -5,12 +5,13 @@ from __future__ import annotations
 from msgspec import Struct
 
 from manager.inventory.core.locations import has_volume
-from manager.orchestrator.claims.core.adoption import format_node_names
 from manager.orchestrator.claims.core.consumers import State, get_task_consumer
 from manager.orchestrator.claims.core.mounts import DataKind
+from manager.orchestrator.claims.core.placement import get_hostname
 from manager.state.objects.claim import Claim
 from manager.state.objects.node import node_volume_id
 from manager.state.objects.owners import get_owner
+from manager.state.queries.node_status import get_node_name
 from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task
 from skep.api.access.rights import Rights
@@ -66,10 +67,10 @@ def locate_data(
             if claims
             else f": choose one with `skep claim adopt {name} NODE`"
         )
-        raise Conflict(
-            f"the nodes {format_node_names(state, sorted(places))} each have their own volume "
-            f"{name}{remedy}"
-        )
+        # A claim outlives its node.
+        hostnames = {claim.node_id: get_hostname(state, claim) for claim in claims}
+        names = (hostnames.get(id_) or get_node_name(state, id_) for id_ in sorted(places))
+        raise Conflict(f"the nodes {', '.join(names)} each have their own volume {name}{remedy}")
     [(node_id, stack)] = places.items()
     copy = state.node_volumes.get(node_volume_id(node_id, name))
     storage = VolumeStorage.LOCAL.value if copy is None else copy.storage

@@ -50,7 +50,8 @@ class ImageNeeds:
             if named.is_current and self._is_local_name(named.image, namespace):
                 self.unpinned.append(
                     f"{named.image} of {named.service}, which has no digest: at the compatibility "
-                    f"level 0.4.0, `docker service update --image {named.image}` pins it"
+                    f"level 0.4.0, `docker service update --image {named.image} {named.service}` "
+                    "pins it"
                 )
             return
         id_ = local_image_id(grant.Repository, grant.Digest, namespace)

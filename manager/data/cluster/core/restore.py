@@ -25,6 +25,7 @@ from manager.orchestrator.claims.core.consumers import (
 from manager.orchestrator.claims.core.mounts import DataKind, DataMount
 from manager.services.core.backup_settings import list_backup_settings
 from manager.state.core.transaction import Transaction
+from manager.state.objects.backup import CLUSTER_STATE, backup_record_id
 from manager.state.objects.cluster import FormerNode
 from manager.state.queries.node_status import mark_down
 from skep.api.types.volume_operations import VolumeOperationPhase
@@ -51,6 +52,9 @@ def give_up_nodes(tx: Transaction) -> None:
     for claim in [claim for claim in tx.claims if claim.reserved]:
         # The task may have started and written its volume after the backup.
         tx.claims.update(replace(claim, volumes=claim.sources, reserved=[]))
+    if (record := tx.volume_backups.get(backup_record_id(CLUSTER_STATE))) and record.failure:
+        # The state cannot know that its own backup has ended these failures.
+        tx.volume_backups.update(replace(record, failure=None))
     nodes = [*tx.nodes]
     for node in nodes:
         tx.nodes.update(replace(mark_down(node), is_serving=False))

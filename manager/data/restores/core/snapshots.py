@@ -207,7 +207,13 @@ def _select_scope(
     """
     owner_scope = find_stack_scope(state, snapshots[0].snapshot.Owner if owner is None else owner)
     own = [s for s in snapshots if find_stack_scope(state, s.snapshot.Owner) is owner_scope]
-    if not own or (owner is None and len(own) < len(snapshots)):
+    if not own:
+        place = f"of the stack {owner}" if owner else "outside the stacks"
+        raise NoSuchSnapshot(
+            f"the volume {volume} {place} has no backup: the snapshots of that name are of "
+            "another scope's volume"
+        )
+    if owner is None and len(own) < len(snapshots):
         raise Conflict(
             f"another scope has backed up a volume named {volume}: choose a snapshot from "
             f"`skep volume backups {volume}`, and name it with --snapshot"

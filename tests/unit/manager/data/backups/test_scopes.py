@@ -8,7 +8,7 @@ from manager.data.core.locations import locate_data
 from manager.data.operations.queries import cancel_operation
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.objects.claim import Claim
-from skep.api.errors import InvalidArgument, NotFound
+from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.access import AccessRole, Grant, RoleRule
 from skep.api.types.backups import ResetRequest
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
@@ -118,7 +118,7 @@ def test_team_manages_its_own_repository_but_not_the_swarms(shop):
     assert [operation.repository for operation in shop.finish(shop.start_check("erin"))] == [
         "shop_s3"
     ]
-    with pytest.raises(InvalidArgument, match="no repository of yours"):
+    with pytest.raises(InvalidArgument, match=r"no repository of yours.*only administrators"):
         shop.start_check("bob")
     for user, name in [("erin", "backups"), ("bob", "shop_s3")]:
         with refused("lacks the right"):
@@ -166,3 +166,14 @@ def test_teams_volume_does_not_hide_the_administrators_of_the_same_name(shop):
     assert locate_data(shop.view, "rows").node_id == "w2"
     assert locate_data(shop.view, "rows", owner="shop").node_id == "w1"
     assert locate_data(shop.view, "rows", shop.env_of("alice").rights).node_id == "w1"
+
+
+def test_volume_with_two_homes_names_a_removed_node_by_its_hostname(shop):
+    claims = [
+        Claim(id=node_id, node_id=node_id, hostname="old", source="rows", volumes=["rows"])
+        for node_id in ("gone", "w2")
+    ]
+    shop.call(shop.env.store.update(lambda tx: [*map(tx.claims.create, claims)]))
+
+    with pytest.raises(Conflict, match="the nodes old, host-w2 each have their own volume"):
+        locate_data(shop.view, "rows")

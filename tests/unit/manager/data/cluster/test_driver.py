@@ -92,6 +92,7 @@ def test_backup_fails_for_a_local_image_without_a_digest(shop):
     operation = shop.back_up_cluster()
 
     assert "lacks an image: app:a of web, which has no digest" in operation.message
+    assert "`docker service update --image app:a web`" in operation.message
 
 
 def test_lost_image_that_no_service_runs_is_only_noted(shop):

@@ -225,6 +225,19 @@ def test_team_recovers_only_its_own_volumes(world, home) -> None:
     assert len(world.list_nodes("db")) == 1
 
 
+def test_recovery_does_not_advise_the_snapshot_of_another_scope(world) -> None:
+    home = world.run(app("db", PG))
+    world.back_up("shop_pg", Owner="blog")
+    world.lose(home)
+
+    (group,) = world.start_recovery(home).Groups
+
+    assert group.Problems == [
+        "the volume shop_pg of the stack shop has no backup: the snapshots of that name are of "
+        "another scope's volume; `--without shop_pg` gives it up"
+    ]
+
+
 @pytest.mark.parametrize("is_removed", [False, True])
 def test_waiting_slot_names_the_recovery_only_if_it_has_a_backup(world, is_removed) -> None:
     home = world.run(app("db", PG, labels=STATEFUL), Defaults=StackDefaults.V0_3)

@@ -3,10 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
+from manager.data.backups.core.records import record_failure
 from manager.data.cluster.core.restore import end_operations, give_up_nodes
 from manager.data.cluster.core.summary import summarize_state
 from manager.data.cluster.routes import replace_former_nodes
 from manager.data.operations.core.machine import start_operation
+from manager.state.objects.backup import CLUSTER_STATE, backup_record_id
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.volume_operations import find_hold
 from skep.api.types.nodes import NodeState
@@ -104,3 +106,12 @@ def test_summary_warns_of_a_constraint_on_a_node_id(shop):
     [warning] = summarize_state(shop.view).Warnings
 
     assert warning.endswith("--constraint-rm 'node.id == w1' shop_web`")
+
+
+def test_restored_backup_ends_the_failures_before_it(shop):
+    def restore(tx):
+        record_failure(tx, CLUSTER_STATE, "", "no answer")
+        give_up_nodes(tx)
+        return tx.volume_backups.require(backup_record_id(CLUSTER_STATE)).failure
+
+    assert dry_run(shop, restore) is None
