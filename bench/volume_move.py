@@ -65,13 +65,6 @@ def _read_time_s(host: Host, container: str, field: str) -> float:
     return datetime.fromisoformat(state[field]).timestamp()
 
 
-def _read_cpu_s(*hosts: Host) -> float:
-    """Return the CPU time of the daemons, and of their children that have exited."""
-    stats = [Path(f"/proc/{host.daemon_pids()[0]}/stat").read_text() for host in hosts]
-    ticks = sum(int(value) for stat in stats for value in stat.rpartition(")")[2].split()[11:15])
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
 def create_database(manager: Host, source: Host, size_mb: int) -> None:
     """Start PostgreSQL with its default settings on the source, and fill it by pgbench."""
     manager.docker("secret", "create", "password", "-", stdin=_PASSWORD.encode())
@@ -98,9 +91,8 @@ def move_under_writes(report: Report, hosts: list[Host], rate: int, *, only_inse
     start_s = time.time()
     operation = manager.skep("volume", "move", "--detach", "rows", target.hostname).strip()
     output, refused_s = load.communicate(timeout=_LIMIT_S)[0], time.time()
-    cpu_s = _read_cpu_s(source, target)
     wait_until(lambda: _query(target, "SELECT 1") == "1", "the moved database", _LIMIT_S)
-    outage_s, cpu_s = time.time() - refused_s, _read_cpu_s(source, target) - cpu_s
+    outage_s = time.time() - refused_s
     _wait_for_completion(manager, operation)
     committed = int(re.findall(r"actually processed: (\d+)", output)[0])
     kept = int(_query(target, "SELECT count(*) FROM pgbench_history"))
@@ -111,7 +103,6 @@ def move_under_writes(report: Report, hosts: list[Host], rate: int, *, only_inse
     report.add_info("transactions during the copy", committed / (refused_s - start_s), "per s")
     report.add_info("copy while it runs", refused_s - start_s, "s")
     report.add("stop beyond its shutdown and start", stop_s, "s", _MAX_STOP_S, least=False)
-    report.add_info("CPU time of both nodes in the stop", cpu_s, "s")
     report.add_info("outage for clients", outage_s, "s")
     report.add(f"rows lost of {committed}", max(committed - kept, 0), "", 0, least=False)
 

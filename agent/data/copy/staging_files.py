@@ -22,19 +22,12 @@ _DIRECTORY_FLAGS: Final = os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC
 class StaleFiles:
     """The stale files of a pass.
 
-    copied_bytes:  the size of those with an older copy, to which rsync can compare them.
-    large:         the large ones among these, unless they are sparse.
+    large:  the large ones that are not sparse, and that have an older copy to compare with.
     """
 
     size_bytes: int = 0
-    copied_bytes: int = 0
     sparse_paths: list[bytes] = field(default_factory=list)
     large: list[Entry] = field(default_factory=list)
-
-    @property
-    def is_mostly_new(self) -> bool:
-        """Whether rsync must send most of the data, as in the first pass."""
-        return self.copied_bytes < self.size_bytes / 2
 
 
 def invalidate_copies(directory: Path, entries: Iterable[Entry]) -> StaleFiles:
@@ -51,7 +44,6 @@ def invalidate_copies(directory: Path, entries: Iterable[Entry]) -> StaleFiles:
                 has_copy = False
             size_bytes = min(entry.size_bytes, entry.disk_bytes) // entry.link_count
             stale.size_bytes += size_bytes
-            stale.copied_bytes += size_bytes * has_copy
             if entry.is_sparse:
                 stale.sparse_paths.append(entry.path)
             elif has_copy and entry.link_count == 1 and size_bytes >= LARGE_FILE_BYTES:

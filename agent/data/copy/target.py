@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from typing import Final
 
 from agent.data.copy.core.listing import (
@@ -15,7 +13,6 @@ from agent.data.copy.core.listing import (
     compute_totals,
     select_stale,
 )
-from agent.data.copy.core.tuning import Rates
 from agent.data.copy.listing_file import create_listing
 from agent.data.copy.programs import list_files
 from agent.data.copy.remote import RemoteVolume
@@ -34,29 +31,21 @@ from skep.process.tasks import finish_in_thread, run_concurrently
 _RESERVE_BYTES: Final = 64 << 20
 
 
-@dataclass(slots=True)
-class _History:
-    """What the live passes of one volume have copied, and how fast."""
-
-    stamps: set[int] = field(default_factory=set)
-    rates: Rates = field(default_factory=Rates)
-
-
 class CopyTarget:
     """Runs passes, and remembers which files each operation has copied."""
 
     def __init__(self, dialer: PeerDialer) -> None:
         self._dialer = dialer
-        self._histories: dict[str, dict[str, _History]] = {}
+        self._copied_stamps: dict[str, dict[str, set[int]]] = {}
 
     def forget(self, operation_id: str) -> None:
         """Release the memory of an operation that has ended."""
-        self._histories.pop(operation_id, None)
+        self._copied_stamps.pop(operation_id, None)
 
     async def copy(self, env: DataEnv, step: CopyVolumes, progress: StepProgress) -> CopyResult:
         """Run one pass over all volumes. Errors: Unavailable if a retry may succeed."""
         find_program("rsync")
-        histories = self._histories.setdefault(step.OperationID, {})
+        stamps = self._copied_stamps.setdefault(step.OperationID, {})
         with ExitStack() as files:
             passes = [
                 await self._prepare(env, step, index, files, progress)
@@ -66,13 +55,15 @@ class CopyTarget:
                 await _check_space(passes)
             work = []
             for volume in passes:
-                history = histories.setdefault(volume.remote.name, _History())
-                entries = select_stale(volume.listing, history.stamps)
+                entries = select_stale(volume.listing, stamps.get(volume.remote.name, set()))
                 stale = await finish_in_thread(invalidate_copies, volume.staging.path, entries)
                 progress.total_bytes += stale.size_bytes
-                work.append((volume, stale, history))
-            for volume, stale, history in work:
-                await (_run_final if step.IsFinal else _run_live)(volume, stale, history)
+                work.append((volume, stale))
+            for volume, stale in work:
+                if step.IsFinal:
+                    await _run_final(volume, stale)
+                else:
+                    stamps[volume.remote.name] = await _run_live(volume, stale)
         total_bytes = sum(volume.totals.disk_bytes for volume in passes)
         return CopyResult(TotalBytes=total_bytes, CopiedBytes=progress.done_bytes)
 
@@ -92,21 +83,16 @@ class CopyTarget:
         return VolumePass(remote, staging, listing, settled_before_s, totals, progress)
 
 
-async def _run_live(volume: VolumePass, stale: StaleFiles, history: _History) -> None:
-    is_whole, started_s = history.rates.prefers_whole_files, time.monotonic()
-    await volume.copy(stale, is_whole=is_whole)
+async def _run_live(volume: VolumePass, stale: StaleFiles) -> set[int]:
+    """Copy while the tasks run; return the stamps of the files that are now up to date."""
+    await volume.copy(stale)
     # Sync now, so that little is left to write while the service is down.
     await asyncio.to_thread(linux.syncfs, volume.staging.path)
-    history.rates = history.rates.record(
-        stale.size_bytes, time.monotonic() - started_s, is_whole=is_whole or stale.is_mostly_new
-    )
-    history.stamps = await finish_in_thread(
-        collect_settled_stamps, volume.listing, volume.settled_before_s
-    )
+    return await finish_in_thread(collect_settled_stamps, volume.listing, volume.settled_before_s)
 
 
-async def _run_final(volume: VolumePass, stale: StaleFiles, history: _History) -> None:
-    await volume.copy(stale, is_whole=history.rates.prefers_whole_files)
+async def _run_final(volume: VolumePass, stale: StaleFiles) -> None:
+    await volume.copy(stale)
     await run_concurrently(asyncio.to_thread(linux.syncfs, volume.staging.path), volume.verify())
 
 

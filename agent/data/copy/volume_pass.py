@@ -34,13 +34,13 @@ class VolumePass:
     totals: Totals
     progress: StepProgress
 
-    async def copy(self, stale: StaleFiles, *, is_whole: bool) -> None:
+    async def copy(self, stale: StaleFiles) -> None:
         """Copy the files that need runs of their own, and then all that still differs."""
-        run = RsyncRun(choose_block_bytes(self.totals.max_file_bytes), is_whole=is_whole)
+        run = RsyncRun(choose_block_bytes(self.totals.max_file_bytes))
         if stale.sparse_paths:
             await self._run(run._replace(is_sparse=True), stale.sparse_paths)
         # In a live pass these files would change again, and the last run would repeat the work.
-        if self.remote.step.IsFinal and not is_whole and len(stale.large) > 1:
+        if self.remote.step.IsFinal and len(stale.large) > 1:
             groups = split_evenly(stale.large, _MAX_PARALLEL_RUNS)
             await run_concurrently(*(self._run(run, [e.path for e in group]) for group in groups))
         await self._run(run)

@@ -16,7 +16,6 @@ from msgspec import structs
 
 from agent.data.copy import source as source_module
 from agent.data.copy import volume_pass
-from agent.data.copy.core.tuning import Rates
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
 from agent.data.env import DataEnv, StepProgress
@@ -142,9 +141,7 @@ async def test_files_and_metadata_arrive_as_containers_see_them(moves, source, t
 
 
 @pytest.mark.usefixtures("settle_at_once")
-@pytest.mark.parametrize("is_whole", [False, True])
-async def test_final_pass_finds_changes_that_keep_size_and_time(move, monkeypatch, is_whole):
-    monkeypatch.setattr(Rates, "prefers_whole_files", is_whole)
+async def test_final_pass_finds_changes_that_keep_size_and_time(move, monkeypatch):
     for name in ("rewritten", "linked", "one/file", "two/file"):
         (move.data / name).parent.mkdir(exist_ok=True)
         (move.data / name).write_text(name)

@@ -29,14 +29,12 @@ _MAX_LINE_LENGTH: Final = 500
 class RsyncRun(NamedTuple):
     """The options of one run.
 
-    is_whole:   send changed files without comparing them.
     is_sparse:  make holes of zeros. This is slow, and would take away the space that a database has
                 allocated in advance, so it is only for files with holes.
     has_paths:  copy only the files whose paths are on stdin.
     """
 
     block_bytes: int
-    is_whole: bool = False
     is_sparse: bool = False
     has_paths: bool = False
 
@@ -58,8 +56,6 @@ def build_client_command(run: RsyncRun) -> list[str]:
         selection.append("--delete")
     if run.is_sparse:
         selection += ["--sparse", "--compress"]  # or the holes would travel as zeros
-    elif run.is_whole:
-        selection.append("--whole-file")
     return [
         *("rsync", "--archive", "--hard-links", "--acls", "--xattrs", "--numeric-ids"),
         # SELinux labels belong to a node. With any such rule, rsync no longer skips `system.*`.

@@ -1,4 +1,4 @@
-"""Listings, rsync's errors, and the choice between deltas and whole files."""
+"""Listings, rsync's errors, and its tuning."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from agent.data.copy.core.listing import collect_settled_stamps, parse_listing, select_stale
 from agent.data.copy.core.rsync import find_error
-from agent.data.copy.core.tuning import Rates, choose_block_bytes, split_evenly
+from agent.data.copy.core.tuning import choose_block_bytes, split_evenly
 from skep.api.errors import Internal, NoSpaceLeft, Unavailable
 
 
@@ -59,14 +59,6 @@ def test_only_a_live_pass_tolerates_files_that_change(exit_code, stderr, live, f
     errors = [find_error(exit_code, stderr, is_live=is_live) for is_live in (True, False)]
 
     assert list(map(type, errors)) == [live, final]
-
-
-@pytest.mark.parametrize(("delta_s", "is_whole"), [(2, False), (30, True)])
-def test_whole_files_are_sent_once_deltas_have_proved_slower(delta_s, is_whole):
-    rates = Rates().record(1 << 30, 10, is_whole=True)
-
-    assert not rates.prefers_whole_files
-    assert rates.record(1 << 30, delta_s, is_whole=False).prefers_whole_files == is_whole
 
 
 def test_blocks_grow_only_for_very_large_files():
