@@ -51,7 +51,7 @@ _VARIABLE_NAME: Final = re.compile(r"[A-Z]{2,12}(?:_[A-Z0-9]{1,16}){1,6}")
 
 _PEM_BLOCK: Final = re.compile(
     r"^[ \t]*-----BEGIN (?P<type>[A-Z ]{1,40})-----[ \t]*\n"
-    r"(?:[\w+/=:, \t\n]|-(?!-))*+-----END (?P=type)-----[ \t]*$",
+    r"(?:[\w+/=:, \t\n]|-(?!-)|(?!))*+-----END (?P=type)-----[ \t]*$",
     re.MULTILINE | re.ASCII,
 )
 _KNOWN_HOST: Final = re.compile(

@@ -60,7 +60,7 @@ class S3Server:
         return "".join(f"{name}={value}\n" for name, value in pairs) + ca
 
     def run_restic(self, *arguments: str, bucket: str = "backups") -> str:
-        """Run plain restic on a bucket's files; return its output."""
+        """Run plain restic on a bucket's files; return its output. Restart after a change."""
         variables = {"RESTIC_REPOSITORY": str(self.buckets / bucket), "RESTIC_PASSWORD": PASSWORD}
         command = [shutil.which("restic"), "--no-cache", *arguments]
         return subprocess.check_output(command, env=variables, text=True)
@@ -90,11 +90,15 @@ class S3Server:
 
         wait_until(is_listening, "the S3 server", 60)
 
-    def delete_bucket(self, bucket: str = "backups") -> None:
-        """Delete a bucket's files. The server restarts, since it caches directories."""
+    def restart(self) -> None:
+        """Make the server see changes of its files, since it caches directories."""
         self.stop()
-        shutil.rmtree(self.buckets / bucket)
         self.start()
+
+    def delete_bucket(self, bucket: str = "backups") -> None:
+        """Delete a bucket's files."""
+        shutil.rmtree(self.buckets / bucket)
+        self.restart()
 
     def stop(self) -> None:
         """Kill the server."""

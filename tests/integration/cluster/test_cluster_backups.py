@@ -56,7 +56,7 @@ def describe_machine(host):
 
 
 def list_snapshots(s3, content):
-    listing = s3.run_restic("snapshots", "--compact", f"--tag=skep.content={content}")
+    listing = s3.run_restic("snapshots", "--no-lock", "--compact", f"--tag=skep.content={content}")
     return re.findall(r"^[0-9a-f]{8}\b", listing, re.MULTILINE)
 
 
@@ -92,6 +92,7 @@ def test_images_keep_their_platforms_and_scopes_and_a_failed_restore_leaves_noth
         assert "with 4 local images" in shell.run(manager, BACK_UP)
         [new_image] = {*list_snapshots(s3, "image")} - {*first_images}
         s3.run_restic("forget", new_image)
+        s3.restart()
         pinned = {name: get_image(manager, name) for name in ("multi", "shop_app")}
         for host in (manager, worker):
             host.kill_processes()

@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.errors import Forbidden
 from skep.api.types.volume_steps import STEP_PATH
-from skep.client.connection.api_client import connect_socket
+from skep.client.connection.api_client import ErrorResponse, connect_socket
 from tests.integration.cluster.hosts import hosts_on_a_lan
 from tests.integration.cluster.lan import descendants, is_alive, read_cmdline
 from tests.integration.cluster.services import load_busybox
@@ -156,5 +155,8 @@ def test_disk_that_fills_in_mid_copy_fails_the_move_and_leaves_no_staging_volume
 def test_not_even_root_may_send_a_step(hosts):
     client = connect_socket(hosts[1].socket)
 
-    with pytest.raises(Forbidden, match="only the swarm's leader"), client.open("POST", STEP_PATH):
+    with pytest.raises(ErrorResponse) as refusal, client.open("POST", STEP_PATH):
         pass
+
+    assert refusal.value.http_status == 403
+    assert "only the swarm's leader" in refusal.value.message

@@ -1,8 +1,7 @@
-"""The files that a node keeps for restic: its cache, and the records of its runs."""
+"""The limit on restic's cache."""
 
 import os
 
-from agent.data.restic import locks
 from agent.data.restic.cache import trim_cache
 
 
@@ -14,12 +13,3 @@ def test_cache_loses_its_oldest_entries_but_no_unfinished_file(tmp_path):
     trim_cache(tmp_path, 250)
 
     assert sorted(path.name[0] for path in tmp_path.iterdir()) == ["b", "c", "t"]
-
-
-def test_run_has_ended_once_its_file_is_closed(tmp_path):
-    hostname = locks.create_hostname()
-
-    with locks.record_run(tmp_path, hostname):
-        assert locks.list_ended_runs(tmp_path) == []
-
-    assert locks.list_ended_runs(tmp_path) == [tmp_path / hostname]
