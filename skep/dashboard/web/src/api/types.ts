@@ -1014,6 +1014,7 @@ export interface VolumeOperationStatus {
   TargetNode: string;
   Message: string;
   Notes: Array<string>;
+  Output: Array<string>;
   DoneBytes: number;
   TotalBytes: number;
   CreatedAt: string;
