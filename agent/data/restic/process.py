@@ -9,6 +9,7 @@ from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -65,7 +66,10 @@ async def run_restic(
     errors = ErrorLog(access)
     variables = await asyncio.to_thread(_build_variables, access, cache)
     with ExitStack() as files:
-        command = [find_program("restic"), *_build_options(access, files), *invocation.arguments]
+        # restic may exit before it has passed on ssh's errors, so ssh writes them to a file.
+        ssh_log = _share(files, "")
+        options = _build_options(access, files, ssh_log)
+        command = [find_program("restic"), *options, *invocation.arguments]
         if invocation.has_own_pids:
             command = ["unshare", "--pid", "--fork", "--kill-child", *command]
         async with run_in_sandbox(
@@ -79,8 +83,10 @@ async def run_restic(
             exit_code = await wait_first(
                 _follow(process, invocation, errors), _feed(process, invocation.produce)
             )
-    if exit_code != 0:
-        raise errors.to_error(invocation.arguments[0], exit_code)
+        if exit_code != 0:
+            for line in (await asyncio.to_thread(Path(ssh_log).read_bytes)).splitlines():
+                errors.add(line.decode(errors="replace"))
+            raise errors.to_error(invocation.arguments[0], exit_code)
 
 
 def _build_variables(access: RepositoryAccess, cache: Path) -> dict[str, str]:
@@ -100,17 +106,21 @@ def _build_variables(access: RepositoryAccess, cache: Path) -> dict[str, str]:
     }
 
 
-def _build_options(access: RepositoryAccess, files: ExitStack) -> list[str]:
-    def share(content: str) -> str:
-        path = files.enter_context(open_memory_file(content.encode()))
-        os.chmod(path, 0o600)  # ssh refuses a key that others could read
-        # ssh closes the descriptors that it inherits, so it opens those of this process.
-        return path.replace("self", os.readlink("/proc/self"))
+def _share(files: ExitStack, content: str) -> str:
+    """Put a text into a memory file, and return the path at which a child can open it."""
+    path = files.enter_context(open_memory_file(content.encode()))
+    os.chmod(path, 0o600)  # ssh refuses a key that others could read
+    # ssh closes the descriptors that it inherits, so it opens those of this process.
+    return path.replace("self", os.readlink("/proc/self"))
 
+
+def _build_options(access: RepositoryAccess, files: ExitStack, ssh_log: str) -> list[str]:
+    share = partial(_share, files)
     options = ["--cacert", share(access.CACertificates)] if access.CACertificates else []
     if (location := parse_location(access.Address)).kind is RepositoryKind.SFTP:
         config = share(build_ssh_config(location, share(access.SSHKey), share(access.KnownHosts)))
-        options += ["--option", f"sftp.command={find_program('ssh')} -F {config} server -s sftp"]
+        ssh = f"{find_program('ssh')} -F {config} -E {ssh_log} server -s sftp"
+        options += ["--option", f"sftp.command={ssh}"]
     return options
 
 
