@@ -109,7 +109,9 @@ def test_slot_waits_for_a_node_that_left_and_joined_again(swarm, manager) -> Non
     join(host, manager, "worker")
     wait_for_reason(manager, "db.1", "has left the swarm: use `skep claim move db.1 NODE`")
 
-    manager.skep("claim", "move", "db.1", host.hostname)
+    # After its rejections, the released slot may have started on the same node.
+    slots = [name for name in ("db.1", "db.2") if get_claim(manager, name)["NodeID"] == old_node_id]
+    manager.skep("claim", "move", *slots, host.hostname)
 
     assert read_id(swarm, 1) == data
 

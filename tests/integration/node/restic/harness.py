@@ -103,7 +103,7 @@ class BackupNode:
 
     def list_files(self, kind: str) -> list[str]:
         """Return the ids of the folder's `locks` or `snapshots`."""
-        return sorted(path.name for path in (self.folder / kind).iterdir() if len(path.name) == 64)
+        return sorted(path.name for path in self.folder.glob(f"{kind}/*") if len(path.name) == 64)
 
 
 def list_children(program: str) -> list[int]:
