@@ -17,9 +17,9 @@ from agent.data.restic.core.failures import (
 )
 from agent.data.restic.core.snapshots import ResticSnapshot, SnapshotSpec, format_tags
 from agent.data.restic.output import OutputBuffer, Report, StatusReader, decode_output
-from agent.data.restic.process import Invocation, Produce, Write, find_program
+from agent.data.restic.process import Invocation, Produce, Write
 from agent.data.restic.runner import OPEN_TIMEOUT_S, CommandRunner
-from agent.data.sandbox.process import VOLUME_PATH, VolumeMount
+from agent.data.sandbox.process import VOLUME_PATH, VolumeMount, find_program
 from skep.api.backup_repository import describe_address
 from skep.api.errors import Conflict, InvalidArgument, Unavailable
 from skep.api.types.volume_steps import RepositoryAccess

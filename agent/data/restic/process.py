@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
@@ -15,7 +14,7 @@ from typing import Final, NoReturn
 
 from agent.data.restic.core.failures import ErrorLog, LockGone, is_lock_gone
 from agent.data.restic.core.ssh import build_ssh_config
-from agent.data.sandbox.process import ProgramMissing, VolumeMount, run_in_sandbox
+from agent.data.sandbox.process import VolumeMount, find_program, run_in_sandbox
 from skep.api.backup_repository import RepositoryKind, parse_location
 from skep.api.outbound.route import get_proxy_if_needed
 from skep.api.types.volume_steps import RepositoryAccess
@@ -47,13 +46,6 @@ class Invocation:
     consume: Write | None = None
     max_retries: int = 7
     has_own_pids: bool = False
-
-
-def find_program(name: str) -> str:
-    """Return the path of a program. Errors: ProgramMissing."""
-    if (path := shutil.which(name)) is None:
-        raise ProgramMissing(name)
-    return path
 
 
 async def run_restic(

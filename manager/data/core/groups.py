@@ -38,11 +38,6 @@ class DataGroup(Struct, frozen=True, kw_only=True):
     claims: list[Claim]
     unclaimed: dict[str, VolumeConsumer]
 
-    @property
-    def consumers(self) -> list[VolumeConsumer]:
-        """One slot of each service, to choose a node for the group."""
-        return [*{slot.name: slot for slot in self.slots}.values()]
-
 
 def find_group(state: State, location: DataLocation) -> DataGroup:
     """Return a volume with all data that its services also mount, directly or through others."""

@@ -38,7 +38,6 @@ class DataLocation(Struct, frozen=True, kw_only=True):
     owner: str
     node_id: str
     claims: list[Claim]
-    storage: str = VolumeStorage.LOCAL.value
 
 
 def locate_data(
@@ -72,9 +71,7 @@ def locate_data(
         names = (hostnames.get(id_) or get_node_name(state, id_) for id_ in sorted(places))
         raise Conflict(f"the nodes {', '.join(names)} each have their own volume {name}{remedy}")
     [(node_id, stack)] = places.items()
-    copy = state.node_volumes.get(node_volume_id(node_id, name))
-    storage = VolumeStorage.LOCAL.value if copy is None else copy.storage
-    return DataLocation(name=name, owner=stack, node_id=node_id, claims=claims, storage=storage)
+    return DataLocation(name=name, owner=stack, node_id=node_id, claims=claims)
 
 
 def list_node_data(state: State, node_id: str, rights: Rights | Unrestricted) -> list[DataLocation]:

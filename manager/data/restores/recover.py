@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup, find_group
-from manager.data.core.locations import DataLocation
+from manager.data.core.locations import DataLocation, may_list
 from manager.data.repositories.core.access import Repository
 from manager.data.restores.core.lost_nodes import find_lost_nodes, is_gone
 from manager.data.restores.core.recovery import (
@@ -33,7 +33,6 @@ from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.refs import resolve
 from manager.tunnel.tunnels import OpenStream
-from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError
 from skep.api.ids import new_object_id
 from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
@@ -95,7 +94,7 @@ def _list_running(env: ClusterEnv, view: View, node_ids: Iterable[str]) -> list[
         operation
         for operation in sorted(view.volume_operations, key=lambda operation: operation.sequence)
         if operation.is_active and operation.restore and operation.source_node_id in node_ids
-        if env.rights is UNRESTRICTED or env.rights.allows("list", "claim", operation.owner)
+        if may_list(env.rights, operation.owner)
     ]
 
 
