@@ -369,6 +369,7 @@ def _create_app(core: _Core, env: AppEnv, tunnels: Tunnels, access: ManagerAcces
     app.state.audit = access.recorder
     app.state.manager_client = core.client
     app.state.open_stream = tunnels.open
+    app.state.is_host_up = is_host_up
     app.state.manager_env = manager_env
     app.state.events_env = EventsEnv(
         core.store, core.consensus.read_barrier, tunnels.open, core.clock

@@ -65,7 +65,7 @@ class Leader(SmallCluster):
     def lead(self) -> None:
         """Start the loops."""
         store, clock = self.store, self.clock
-        self.sessions = AgentSessions("m1", store, clock, is_host_up=self._is_host_up)
+        self.sessions = AgentSessions("m1", store, clock, is_host_up=self.is_host_up)
         self.dispatch = DispatchLoop(store, clock, self.sessions)
         self.overlays = OverlayLoop(store, clock, self.sessions)
         self.reports = GatewayReports()
@@ -104,7 +104,8 @@ class Leader(SmallCluster):
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._tasks = []
 
-    async def _is_host_up(self, _address: str) -> bool:
+    async def is_host_up(self, _address: str) -> bool:
+        """Probe a host that is cut off."""
         return self.do_hosts_answer
 
     def take_snapshot(self) -> None:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
 from manager.data.core.groups import DataGroup, find_group
 from manager.data.core.locations import DataLocation, may_list
 from manager.data.repositories.core.access import Repository
-from manager.data.restores.core.lost_nodes import find_lost_nodes, is_gone
+from manager.data.restores.core.lost_nodes import find_lost_nodes, is_gone, select_nodes
 from manager.data.restores.core.recovery import (
     GroupRequest,
     list_node_data,
@@ -31,6 +31,7 @@ from manager.state.core.tables import NODES
 from manager.state.objects.backup import backup_record_id
 from manager.state.objects.node import Node
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import is_down_but_serving
 from manager.state.refs import resolve
 from manager.tunnel.tunnels import OpenStream
 from skep.api.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, SkepError
@@ -39,9 +40,11 @@ from skep.api.types.restores import RecoveryPlan, RecoveryRequest, RestorePlan
 
 _MAX_GIVEN_UP: Final = 1000
 
+HostProbe: TypeAlias = Callable[[str], Awaitable[bool]]
+
 
 async def recover_nodes(
-    env: ClusterEnv, open_stream: OpenStream, request: RecoveryRequest
+    env: ClusterEnv, open_stream: OpenStream, is_host_up: HostProbe, request: RecoveryRequest
 ) -> RecoveryPlan:
     """Start the restores that have not started yet, and return them with those in progress.
 
@@ -53,7 +56,7 @@ async def recover_nodes(
     if len(request.Without) > _MAX_GIVEN_UP:
         raise InvalidArgument(f"give up at most {_MAX_GIVEN_UP} volumes at a time")
     view = await env.store.read_current()
-    lost = find_lost_nodes(view, request)
+    lost = find_lost_nodes(view, request, await _find_silent_nodes(view, is_host_up, request))
     if lost.undecided:
         return RecoveryPlan(Undecided=lost.undecided)
     target = _resolve_target(view, request.To) if request.To else None
@@ -81,6 +84,15 @@ async def recover_nodes(
         arrivals[node_id] += group.slots
         plan.Groups.append(group_plan)
     return plan
+
+
+async def _find_silent_nodes(
+    view: View, is_host_up: HostProbe, request: RecoveryRequest
+) -> set[str]:
+    """Return the ids of the request's nodes that count as serving, but do not answer."""
+    nodes = [] if request.Force else [*filter(is_down_but_serving, select_nodes(view, request))]
+    answers = await asyncio.gather(*(is_host_up(node.status.Addr) for node in nodes))
+    return {node.id for node, is_up in zip(nodes, answers, strict=True) if not is_up}
 
 
 def _resolve_target(view: View, ref: str) -> Node:

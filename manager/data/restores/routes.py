@@ -65,7 +65,8 @@ async def post_recovery(
 ) -> JsonResponse:
     """Start restoring the volumes of a lost node on other nodes."""
     annotate(request.scope, name=recovery.Node[:255], force=recovery.Force, dry_run=recovery.DryRun)
-    plan = await recover_nodes(env, request.app.state.open_stream, recovery)
+    state = request.app.state
+    plan = await recover_nodes(env, state.open_stream, state.is_host_up, recovery)
     count = len(plan.Problems) + sum(bool(group.Problems) for group in plan.Groups)
     annotate(
         request.scope,

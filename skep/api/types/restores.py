@@ -117,7 +117,7 @@ class RecoveryRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 class RecoveryPlan(Struct, frozen=True, kw_only=True):
     """The restores of a recovery, with one for each group of volumes that share a node.
 
-    Undecided:  the nodes that have no session, but are not down yet. While there are any, nothing
+    Undecided:  the nodes that have no session, but may not be gone. While there are any, nothing
                 is planned, and the client repeats its request.
     """
 

@@ -93,7 +93,7 @@ def _recover(args: argparse.Namespace) -> ExitCode:
 
 
 def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
-    """Send the request, again and again while the leader does not know whether a node is down."""
+    """Send the request, again and again while the leader does not know whether a node is gone."""
     request = RecoveryRequest(
         Node=args.node,
         All=args.all,
@@ -110,12 +110,12 @@ def _start(args: argparse.Namespace, api: ApiClient) -> RecoveryPlan:
         names = ", ".join(plan.Undecided)
         if time.monotonic() > deadline_s:
             raise Conflict(
-                f"the leader still does not count {names} as down: if a machine is gone for good, "
-                "remove it with `docker node rm --force`, and try again"
+                f"the leader cannot tell whether {names} still runs: see `skep status`. If a "
+                "machine is gone for good, remove it with `docker node rm --force`, and try again"
             )
         if names != shown and not args.quiet:
             print_error(
-                f"{args.prog}: waiting until {names} counts as down, and reading the backups"
+                f"{args.prog}: waiting until {names} counts as lost, and reading the backups"
             )
         shown = names
         time.sleep(_DECISION_POLL_S)

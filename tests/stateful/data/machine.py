@@ -94,7 +94,8 @@ class DataMachine(ClusterMachine):
         cluster = self.cluster
         cluster.cut_off(node_id, loses_power=loses_power)
         cluster.wait(40)
-        operation = recover_nodes(cluster.env, cluster.open_stream, RecoveryRequest(Node=node_id))
+        request, is_host_up = RecoveryRequest(Node=node_id), cluster.leader.is_host_up
+        operation = recover_nodes(cluster.env, cluster.open_stream, is_host_up, request)
         self._operate(operation, pause_s, fault, victim)
 
     @rule(pause_s=pauses)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from msgspec import Struct, field
 
 from manager.orchestrator.claims.core.consumers import State
@@ -16,7 +18,7 @@ from skep.process.printable import sanitize_line
 class LostNodes(Struct, frozen=True, kw_only=True):
     """The nodes to recover, as names by id.
 
-    undecided:  the names of the nodes that have no session, but are not down yet.
+    undecided:  the names of the nodes that have no session, but may not be gone.
     problems:   why a node that is down is left out.
     """
 
@@ -30,20 +32,36 @@ def is_gone(node: Node | None) -> bool:
     return not is_up(node) and not is_down_but_serving(node)
 
 
-def find_lost_nodes(state: State, request: RecoveryRequest) -> LostNodes:
-    """Return the nodes that a request means. Errors: NotFound; Conflict for a node that runs."""
-    removed = _list_removed_nodes(state)
+def select_nodes(state: State, request: RecoveryRequest) -> list[Node]:
+    """Return the nodes that a request names; for all, those with data. Errors: Conflict."""
     if request.All:
-        return _find_all(state, removed, is_forced=request.Force)
+        home_ids = {claim.node_id for claim in state.claims}
+        nodes = [n for n in state.nodes if n.id in home_ids or state.node_volumes.count(node=n.id)]
+        return sorted(nodes, key=lambda node: node.display_name)
     ref = request.Node
-    names = {id_: name for id_, name in removed.items() if ref in (id_, name)}
-    nodes = state.nodes.by(name=ref) or state.nodes.lookup(ref)
+    nodes = [*(state.nodes.by(name=ref) or state.nodes.lookup(ref))]
     if len({node.display_name for node in nodes}) > 1:
         raise Conflict(f"the ids of several nodes begin with {ref}: use a name, or the whole id")
+    return nodes
+
+
+def find_lost_nodes(
+    state: State, request: RecoveryRequest, silent_ids: Container[str]
+) -> LostNodes:
+    """Return the nodes that a request means. Errors: NotFound; Conflict for a node that runs.
+
+    silent_ids:  the nodes that count as serving, though their hosts do not answer. After a power
+                 cut, that lasts until their peers have reported their broken tunnels.
+    """
+    nodes, removed = select_nodes(state, request), _list_removed_nodes(state)
+    if undecided := [n.display_name for n in nodes if _is_undecided(n) or n.id in silent_ids]:
+        return LostNodes(undecided=undecided)
+    if request.All:
+        return _find_all(state, nodes, removed, is_forced=request.Force)
+    ref = request.Node
+    names = {id_: name for id_, name in removed.items() if ref in (id_, name)}
     # A new machine may have the name of the lost one, which is then the one that is meant.
     names |= {node.id: node.display_name for node in nodes if is_gone(node)}
-    if undecided := [node.display_name for node in nodes if _is_undecided(node)]:
-        return LostNodes(undecided=undecided)
     serving = [node for node in nodes if is_down_but_serving(node)]
     if serving and not request.Force:
         raise Conflict(_explain_serving(serving[0]))
@@ -62,12 +80,10 @@ def find_lost_nodes(state: State, request: RecoveryRequest) -> LostNodes:
     return LostNodes(names={nodes[0].id: nodes[0].display_name})
 
 
-def _find_all(state: State, removed: dict[str, str], *, is_forced: bool) -> LostNodes:
+def _find_all(
+    state: State, nodes: list[Node], removed: dict[str, str], *, is_forced: bool
+) -> LostNodes:
     home_ids = {claim.node_id for claim in state.claims}
-    nodes = [n for n in state.nodes if n.id in home_ids or state.node_volumes.count(node=n.id)]
-    nodes.sort(key=lambda node: node.display_name)
-    if undecided := [node.display_name for node in nodes if _is_undecided(node)]:
-        return LostNodes(undecided=undecided)
     down = [node for node in nodes if not is_up(node)]
     refused = [node for node in down if node.is_serving and not is_forced]
     return LostNodes(

@@ -179,6 +179,20 @@ def test_node_that_still_serves_needs_force(world) -> None:
     assert "its containers still serve" in world.recover(All=True).Problems[0]
 
 
+def test_node_that_counts_as_serving_but_does_not_answer_is_undecided(world) -> None:
+    world.back_up("shop_pg")
+    home = world.run(app("db", PG, networks=("net",)), app("web", count=3, networks=("net",)))
+    world.leader.do_hosts_answer = True
+    world.cut_off(home, loses_power=False)
+    world.wait(20)
+    world.leader.do_hosts_answer = False
+
+    plans = [world.start_recovery(home), world.start_recovery(All=True)]
+
+    assert [(plan.Undecided, plan.Groups) for plan in plans] == [([f"host-{home}"], [])] * 2
+    assert world.recover(home, Force=True).Nodes == [f"host-{home}"]
+
+
 def test_node_that_has_only_lost_its_session_is_undecided(world, home) -> None:
     world.cut_off(home, loses_power=True)
     world.replace_leader()

@@ -175,7 +175,8 @@ class Restores(Teams, DataShop):
 
     def start_recovery(self, node_id="", user="root", **fields):
         request = RecoveryRequest(Node=node_id and f"host-{node_id}", **fields)
-        return self.call(recover_nodes(self.env_of(user), self.nodes.open, request))
+        env = self.env_of(user)
+        return self.call(recover_nodes(env, self.nodes.open, self.leader.is_host_up, request))
 
     def recover(self, node_id="", user="root", **fields):
         plan = self.start_recovery(node_id, user, **fields)
