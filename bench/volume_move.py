@@ -29,6 +29,7 @@ from tests.support.programs import require_program
 from tests.support.waiting import wait_until
 
 _PASSWORD = "bench-password"
+_FLUSH_LABEL = "skep.move.flush=psql -U postgres -c CHECKPOINT"
 _MB_PER_SCALE = 15.7
 _CLIENTS = 4
 _LIMIT_S = 900
@@ -112,7 +113,9 @@ def _wait_for_completion(manager: Host, operation: str) -> None:
         return dict(manager.get(f"/cluster/volume-operations/{operation}"))
 
     wait_until(lambda: fetch_status()["Phase"] in ("completed", "failed"), "the move", _LIMIT_S)
-    assert fetch_status()["Phase"] == "completed", fetch_status()["Message"]
+    status = fetch_status()
+    assert status["Phase"] == "completed", status["Message"]
+    assert "not flushed" not in str(status), status
 
 
 @contextmanager
@@ -167,6 +170,7 @@ def main() -> int:
     parser.add_argument("--size", type=int, default=2000, metavar="MB")
     parser.add_argument("--rate", type=int, default=200, help="transactions per second")
     parser.add_argument("--inserts", action="store_true", help="insert rows, and update none")
+    parser.add_argument("--no-flush", action="store_true", help="omit the label skep.move.flush")
     parser.add_argument("--no-rates", action="store_true", help="measure only the stop")
     options = parser.parse_args()
     report = Report()
@@ -178,6 +182,8 @@ def main() -> int:
         for host in (manager, target):
             manager.docker("node", "update", "--availability=pause", host.hostname)
         create_database(manager, source, options.size)
+        if not options.no_flush:
+            manager.docker("service", "update", "-d", f"--label-add={_FLUSH_LABEL}", "db")
         manager.docker("node", "update", "--availability=active", target.hostname)
         move_under_writes(report, hosts, options.rate, only_inserts=options.inserts)
         if not options.no_rates:

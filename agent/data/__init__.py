@@ -4,6 +4,7 @@
     runner.py      runs a step for as long as its stream is open, and rejects outdated steps
     handlers.py    the function for each type of step
     staging.py     creates, installs and discards staging volumes, and retires old data
+    commands.py    runs a user's command in a container
     inventory.py   lists the named volumes for the managers; sizes.py measures them
     restic/        backs up volumes to repositories, and fetches them
     cluster/       writes the whole cluster to a repository, and restores it on a new node

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from agent.data import staging
+from agent.data import commands, staging
 from agent.data.cluster import steps as cluster
 from agent.data.copy.source import CopySource
 from agent.data.copy.target import CopyTarget
@@ -22,6 +22,7 @@ HANDLERS: Final[Mapping[type, StepHandler]] = {
     steps.ForgetClusterSnapshots: cluster.forget_cluster_snapshots,
     steps.ListClusterSnapshots: cluster.list_cluster_snapshots,
     steps.StageState: cluster.stage_state,
+    steps.FlushTask: commands.flush_task,
     steps.CreateStaging: staging.create_staging,
     steps.DiscardStaging: staging.discard_staging,
     steps.CheckInstall: staging.check_install,

@@ -109,6 +109,10 @@ def list_copies(host: Host) -> set[str]:
     return {*re.findall(r"shop_rows\.\S+", host.docker("volume", "ls", "-q").stdout)}
 
 
+def get_last_revision(manager: Host) -> dict:
+    return max(manager.get("/stacks/shop/revisions"), key=lambda revision: revision["Number"])
+
+
 def recover(manager: Host, lost: Host) -> str:
     return shell.run(manager, example("restore.md", "recover", {"node2": lost.hostname}))
 
@@ -241,3 +245,38 @@ def test_partitioned_node_stops_its_task_and_its_newer_data_can_come_back(swarm,
     wait_until(lambda: copy in manager.skep(*prune, check=False), "the report of the copy", 60)
     manager.skep("volume", "restore", "shop_rows", "--from-copy", copy, "--replace")
     assert (find_home(swarm) is lost, call_database(manager)) == (True, {"newest"})
+
+
+def test_copy_of_a_move_is_offered_when_the_new_node_is_lost(swarm, manager) -> None:
+    old = find_home(swarm)
+    lost = next(host for host in swarm[1:] if host is not old)
+    write(manager, "shop_db", "moved")
+    manager.skep("volume", "move", "shop_rows", lost.hostname)
+    known = list_copies(lost)
+    lost.kill_processes()
+    lost.network.replace_host(lost.number)
+    command = f"skep node recover {lost.hostname}"
+    wait_for_node_state(manager, lost, "Down")
+
+    assert f"`{command} --from-copies` takes it" in shell.run(manager, command, 1)
+    shell.run(manager, f"{command} --from-copies")
+
+    assert (find_home(swarm) is old, call_database(manager)) == (True, {"moved"})
+    lost.network.plug(lost.number)
+    lost.start()
+    assert read_volume(lost, wait_for_copy(lost, known), "row") == "moved\n"
+
+
+def test_dump_is_restored_while_the_deploy_of_a_removed_stack_waits(manager) -> None:
+    write(manager, "shop_orders", "last")
+    manager.skep("volume", "backup", "shop_orders")
+    manager.skep("stack", "rm", "shop")
+    remove = ("volume", "rm", "shop_orders")
+    wait_until(lambda: manager.docker(*remove, check=False).returncode == 0, "the removal", 60)
+
+    shell.run(manager, "skep stack deploy --detach --resolve-image=never")
+    wait_until(lambda: "shop_orders" in manager.docker("service", "ls").stdout, "the service", 60)
+    shell.run(manager, "skep volume restore shop_orders")
+
+    assert read(manager, "shop_orders") == "last"
+    wait_until(lambda: get_last_revision(manager)["State"] == "deployed", "the deploy", 60)

@@ -80,6 +80,7 @@ def test_each_slot_has_its_own_name_and_keeps_its_data_in_an_update(swarm, manag
 
     assert ids[0] != ids[1]
     assert (read_id(swarm, 1), read_id(swarm, 2)) == ids
+    assert manager.skep("exec", "db.1", "ls", "/data").split() == ["flushed", "id"]
 
 
 def test_prune_keeps_the_volume_but_a_deleted_one_is_never_replaced_unasked(swarm, manager) -> None:
@@ -132,6 +133,8 @@ def test_slot_moves_with_its_data(swarm, manager) -> None:
 
 def test_drain_takes_the_data_along(swarm, manager) -> None:
     ids = read_id(swarm, 1), read_id(swarm, 2)
+    flush = {"psql -U postgres -c CHECKPOINT": "touch /data/flushed"}
+    shell.run(manager, example("stateful.md", "flush", flush))
 
     shell.run(manager, f"NODE={manager.hostname}\n" + example("stateful.md", "drain"))
 

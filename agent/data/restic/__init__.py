@@ -4,7 +4,6 @@
     fetch.py        the step that restores a snapshot into a staging volume
     repository.py   the steps that open, list, prune and check a repository
     hooks.py        the commands before and after a backup, and their journal
-    commands.py     runs a user's command in a container
     losses.py       warns of the names that restic cannot keep
     survey.py       counts a volume's files, finds odd names and punches holes; runs in a sandbox
     client.py       `Restic`: restic's commands on one repository; also usable outside a step

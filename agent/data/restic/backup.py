@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from agent.data.commands import CommandFailed
 from agent.data.env import DataEnv, StepProgress
 from agent.data.restic.client import BackupSummary, Restic
-from agent.data.restic.commands import CommandFailed
 from agent.data.restic.core.failures import IncompleteSnapshot
 from agent.data.restic.core.snapshots import (
     RECEIPT_FILE,

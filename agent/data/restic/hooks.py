@@ -17,8 +17,8 @@ import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
+from agent.data.commands import HOOK_TIMEOUT_S, CommandFailed, ShellCommand, run_in_container
 from agent.data.env import DataEnv
-from agent.data.restic.commands import CommandFailed, ShellCommand, run_in_container
 from agent.data.restic.process import Write
 from skep.api.errors import SkepError
 from skep.api.ids import new_id
@@ -28,7 +28,6 @@ from skep.process.tasks import finish_in_thread, run_to_completion
 
 log = structlog.get_logger(__name__)
 
-HOOK_TIMEOUT_S: Final = 600.0
 DUMP_SILENCE_S: Final = 3600.0
 _JOURNAL: Final = "restic/hooks"
 

@@ -19,6 +19,8 @@ class CopyKind(StrEnum):
     """A move has taken the same data to another node."""
     REPLACED = "replaced"
     """Other data has taken its place."""
+    UNUSED = "unused"
+    """An operation has failed after it had installed this data, so no service has used it."""
     LOST = "lost"
     """The volume was restored without its node, so only the copy may have the last writes."""
 

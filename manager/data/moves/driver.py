@@ -6,10 +6,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from manager.data.moves.core.plan import check_move, explain_queue
+from manager.data.moves.core.plan import check_move, explain_queue, list_flush_commands
 from manager.data.operations.cleanups import describe_kept_copy
 from manager.data.operations.core.machine import build_kept_name
 from manager.data.operations.driver import Driver, OperationRun
+from manager.data.operations.steps import StepFailed
+from manager.dispatcher.core.member_names import get_container_id
 from manager.state.core.query import View
 from manager.state.core.transaction import Transaction
 from manager.state.objects.volume_operation import Cleanup, VolumeOperation
@@ -17,9 +19,11 @@ from manager.state.queries.node_status import get_node_name
 from skep.api.types.volume_steps import (
     CopyResult,
     CopyVolumes,
+    FlushTask,
     InstallVolume,
     KeptCopy,
     OfferVolumes,
+    StepDone,
     VolumeDefinition,
     VolumeOffer,
     build_staging_name,
@@ -38,8 +42,9 @@ class MoveDriver(Driver):
     async def prepare(self, run: OperationRun) -> None:
         """Copy until a pass is short, or no shorter than the one before."""
         await run.wait_while(lambda view: explain_queue(view, run.operation), _QUEUE_TIMEOUT_S)
-        previous_s = float("inf")
+        previous_s, may_flush = float("inf"), True
         for number in range(_MAX_LIVE_PASSES):
+            may_flush = may_flush and await _flush(run)
             await run.report("copying what has changed" if number else "copying the data")
             started_s = run.clock.now_s()
             await _copy(run, is_final=False)
@@ -78,6 +83,20 @@ class MoveDriver(Driver):
         verb = "is" if len(operation.volumes) == 1 else "are"
         node_name = get_node_name(view, operation.target_node_id)
         return f"{', '.join(operation.volumes)} {verb} now on {node_name}"
+
+
+async def _flush(run: OperationRun) -> bool:
+    """Run the flush commands; return whether all have worked. A failure only lengthens the stop."""
+    has_worked = True
+    for task, command in list_flush_commands(run.view(), run.operation):
+        await run.report(f"flushing {task.slot_name}")
+        step = FlushTask(OperationID=run.id, ContainerID=get_container_id(task), Command=command)
+        try:
+            await run.step(task.node_id, step, StepDone)
+        except StepFailed as error:
+            has_worked = False
+            await run.add_note(f"{task.slot_name} was not flushed: {error.message}")
+    return has_worked
 
 
 async def _copy(run: OperationRun, *, is_final: bool) -> list[VolumeDefinition]:

@@ -60,9 +60,7 @@ async def _clean_up(run: OperationRun, cleanup: Cleanup) -> str:
         return ""
     if any(claim.node_id == node_id for claim in run.view().claims.by(source=name)):
         return ""  # the node has become the home again
-    kept_name = build_kept_name(operation, name, node_id)
-    if node_id == operation.target_node_id:
-        kept_name = kept_name.replace(".replaced-", ".unused-")
+    kept_name = build_kept_name(operation, name, node_id, is_undo=True)
     step = RetireVolume(Name=name, Sequence=operation.sequence, KeptName=kept_name)
     kept = await run.step(node_id, step, KeptCopy)
     return kept.Name and describe_kept_copy(get_node_name(run.view(), node_id), name, kept.Name)

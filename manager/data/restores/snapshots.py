@@ -31,7 +31,7 @@ from manager.tunnel.tunnels import OpenStream
 from skep.api.access.operation import Action
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
-from skep.api.errors import Conflict, InvalidArgument, SkepError, Unavailable
+from skep.api.errors import Conflict, InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.types.restores import LIST_TIMEOUT_S, SnapshotList
 from skep.api.types.volume_steps import ListSnapshots, Snapshot
 
@@ -95,12 +95,20 @@ async def list_snapshots(
             return []
 
     snapshots = [s for found in await asyncio.gather(*map(read, repositories)) for s in found]
+    if volume and not (snapshots or failures or _is_known(env.store.view(), volume)):
+        raise NotFound(
+            f"volume {volume} not found on any node, or in the repository {repositories[0].secret}"
+        )
     snapshots.sort(key=lambda stored: stored.time_ns)
     now_ns = env.store.now_ns()
     return SnapshotList(
         Snapshots=[render_snapshot(stored, now_ns) for stored in snapshots],
         Failures=sorted(failures),
     )
+
+
+def _is_known(state: State, volume: str) -> bool:
+    return bool(state.node_volumes.by(volume=volume) or state.claims.by(source=volume))
 
 
 def _load_used_repositories(

@@ -225,3 +225,7 @@ URL_PATTERN: Final = r"(?i)https?://[^\s/?#]+(?:[/?]\S*)?"
 URL: Final = text("an address such as http://host:port", URL_PATTERN, "URL")
 SECRET_NAME: Final = text("the name of one secret", "[^,]+", "secret")
 SECRET_OR_CONFIG: Final = text("the name of a secret or config", "[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
+
+
+SHELL_COMMAND: Final = text("a shell command", r"(?s)\s*[^\s\0][^\0]*", "command")
+MAX_COMMAND_LENGTH: Final = 8192

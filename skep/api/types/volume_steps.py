@@ -54,6 +54,14 @@ def build_staging_name(operation_id: str, index: int) -> str:
 # Moves
 
 
+class FlushTask(Struct, frozen=True, kw_only=True, tag=True):
+    """Run the shell command that makes a task write its buffered data. Result: `StepDone`."""
+
+    OperationID: str
+    ContainerID: str
+    Command: str
+
+
 class OfferVolumes(Struct, frozen=True, kw_only=True, tag=True):
     """Let one peer read volumes. Result: `VolumeOffer`.
 
@@ -328,7 +336,8 @@ class ForgetClusterSnapshots(Struct, frozen=True, kw_only=True, tag=True):
 
 
 VolumeStep: TypeAlias = (
-    OfferVolumes
+    FlushTask
+    | OfferVolumes
     | CopyVolumes
     | CheckInstall
     | InstallVolume

@@ -37,9 +37,11 @@ class Steps:
         self._agent, self._cluster = agent, cluster
         self._files = agent.files
         self._offers = {}
+        self.flushes = []
 
     def list_handlers(self):
         handlers = {
+            steps.FlushTask: self._flush,
             steps.OfferVolumes: self._offer,
             steps.CopyVolumes: self._copy,
             steps.CheckInstall: self._check_install,
@@ -63,6 +65,10 @@ class Steps:
             self._agent.failing_step = ""
             raise NoSpaceLeft("write a volume")
         return await handlers[type(step)](step)
+
+    async def _flush(self, step):
+        self.flushes.append(step.Command)
+        return StepDone()
 
     async def _offer(self, step):
         for name in step.Volumes:

@@ -7,7 +7,7 @@ from operator import attrgetter
 from msgspec.structs import replace
 
 from manager.access.admission.core.backups import (
-    check_backup_commands,
+    check_data_commands,
     iter_repository_requirements,
 )
 from manager.access.admission.core.fields import list_service_requirements
@@ -134,7 +134,7 @@ def _admit_spec(review: Review, stack: str, old: Service | None, new: Service) -
         _check_registry_auth(old, new)
     check_references(review.tx, review.rights, stack, new.spec, old_spec)
     _check_audience(review, stack, new)
-    check_backup_commands(review.rights, stack, new.spec)
+    check_data_commands(review.rights, stack, new.spec)
     if not review.is_undo:
         ports = list_new_port_requirements(new.spec, old_spec, review.rights.get_scope(stack))
         review.require_entitlements(stack, f"service {new.spec.Name}", ports)

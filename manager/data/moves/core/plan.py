@@ -10,16 +10,19 @@ from manager.data.core.groups import DataGroup, claim_group, find_group
 from manager.data.core.locations import DataLocation, locate_data
 from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict, start_operation
+from manager.data.operations.core.tasks import list_tasks
 from manager.inventory.core.locations import has_volume
 from manager.inventory.core.mounts import list_task_mounts
 from manager.orchestrator.claims.core.consumers import State, VolumeConsumer, get_task_consumer
 from manager.state.core.transaction import Transaction
 from manager.state.objects.node import Node, node_volume_id
+from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
-from manager.state.queries.local_images import shares_images
 from manager.state.queries.node_status import get_node_name, is_up
-from manager.state.queries.targets import is_live_task
+from manager.state.queries.targets import is_live_task, is_target
+from manager.state.queries.volume_operations import supports_steps
 from skep.api.errors import Conflict
+from skep.api.labels.table.services import MOVE_FLUSH
 from skep.api.types.node_volumes import VolumeStorage
 from skep.api.types.volume_operations import VolumeOperationKind
 
@@ -92,6 +95,16 @@ def explain_queue(state: State, move: VolumeOperation) -> str:
     return ""
 
 
+def list_flush_commands(state: State, move: VolumeOperation) -> list[tuple[Task, str]]:
+    """Return the healthy tasks with a move's data whose services have a flush command."""
+    return [
+        (task, command)
+        for task in list_tasks(state, move)
+        if is_target(task) and task.node_id == move.source_node_id and task.one_off is None
+        if (command := MOVE_FLUSH.read(state.services.require(task.service_id).spec.Labels))
+    ]
+
+
 def _list_volumes(state: State, group: DataGroup) -> list[str]:
     return [name for name in group.sources if _is_kept(state, group, name)] or group.sources[:1]
 
@@ -110,7 +123,7 @@ def _check_source(state: State, location: DataLocation, group: DataGroup) -> Non
             f"{hostname} {'is down' if node else 'has left the swarm'}: bring it back, or restore "
             f"its backups with `skep node recover {hostname}`",
         )
-    if not shares_images(node):
+    if not supports_steps(node):
         raise MoveRefused(name, f"{node.display_name} runs a release before 0.4.0: upgrade it")
     mounted = {name, *(mount.source for slot in group.slots for mount in slot.mounts)}
     for source in group.sources:

@@ -113,10 +113,15 @@ def request_cancellation(state: State, operation: VolumeOperation) -> VolumeOper
     return replace(operation, is_cancelled=True)
 
 
-def build_kept_name(operation: VolumeOperation, volume: str, node_id: str) -> str:
-    """Return the name under which a node keeps the copy of a volume that an operation outdates."""
+def build_kept_name(
+    operation: VolumeOperation, volume: str, node_id: str, *, is_undo: bool = False
+) -> str:
+    """Return the name under which a node keeps the copy of a volume that an operation outdates.
+
+    is_undo:  the operation has ended, so the target's copy is the one that it has installed.
+    """
     if node_id == operation.target_node_id:
-        kind = CopyKind.REPLACED
+        kind = CopyKind.UNUSED if is_undo else CopyKind.REPLACED
     elif operation.restore is None:
         kind = CopyKind.MOVED
     else:

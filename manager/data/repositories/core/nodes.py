@@ -6,9 +6,9 @@ from manager.data.repositories.core.access import Repository
 from manager.orchestrator.claims.core.consumers import State
 from manager.scheduler.core.scopes import may_run_on
 from manager.state.objects.node import Node
-from manager.state.queries.local_images import shares_images
 from manager.state.queries.node_status import is_schedulable
 from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.volume_operations import supports_steps
 from skep.api.errors import Unavailable
 from skep.api.types.nodes import NodeRole, NodeState
 
@@ -25,7 +25,7 @@ def choose_repository_node(state: State, repository: Repository) -> Node:
         node
         for node in state.nodes
         if node.status.State == NodeState.READY
-        and shares_images(node)  # steps came with the same release
+        and supports_steps(node)
         and (scope is None or node.id == known_id or may_run_on(scope, node))
     ]
     if not nodes:

@@ -169,7 +169,8 @@ def _choose_volumes(
     plan = RestorePlan(Services=sorted({slot.name for slot in group.slots}))
     for source in _list_data(group):
         if source in request.without:
-            plan.Warnings.append(f"{describe_data(source)} is given up, and starts empty")
+            effect = ", and starts empty" if _is_needed(group, source) else ""
+            plan.Warnings.append(f"{describe_data(source)} is given up{effect}")
             continue
         snapshots = request.snapshots.get(source, ())
         if isinstance(snapshots, str):

@@ -10,7 +10,9 @@ from msgspec import Struct
 from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic
 from skep.api.labels.value_types import (
     BOOLEAN,
+    MAX_COMMAND_LENGTH,
     SECRET_NAME,
+    SHELL_COMMAND,
     ValueType,
     or_off,
     parse_duration,
@@ -20,7 +22,6 @@ from skep.api.labels.value_types import (
 BACKUPS: Final = Topic("backups", "backups.md", "skep.backup.")
 
 _COUNTED_RULES: Final = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
-_MAX_COMMAND_LENGTH: Final = 8192
 
 
 class Retention(Struct, frozen=True, kw_only=True):
@@ -65,7 +66,6 @@ def _parse_retention(value: str) -> Retention:
 _CRON: Final = or_off(
     text("minute, hour, day, month and weekday, such as 0 3 * * *", kind="cron"), ""
 )
-_COMMAND: Final = text("a shell command", r"(?s)\s*[^\s\0][^\0]*", "command")
 _DATA_SCOPES: Final = (LabelScope.SERVICE, LabelScope.VOLUME)
 _IN_MOUNT: Final = Prerequisite(
     "a service that mounts the volume with this label (volume-label in --mount, or a volume of a "
@@ -79,13 +79,13 @@ _IN_MOUNT: Final = Prerequisite(
 def _define_command(name: str, help_text: str, *needs: Prerequisite) -> Label[str]:
     return Label(
         name=name,
-        type=_COMMAND,
+        type=SHELL_COMMAND,
         topic=BACKUPS,
         since="0.4.0",
         scopes=_DATA_SCOPES,
         access=Access.EXEC,
         needs=(*needs, _IN_MOUNT),
-        max_length=_MAX_COMMAND_LENGTH,
+        max_length=MAX_COMMAND_LENGTH,
         is_raw=True,
         is_sensitive=True,
         help=help_text,

@@ -13,6 +13,8 @@ from skep.api.labels.row import Access, Label, LabelScope, Prerequisite, Topic, 
 from skep.api.labels.value_types import (
     AUTO,
     BOOLEAN,
+    MAX_COMMAND_LENGTH,
+    SHELL_COMMAND,
     ValueType,
     choice,
     duration,
@@ -237,6 +239,19 @@ STATEFUL: Final[Label[bool]] = Label(
     ),
     help="`true` binds each replica to its node and its volumes. With `false`, the service runs "
     "anywhere, whatever it mounts.",
+)
+MOVE_FLUSH: Final = Label(
+    name="skep.move.flush",
+    type=SHELL_COMMAND,
+    topic=DATA,
+    since="0.4.0",
+    access=Access.EXEC,
+    needs=(Prerequisite("a volume that `skep volume move` can move"),),
+    max_length=MAX_COMMAND_LENGTH,
+    is_raw=True,
+    is_sensitive=True,
+    help="A command that makes the task write its buffered data, such as a checkpoint. A move "
+    "runs it before each copy while the service runs, which shortens the stop.",
 )
 VOLUME_USE: Final = Label(
     name="skep.volume",

@@ -7,9 +7,9 @@ import signal
 
 import pytest
 
+from agent.data.commands import CommandFailed, ShellCommand, run_in_container
 from agent.data.env import DataEnv
 from agent.data.restic import hooks
-from agent.data.restic.commands import CommandFailed, ShellCommand, run_in_container
 from agent.data.restic.core.failures import RepositoryLocked
 from skep.api.errors import Unavailable
 from skep.api.types import volume_steps as steps

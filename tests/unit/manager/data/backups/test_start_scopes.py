@@ -96,6 +96,8 @@ def test_commands_need_the_right_to_exec(shop, place):
 
     with refused("'exec container' in service shop_db, which the label skep.backup.before needs"):
         shop.create("ci", "shop_db", IN_SHOP, place(before="sync"))
+    with refused("'exec container' in service shop_db, which the label skep.move.flush needs"):
+        shop.create("ci", "shop_db", IN_SHOP, ROWS, labels({"skep.move.flush": "sync"}))
     assert shop.create("ci", "shop_db", IN_SHOP, place(schedule="@daily"))
 
 

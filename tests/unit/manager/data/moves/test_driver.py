@@ -102,6 +102,28 @@ def test_service_runs_during_the_copy_and_then_has_all_its_writes(shop, defaults
     assert [task for task in shop.view.tasks if task.pull_for] == []
 
 
+def test_task_is_flushed_before_each_live_copy(shop) -> None:
+    shop.launch(app("db", PG, labels={"skep.move.flush": "checkpoint"}), app("reader", PG))
+
+    shop.move()
+    shop.wait_for(Phase.COMPLETED)
+
+    assert [shop.agents[id_].steps.flushes for id_ in (shop.old, shop.new)] == [
+        ["checkpoint"] * 2,
+        [],
+    ]
+
+
+def test_failed_flush_is_noted_and_the_move_goes_on(shop) -> None:
+    shop.launch(app("db", PG, labels={"skep.move.flush": "checkpoint"}))
+    shop.agents[shop.old].failing_step = "FlushTask"
+
+    shop.move()
+
+    check_moved(shop)
+    assert shop.operation.notes[0].startswith(f"shop_db.1 was not flushed: host-{shop.old}: ")
+
+
 @pytest.mark.parametrize("phase", ACTIVE_PHASES)
 def test_new_leader_finishes_the_move(shop, phase) -> None:
     shop.launch()

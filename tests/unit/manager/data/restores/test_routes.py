@@ -18,7 +18,9 @@ def audit(world, route, path, body):
     access = AccessRequest(find_operation("POST", path)[0], SYSTEM, annotations=annotations)
     request = SimpleNamespace(
         scope={"state": {ACCESS_KEY: access}},
-        app=SimpleNamespace(state=SimpleNamespace(open_stream=world.nodes.open)),
+        app=SimpleNamespace(
+            state=SimpleNamespace(open_stream=world.nodes.open, is_host_up=world.leader.is_host_up)
+        ),
     )
     world.call(route(request, world.env, body))
     return annotations

@@ -94,8 +94,17 @@ def test_team_lists_only_its_own_snapshots_in_the_shared_repository(world) -> No
     world.back_up("shop_pg", ClusterID="elsewhere")
 
     assert [s.ID for s in world.list_snapshots("alice").Snapshots] == [own.ID]
-    assert world.list_snapshots("alice", "blog_pg").Snapshots == []
     assert len(world.list_snapshots("carol").Snapshots) == 4
+    with pytest.raises(NotFound, match="volume blog_pg not found"):
+        world.list_snapshots("alice", "blog_pg")
+
+
+def test_volume_without_snapshots_is_told_from_an_unknown_name(world) -> None:
+    world.run(app("db", volume("shop_pg")))
+
+    assert world.list_snapshots(volume="shop_pg").Snapshots == []
+    with pytest.raises(NotFound, match="shop_gp not found on any node, or in the repository"):
+        world.list_snapshots(volume="shop_gp")
 
 
 @pytest.mark.parametrize("fields", [{"Owner": "blog"}, {"ClusterID": "elsewhere"}])

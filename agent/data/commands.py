@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from agent.data.restic.process import Write
+from agent.data.env import DataEnv, StepProgress
 from engine.containers.env import ContainersEnv
 from engine.containers.exec_create import check_can_exec, prepare_process, publish_exec_event
 from engine.containers.exec_instance import ExecInstance
@@ -18,9 +18,11 @@ from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest
+from skep.api.types.volume_steps import FlushTask, StepDone
 from skep.process.printable import sanitize_line
 from skep.process.tasks import run_to_completion
 
+HOOK_TIMEOUT_S: Final = 600.0
 _KEPT_BYTES: Final = 256 << 10
 """More than a secret variable can have, so that the shown end cuts none in half."""
 _SHOWN_CHARACTERS: Final = 500
@@ -42,8 +44,15 @@ class ShellCommand:
     name: str
     script: str
     timeout_s: float
-    write: Write | None = None
+    write: Callable[[bytes], Awaitable[None]] | None = None
     on_start: Callable[[int], Awaitable[None]] | None = None
+
+
+async def flush_task(env: DataEnv, step: FlushTask, _progress: StepProgress) -> StepDone:
+    """Run a move's flush command. Errors: CommandFailed."""
+    command = ShellCommand("the flush command", step.Command, HOOK_TIMEOUT_S)
+    await run_in_container(env.containers, step.ContainerID, command)
+    return StepDone()
 
 
 async def run_in_container(env: ContainersEnv, container_id: str, command: ShellCommand) -> None:
