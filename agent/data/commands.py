@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -18,18 +18,26 @@ from skep.api.errors import Internal, SkepError
 from skep.api.frames import Stream
 from skep.api.ids import new_id
 from skep.api.types.exec import ExecCreateRequest
+from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import FlushTask, StepDone
-from skep.process.printable import sanitize_line
 from skep.process.tasks import run_to_completion
 
 HOOK_TIMEOUT_S: Final = 600.0
 _KEPT_BYTES: Final = 256 << 10
 """More than a secret variable can have, so that the shown end cuts none in half."""
-_SHOWN_CHARACTERS: Final = 500
 
 
 class CommandFailed(Internal):
-    """A dump command or a hook has failed."""
+    """A user's command has failed. Its last lines stay out of the message, which viewers see."""
+
+    def __init__(self, message: str, output: Sequence[str] = ()) -> None:
+        super().__init__(message)
+        self.output = [*output]
+
+
+def get_output(error: BaseException) -> list[str]:
+    """Return the last lines of the command that has caused an error, if any."""
+    return error.output if isinstance(error, CommandFailed) else []
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,8 +101,8 @@ async def run_in_container(env: ContainersEnv, container_id: str, command: Shell
         await run_to_completion(env.bundles.remove_exec(container_id, instance.id))
     if exit_code != 0:
         text = mask_values(bytes(output), secrets, is_truncated=exit_code is None)
-        last = sanitize_line(text.decode(errors="replace")[-_SHOWN_CHARACTERS:])
-        raise CommandFailed(f"{command.name} {outcome}" + (f": {last}" if last else ""))
+        lines = text.decode(errors="replace").splitlines()
+        raise CommandFailed(f"{command.name} {outcome}", select_last_lines(lines))
 
 
 async def _copy_output(

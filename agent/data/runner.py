@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 import structlog
 
+from agent.data.commands import get_output
 from agent.data.env import DataEnv, StepProgress
 from agent.data.handlers import StepHandler
 from skep.api.errors import NoSpaceLeft, SkepError, Unavailable
@@ -76,7 +77,11 @@ class StepRunner:
         except (SkepError, OSError) as error:
             message = _describe_error(error)
             log.info("volumes.step_failed", step=step_name, error=message)
-            return StepEvent(Error=message, IsRetryable=isinstance(error, Unavailable))
+            return StepEvent(
+                Error=message,
+                IsRetryable=isinstance(error, Unavailable),
+                Output=get_output(error),
+            )
         except Exception as error:
             log.exception("volumes.step_crashed", step=step_name)
             return StepEvent(Error=f"{type(error).__name__} in {step_name}: see the daemon's log")

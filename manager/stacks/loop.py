@@ -10,7 +10,7 @@ import structlog
 
 from manager.loops.controller import RETRY_S, isolate, run_controller
 from manager.loops.delay_queue import DelayQueue
-from manager.stacks.core.backups import has_unstarted_backups, start_backups
+from manager.stacks.core.backups import has_unstarted_backups, list_failed_commands, start_backups
 from manager.stacks.core.failed_tasks import is_failure, select_failed_tasks
 from manager.stacks.core.machine import advance
 from manager.stacks.core.progress import assess_deploy
@@ -118,6 +118,7 @@ class StackLoop:
         if is_failure(revision, advanced):
             tasks = select_failed_tasks(view, revision, services)
             failed_tasks = await read_failed_tasks(self._open_stream, self._clock, view, tasks)
+            failed_tasks += list_failed_commands(view, revision)
         if advanced is not revision:
             await self._store.update(
                 partial(advance_deploy, stack=stack, failed_tasks=failed_tasks)

@@ -17,7 +17,13 @@ import structlog
 from msgspec import Struct
 from msgspec.structs import replace
 
-from agent.data.commands import HOOK_TIMEOUT_S, CommandFailed, ShellCommand, run_in_container
+from agent.data.commands import (
+    HOOK_TIMEOUT_S,
+    CommandFailed,
+    ShellCommand,
+    get_output,
+    run_in_container,
+)
 from agent.data.env import DataEnv
 from agent.data.restic.process import Write
 from skep.api.errors import SkepError
@@ -97,7 +103,8 @@ async def run_hooks(env: DataEnv, step: BackUpVolume) -> AsyncIterator[BackupCom
     except BaseException as error:
         failure = await run_to_completion(_try_to_finish(commands))
         if failure and isinstance(error, SkepError):
-            raise CommandFailed(f"{error.message}; then {failure}") from error
+            output = [*get_output(error), *get_output(failure)]
+            raise CommandFailed(f"{error.message}; then {failure}", output) from error
         raise
     await run_to_completion(commands.finish())
 
@@ -118,14 +125,14 @@ async def recover_hooks(env: DataEnv) -> None:
     env.hooks_recovered.set()
 
 
-async def _try_to_finish(commands: BackupCommands) -> str:
+async def _try_to_finish(commands: BackupCommands) -> Exception | None:
     """Finish an interrupted backup's commands; return the error, if any."""
     try:
         await commands.finish()
     except (SkepError, OSError) as error:
         log.warning("volumes.after_hook_failed", error=str(error))
-        return str(error)
-    return ""
+        return error
+    return None
 
 
 def _read_start_time(pid: int) -> str:

@@ -64,6 +64,10 @@ class OperationRun:
             return await run_step(
                 self.open_stream, node, step, result_type, self._set_progress, self.view().version
             )
+        except StepFailed as error:
+            if error.output:
+                await self.keep_output(error.output)
+            raise
         finally:
             self.progress = StepEvent()
 
@@ -89,6 +93,10 @@ class OperationRun:
     async def add_note(self, note: str) -> None:
         """Store a note for the user, once."""
         await self.update(lambda _, o: replace(o, notes=[*dict.fromkeys([*o.notes, note])]))
+
+    async def keep_output(self, lines: list[str]) -> None:
+        """Store the last lines of a failed command, for the users who may read logs."""
+        await self.update(lambda _, operation: replace(operation, output=lines))
 
     async def wait_while(self, explain: Callable[[View], str], timeout_s: float) -> None:
         """Wait until `explain` returns "", and report its reasons. Errors: Conflict at the end."""

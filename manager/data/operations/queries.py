@@ -82,8 +82,7 @@ def _render_with_progress(env: DataEnv, operation: VolumeOperation) -> VolumeOpe
     progress = None if loop is None else loop.get_progress(operation.id)
     status = render_operation(env.store.view(), operation, progress)
     may_read_logs = env.rights is UNRESTRICTED or env.rights.allows("logs", "task", operation.owner)
-    output = operation.restore.output if operation.restore and may_read_logs else []
-    return replace(status, Output=output)
+    return replace(status, Output=operation.output if may_read_logs else [])
 
 
 def _resolve(env: DataEnv, state: State, ref: str) -> VolumeOperation:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import closing, suppress
 from http import HTTPStatus
 from typing import Final, TypeVar
@@ -18,6 +18,7 @@ from protos.skep.v1.tunnel_pb2 import RequestHead
 from protos.tunnel import StreamBroken, TunnelStream
 from skep.api.access.principal import SYSTEM, encode_principal
 from skep.api.errors import Conflict, SkepError, Unavailable
+from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import STEP_PATH, STEP_VERSION_PARAMETER, StepEvent, VolumeStep
 from skep.process.printable import sanitize_line
 
@@ -29,7 +30,11 @@ _MAX_ERROR_LENGTH: Final = 2000
 
 
 class StepFailed(Conflict):
-    """A node has refused or failed a step, and would do so again."""
+    """A node has refused or failed a step, and would do so again. `output` is the event's."""
+
+    def __init__(self, message: str, output: Sequence[str] = ()) -> None:
+        super().__init__(message)
+        self.output = select_last_lines(output)
 
 
 def check_node_release(node: Node) -> None:
@@ -66,8 +71,8 @@ async def run_step(
         raise Unavailable(f"the connection to {name} was lost") from error
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise StepFailed(f"the response of {name} is malformed") from error
-    error_type = Unavailable if event.IsRetryable else StepFailed
-    raise error_type(f"{name}: {sanitize_line(event.Error[:_MAX_ERROR_LENGTH])}")
+    message = f"{name}: {sanitize_line(event.Error[:_MAX_ERROR_LENGTH])}"
+    raise Unavailable(message) if event.IsRetryable else StepFailed(message, event.Output)
 
 
 def _build_head(step: VolumeStep, version: int) -> RequestHead:

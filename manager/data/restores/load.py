@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from manager.data.operations.driver import OperationRun
 from manager.data.restores.core.load_task import (
-    OUTPUT_LINES,
     build_load_task,
     explain_load,
     format_output,
@@ -31,6 +30,7 @@ from skep.api.errors import Conflict, SkepError
 from skep.api.ids import new_object_id
 from skep.api.labels.table.backups import BACKUP_LOAD
 from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import OUTPUT_LINES
 from skep.api.types.volume_steps import CreateStaging, StepDone, build_staging_name
 from skep.process.streams import read_within_limit
 
@@ -44,7 +44,7 @@ async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) 
     """Start the task of the nth volume unless it exists, and wait until it has succeeded.
 
     The loop of one-off tasks deletes it once the operation has ended.
-    Errors:  Conflict, with the command's last output; Unavailable.
+    Errors:  Conflict, Unavailable.
     """
     if not _get_task_id(run.operation, index):
         step = CreateStaging(OperationID=run.id, Index=index, Owner=owner)
@@ -55,7 +55,7 @@ async def load_dump(run: OperationRun, index: int, dump_index: int, owner: str) 
     task = run.view().tasks.get(task_id)
     if task is None or task.status.State is not TaskState.COMPLETE:
         output = format_output(await _read_output(run, task)) if task else []
-        await run.update(lambda _, o: replace(o, restore=replace(get_restore(o), output=output)))
+        await run.keep_output(output)
         raise Conflict(f"the command of {BACKUP_LOAD.name} has failed: {_explain_failure(task)}")
 
 

@@ -21,10 +21,11 @@ from manager.services.core.backup_settings import (
 from manager.state.core.transaction import Transaction
 from manager.state.objects.stack import DeployBackup, StackRevision
 from manager.state.objects.volume_operation import VolumeOperation
+from manager.state.queries.node_status import get_node_name
 from manager.state.queries.stacks import find_latest
 from skep.api.errors import Conflict, SkepError
 from skep.api.labels.table.backups import BACKUP_ON_DEPLOY
-from skep.api.types.stacks import NAMESPACE_LABEL, ServiceState
+from skep.api.types.stacks import NAMESPACE_LABEL, FailedTask, ServiceState
 from skep.api.types.volume_operations import VolumeOperationKind, VolumeOperationPhase
 
 
@@ -99,6 +100,20 @@ def iter_backup_progress(
             remedy = f"to deploy without it, set the label {BACKUP_ON_DEPLOY}=false"
             message = f"{subject} has failed: {operation.message}; {remedy}"
             yield backup.service, ServiceState.FAILED, message
+
+
+def list_failed_commands(state: State, revision: StackRevision) -> list[FailedTask]:
+    """Return the output of each dump command or hook that has failed a deploy's backup."""
+    ids = (_get_operation_id(revision, backup) for backup in revision.backups)
+    return [
+        FailedTask(
+            Name=f"the {operation.title}",
+            Node=get_node_name(state, operation.source_node_id),
+            Log="\n".join(operation.output),
+        )
+        for operation in filter(None, map(state.unfiltered.volume_operations.get, ids))
+        if operation.output
+    ]
 
 
 def _may_exist(state: State, settings: BackupSettings) -> bool:

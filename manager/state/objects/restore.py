@@ -48,7 +48,6 @@ class Restore(Struct, frozen=True, kw_only=True):
     recovered_node:  the name of the source node, if it is recovered, or was down at the start.
     is_source_lost:  the restore relies on the loss of its source node, and fails if that returns.
     is_installing:   the target node may have installed some of the volumes.
-    output:          the last lines of a load command that has failed.
     """
 
     volumes: list[RestoredVolume] = field(default_factory=list)
@@ -57,4 +56,3 @@ class Restore(Struct, frozen=True, kw_only=True):
     recovered_node: str = ""
     is_source_lost: bool = False
     is_installing: bool = False
-    output: list[str] = field(default_factory=list)

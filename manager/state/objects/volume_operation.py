@@ -49,6 +49,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     is_irreversible: a node may have replaced the data, so the operation can only go forward.
     is_for_deploy:   a deploy waits for it, and will replace any rollout that is in progress.
     message:         what it does or waits for; once it has ended, its result or its error.
+    output:          the last lines of a label's command that has failed.
     copied:          the volumes of a move, once its final pass is done.
     stopped_ns:      when it began to stop the tasks.
     repository:      the name of the secret of the repository that it uses, if any.
@@ -68,6 +69,7 @@ class VolumeOperation(StoredObject, frozen=True, kw_only=True):
     is_cancelled: bool = False
     message: str = ""
     notes: list[str] = field(default_factory=list)
+    output: list[str] = field(default_factory=list)
     stopped_ns: int = 0
     copied: list[VolumeDefinition] = field(default_factory=list)
     cleanups: list[Cleanup] = field(default_factory=list)

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import StrEnum
+from typing import Final
 
 from msgspec import Struct, field
+
+from skep.process.printable import sanitize_line
+
+OUTPUT_LINES: Final = 15
 
 
 class VolumeOperationKind(StrEnum):
@@ -36,13 +42,18 @@ class VolumeOperationPhase(StrEnum):
         return self in (VolumeOperationPhase.COMPLETED, VolumeOperationPhase.FAILED)
 
 
+def select_last_lines(lines: Sequence[str]) -> list[str]:
+    """Return the part of a command's output that an operation keeps."""
+    return [sanitize_line(line) for line in lines[-OUTPUT_LINES:]]
+
+
 class VolumeOperationStatus(Struct, frozen=True, kw_only=True):
     """An operation and its progress. Nodes are given by name.
 
     Services: the services that it stops, while it is in progress.
     Message:  what the operation does or waits for; once it has ended, its result or its error.
     Notes:    what else the user should know, such as the name of a copy that was kept.
-    Output:   the last lines of a load command that has failed, if the user may read logs.
+    Output:   the last lines of a label's command that has failed, if the user may read logs.
     """
 
     ID: str

@@ -23,6 +23,7 @@ class StepEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A line of a step's response. The last line has either `Result` or `Error`.
 
     IsRetryable:  the error may pass by itself, as that of a lost connection does.
+    Output:       the last lines of the user's command that has caused the error.
     """
 
     DoneBytes: int = 0
@@ -30,6 +31,7 @@ class StepEvent(Struct, frozen=True, kw_only=True, omit_defaults=True):
     Result: Raw = Raw()
     Error: str = ""
     IsRetryable: bool = False
+    Output: list[str] = field(default_factory=list)
 
 
 class StepDone(Struct, frozen=True, omit_defaults=True):

@@ -43,11 +43,11 @@ def follow_operations(
         for id_ in [id_ for id_, status in statuses.items() if not status.Phase.is_final]:
             status = statuses[id_] = _fetch(api, id_)
             if status.Phase is VolumeOperationPhase.COMPLETED:
-                progress.log(status.Message, *status.Notes)
+                progress.log(status.Message, *status.Notes, *_format_output(status))
             elif status.Phase is VolumeOperationPhase.FAILED:
                 progress.warn(f"the {describe_operation(status)} has failed: {status.Message}")
-                if status.Output:
-                    progress.warn("\n  ".join(["its last output:", *status.Output]))
+                for output in _format_output(status):
+                    progress.warn(output)
                 progress.log(*status.Notes)
         active = [status for status in statuses.values() if not status.Phase.is_final]
         progress.update(*(_format_progress(s, progress.is_live) for s in active if s.Message))
@@ -68,6 +68,10 @@ def describe_operation(status: VolumeOperationStatus) -> str:
 
 def _fetch(api: ApiClient, ref: str) -> VolumeOperationStatus:
     return api.get(api_path("cluster", "volume-operations", ref), VolumeOperationStatus)
+
+
+def _format_output(status: VolumeOperationStatus) -> list[str]:
+    return ["\n  ".join(["its last output:", *status.Output])] if status.Output else []
 
 
 def _format_progress(status: VolumeOperationStatus, shows_bytes: bool) -> str:

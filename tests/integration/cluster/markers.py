@@ -20,6 +20,7 @@ RUN echo $KEY {MARKER}-step
 ONBUILD ENV LATER={MARKER}-trigger
 """
 _PROGRAM = 'touch "/tmp/$PASS"; exec httpd -f -r "$PASS$(cat /run/secrets/* 2>/dev/null)"'
+_HOOK = "echo $PASS; mkdir /rows/once"  # fails the second backup
 _RUN_FLAGS = (
     f"--env=PASS={MARKER}-variable", "--health-cmd=echo $PASS", "--health-interval=200ms",
     "--stop-signal=KILL",
@@ -67,6 +68,7 @@ def create_marked_objects(deployer, directory):
         "service", "create", "--detach", "--name=shop_marked", "--no-resolve-image", stack,
         f"--label={_CREDENTIAL}", f"--container-label={_CREDENTIAL}", "--secret=shop_marked",
         "--config=shop_marked", "--network=shop_marked", "--constraint=node.role==manager",
+        "--mount=src=shop_rows,dst=/rows", f"--label=skep.backup.before={_HOOK}",
         "--replicas=0", *_RUN_FLAGS, "busybox", "sh", "-c", _PROGRAM,
     )  # fmt: skip
     docker(
@@ -88,13 +90,25 @@ def create_marked_objects(deployer, directory):
     docker("cp", f"shop_marked:/tmp/{MARKER}-variable", str(directory))
     command = {"Cmd": ["echo", f"{MARKER}-exec"]}
     exec_id = deployer.request("POST", "/containers/shop_marked/exec", command)[1]["Id"]
+    operation_ids = _back_up_twice(deployer, directory)
     task = next(t for t in deployer.request("GET", "/tasks")[1] if "shop_marked" in json.dumps(t))
     return _REFS | {
         "containers": ["shop_marked", task["ID"], task["Status"]["ContainerStatus"]["ContainerID"]],
         "exec": [exec_id],
+        "cluster/volume-operations": operation_ids,
         "tasks": [task["ID"]],
         "nodes": [task["NodeID"]],
     }
+
+
+def _back_up_twice(deployer, directory):
+    """Make a good backup and a failed one; return the ids of their operations."""
+    secret = f"RESTIC_REPOSITORY={directory}/repository\nRESTIC_PASSWORD={MARKER}-repository\n"
+    deployer.manager.docker("secret", "create", "backups", "-", stdin=secret.encode())
+    deployer.manager.skep("cluster", "label", "skep.backup.repository=backups")
+    deployer.skep("volume", "backup", "shop_rows")
+    assert MARKER in deployer.skep("volume", "backup", "shop_rows", check=False).stderr
+    return [row["ID"] for row in deployer.request("GET", "/cluster/volume-operations")[1]]
 
 
 def read_everything(user, refs):

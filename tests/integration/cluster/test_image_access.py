@@ -309,6 +309,7 @@ def test_no_response_to_a_viewer_has_a_marker_of_the_scope(users, tmp_path):
         *("ImageHistory", "ImageInspect", "ImageList", "NetworkList", "VolumeList", "ConfigList"),
         *("ServiceDiff", "ServiceList", "RevisionList", "TaskList", "SystemDataUsage"),
         *("SystemEvents", "ClusterEventStream", "buildx du", "buildx history inspect"),
+        *("VolumeOperationList", "VolumeOperationInspect"),
     }
 
 

@@ -24,10 +24,8 @@ from skep.api.types.containers import Mount
 from skep.api.types.objects import Driver
 from skep.api.types.runs import OneOffRequest
 from skep.api.types.tasks import TaskState
+from skep.api.types.volume_operations import select_last_lines
 from skep.api.types.volume_steps import DUMP_FILE
-from skep.process.printable import sanitize_line
-
-OUTPUT_LINES: Final = 15
 
 _DUMP_FOLDER: Final = "/.skep-restore"
 # The arguments are the command, the dump and the volume's path. Only the shell's own commands are
@@ -97,8 +95,7 @@ def format_output(frames: bytes) -> list[str]:
         start = offset + HEADER.size
         offset = start + HEADER.unpack_from(frames, offset)[1]
         payloads.append(frames[start:offset])
-    lines = b"".join(payloads).decode(errors="replace").splitlines()
-    return [sanitize_line(line) for line in lines[-OUTPUT_LINES:]]
+    return select_last_lines(b"".join(payloads).decode(errors="replace").splitlines())
 
 
 def _is_at(mount: Mount, load: DumpLoad) -> bool:

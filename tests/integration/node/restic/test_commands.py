@@ -80,16 +80,17 @@ async def test_output_is_whole_if_the_command_ends_before_it_is_read(node, conta
 
 @both_versions
 @pytest.mark.parametrize(
-    ("script", "message"),
+    ("script", "message", "output"),
     [
-        ("head -c 4000000 /dev/urandom; echo lost >&2; exit 7", "exited with code 7: lost"),
-        ("true", "printed nothing"),
+        ("head -c 4000000 /dev/urandom; echo lost >&2; exit 7", "exited with code 7", ["lost"]),
+        ("true", "printed nothing", []),
     ],
 )
-async def test_failed_dump_leaves_no_snapshot_and_no_lock(node, container, script, message):
-    with pytest.raises(CommandFailed, match=f"the dump command {message}"):
+async def test_failed_dump_leaves_no_snapshot_and_no_lock(node, container, script, message, output):
+    with pytest.raises(CommandFailed, match=f"the dump command {message}") as caught:
         await node.back_up(ContainerID=container, Dump=script, **HOOKS)
 
+    assert caught.value.output == output
     assert (node.list_files("snapshots"), node.list_files("locks")) == ([], [])
     assert (node.volume / "log").read_text() == "before\nafter\n"
 
@@ -106,10 +107,11 @@ async def test_failed_hook_fails_the_backup(node, container, hook):
     commands = HOOKS | {hook: f"{HOOKS[hook]}; echo refused; exit 1"}
 
     with pytest.raises(
-        CommandFailed, match=f"{hook.lower()} the backup exited with code 1: refused"
-    ):
+        CommandFailed, match=f"{hook.lower()} the backup exited with code 1$"
+    ) as caught:
         await node.back_up(ContainerID=container, **commands)
 
+    assert caught.value.output == ["refused"]
     assert await node.list_complete() == []
     assert (node.volume / "log").read_text() == "before\nafter\n"
 
