@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -39,19 +41,30 @@ class DataGroup(Struct, frozen=True, kw_only=True):
     unclaimed: dict[str, VolumeConsumer]
 
 
-def find_group(state: State, location: DataLocation) -> DataGroup:
+SlotIndex: TypeAlias = Mapping[str, Sequence[tuple[VolumeConsumer, list[str]]]]
+"""Maps the name of a volume or folder to its slots, each with the names of all its data."""
+
+
+def index_slots(state: State) -> SlotIndex:
+    """Read all services once, for several calls of `find_group`."""
+    index = defaultdict(list)
+    for slot, sources in _iter_slots(state.unfiltered):
+        for source in dict.fromkeys(sources):
+            index[source].append((slot, sources))
+    return index
+
+
+def find_group(state: State, location: DataLocation, index: SlotIndex | None = None) -> DataGroup:
     """Return a volume with all data that its services also mount, directly or through others."""
     state = state.unfiltered
-    candidates = [*_iter_slots(state)]
+    index = index_slots(state) if index is None else index
     sources, claims = [location.name], [*location.claims]
     slots: list[VolumeConsumer] = []
     mounted_by: dict[str, VolumeConsumer] = {}
     for source in sources:
-        for slot, slot_sources in candidates:
-            is_user = source in slot_sources and (
-                any(claim in claims for claim in list_consumer_claims(state, slot))
-                or may_use_volume(state, slot.stack, source, location.owner)
-            )
+        for slot, slot_sources in index.get(source, ()):
+            shares_claim = any(claim in claims for claim in list_consumer_claims(state, slot))
+            is_user = shares_claim or may_use_volume(state, slot.stack, source, location.owner)
             if is_user and slot not in slots:
                 slots.append(slot)
                 claims = dedupe_claims([*claims, *list_consumer_claims(state, slot)])

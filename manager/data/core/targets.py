@@ -60,15 +60,26 @@ def choose_node(state: State, demand: Demand, nodes: Sequence[Node]) -> Node:
             node.display_name,
         )
 
+    consumers = {consumer.name: consumer for consumer in (*demand.slots, *demand.loaders)}
+    suitable_ids = {
+        name: {node.id for node in list_suitable_nodes(state, [consumer])}
+        for name, consumer in consumers.items()
+    }
     reasons = []
     for node in sorted(nodes, key=rank):
-        if not (reason := _explain_unfit(state, demand, node)):
+        reason = (
+            _explain_unusable(state, demand, node)
+            or _explain_name_conflict(state, demand, node)
+            or _explain_constraints(suitable_ids, node)
+            or _explain_no_room(state, demand, node)
+        )
+        if not reason:
             return node
         reasons.append(reason)
     raise Conflict("; ".join(reasons[:3]) or "the swarm has no other node")
 
 
-def _explain_unfit(state: State, demand: Demand, node: Node) -> str:
+def _explain_unusable(state: State, demand: Demand, node: Node) -> str:
     name, scope = node.display_name, find_stack_scope(state, demand.owner)
     if assume_registered(node).status.State != NodeState.READY:
         return f"{name} {'is not ready' if is_up(node) else 'is down'}"
@@ -81,7 +92,12 @@ def _explain_unfit(state: State, demand: Demand, node: Node) -> str:
         return f"{name} takes no tasks until `skep node activate {name}`"
     if scope is not None and not may_run_on(scope, node):
         return f"the keys 'nodes' and 'managers' of the scope {scope.Name} exclude {name}"
-    return _explain_name_conflict(state, demand, node) or _explain_no_room(state, demand, node)
+    return ""
+
+
+def _explain_constraints(suitable_ids: Mapping[str, set[str]], node: Node) -> str:
+    unmet = [service for service, ids in suitable_ids.items() if node.id not in ids]
+    return f"{node.display_name} does not meet the constraints of {unmet[0]}" if unmet else ""
 
 
 def _explain_name_conflict(state: State, demand: Demand, node: Node) -> str:
@@ -98,9 +114,6 @@ def _explain_name_conflict(state: State, demand: Demand, node: Node) -> str:
 
 
 def _explain_no_room(state: State, demand: Demand, node: Node) -> str:
-    for consumer in {c.name: c for c in (*demand.slots, *demand.loaders)}.values():
-        if all(other.id != node.id for other in list_suitable_nodes(state, [consumer])):
-            return f"{node.display_name} does not meet the constraints of {consumer.name}"
     if node.id == demand.source_id:
         return ""
     consumers = _count_replicas(state, node, [*demand.slots, *demand.arrivals.get(node.id, ())])

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from manager.data.core.groups import DataGroup, find_group
+from manager.data.core.groups import DataGroup, find_group, index_slots
 from manager.data.core.locations import DataLocation, may_list
 from manager.data.repositories.core.access import Repository
 from manager.data.restores.core.lost_nodes import find_lost_nodes, is_gone, select_nodes
@@ -63,7 +63,7 @@ async def recover_nodes(
     plan = RecoveryPlan(Nodes=sorted({*lost.names.values()}), Problems=[*lost.problems])
     running = _list_running(env, view, lost.names)
     plan.Groups.extend(describe_restore(view, o, env.store.now_ns()) for o in running)
-    groups = await _find_groups(env, view, lost.names, running, request, plan)
+    groups = _find_groups(env, view, lost.names, running, request, plan)
     volumes = [name for _, group in groups for name in list_wanted_volumes(group, request.Without)]
     snapshots = await _read_all(env, open_stream, volumes, request.Repository)
     arrivals = defaultdict[str, list[VolumeConsumer]](list)
@@ -110,7 +110,7 @@ def _list_running(env: ClusterEnv, view: View, node_ids: Iterable[str]) -> list[
     ]
 
 
-async def _find_groups(
+def _find_groups(
     env: ClusterEnv,
     view: View,
     node_ids: Iterable[str],
@@ -119,7 +119,7 @@ async def _find_groups(
     plan: RecoveryPlan,
 ) -> list[tuple[DataLocation, DataGroup]]:
     """Return the groups that no restore works on, and add the other data's problems to `plan`."""
-    groups = []
+    groups, index = [], index_slots(view)
     seen_claim_ids = {claim_id for operation in running for claim_id in operation.claim_ids}
     for node_id in node_ids:
         data, seen = list_node_data(view, env.rights, node_id, request.Without), set[str]()
@@ -127,11 +127,10 @@ async def _find_groups(
             ids = {claim.id for claim in location.claims}
             is_seen = ids <= seen_claim_ids if ids else location.name in seen
             if not is_seen:
-                group = find_group(view, location)
+                group = find_group(view, location, index)
                 groups.append((location, group))
                 seen.update(group.sources)
                 seen_claim_ids.update(claim.id for claim in group.claims)
-                await asyncio.sleep(0)  # the search reads all services
         plan.Problems.extend(data.problems)
         plan.Warnings.extend(data.warnings)
     return groups

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from manager.data.core.groups import DataGroup, claim_group, find_group
+from manager.data.core.groups import DataGroup, claim_group, find_group, index_slots
 from manager.data.core.locations import DataLocation, locate_data
 from manager.data.core.targets import Demand, choose_node
 from manager.data.operations.core.machine import find_conflict, start_operation
@@ -48,10 +48,11 @@ def start_moves(
     """
     moves: dict[str, VolumeOperation] = {}
     arrivals: dict[str, list[VolumeConsumer]] = {}
+    index = index_slots(tx)
     for location in locations:
         if target is not None and location.node_id == target.id:
             continue
-        group = find_group(tx, location)
+        group = find_group(tx, location, index)
         move = VolumeOperation(
             id=new_id(),
             owner=location.owner,
