@@ -124,7 +124,7 @@ def test_killed_daemon_leaves_no_partial_dump_for_plain_restic(swarm, s3):
     assert (volume / "log").read_text() == "before\nafter\n" * 2
     assert "sleep 999" not in manager.docker("top", find_container(manager, "shop")).stdout
     assert "\n2 snapshots" in s3.run_restic("snapshots", "--no-lock", "--tag=skep.source=shop_rows")
-    assert list(locks.iterdir()) == []
+    assert list(locks.glob("*")) == []  # the server deletes an empty folder
 
 
 def find_operation(manager):

@@ -140,6 +140,19 @@ def cause_faults(host: Host) -> list[str]:
     ]  # fmt: skip
 
 
+def cause_backup_problems(host: Host, folder: Path) -> list[str]:
+    """Back up an empty volume, and fail a check; return the alerts that must fire."""
+    secret = f"RESTIC_REPOSITORY={folder}\nRESTIC_PASSWORD=test-repository-password\n"
+    host.docker("secret", "create", "backups", "-", stdin=secret.encode())
+    host.skep("cluster", "label", "skep.backup.repository=backups")
+    host.docker("volume", "create", "empty")
+    wait_until(lambda: "empty" in host.skep("volume", "ls"), "the volume's report")
+    host.skep("volume", "backup", "empty")
+    shutil.rmtree(folder)
+    host.skep("volume", "check", check=False)
+    return ["BackupWarning", "BackupProblem"]
+
+
 def list_selectors() -> set[str]:
     queries = [item["expr"] for item in (*RULES, *TARGETS.values())]
     selectors = {selector for query in queries for selector in SELECTOR.findall(fill_in(query))}
@@ -149,7 +162,9 @@ def list_selectors() -> set[str]:
     return selectors
 
 
-def test_alerts_and_panels_follow_a_cluster_from_health_to_the_loss_of_quorum(monitored) -> None:
+def test_alerts_and_panels_follow_a_cluster_from_health_to_the_loss_of_quorum(
+    monitored, tmp_path
+) -> None:
     hosts, prometheus = monitored
     leader = leader_of(hosts)
     survivor, other = (host for host in hosts if host is not leader)
@@ -157,7 +172,7 @@ def test_alerts_and_panels_follow_a_cluster_from_health_to_the_loss_of_quorum(mo
     wait_for_panels(prometheus, {"Managers that may fail": 1, "Nodes ready": 3, "Tasks running": 4})
     wait_for_alerts(prometheus)
 
-    alerts = cause_faults(survivor)
+    alerts = [*cause_backup_problems(survivor, tmp_path / "repository"), *cause_faults(survivor)]
     with steady_requests(Connection(host_netns(survivor), survivor.address, 8080), pause_s=0.05):
         wait_for_data(lambda name: read_panel(prometheus, name), {*TARGETS})
     wait_for_alerts(prometheus, *alerts)

@@ -219,7 +219,10 @@ def test_restarted_manager_does_not_publish_old_events_again(swarm: Cluster) -> 
     args = ("events", "--filter", "scope=swarm", "--since", "1h", "--until", "0s")
     wait_until(lambda: "name=before-restart" in follower.docker(*args).stdout, "the first event")
 
+    before = follower.manager_pid()
     follower.kill_manager()
+    wait_until(lambda: follower.manager_pid() not in {None, before}, "another manager")
+    wait_until(lambda: follower.info()["ControlAvailable"], "it to serve", 30)
     config_name = write_with_retry(follower)
 
     wait_until(lambda: f"name={config_name}" in follower.docker(*args).stdout, "the second event")
