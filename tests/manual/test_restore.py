@@ -159,7 +159,7 @@ def test_dump_is_loaded_beside_the_service_and_a_failed_load_changes_nothing(man
     write(manager, "shop_orders", "live")
     before = list_containers(manager, "shop_orders")
     output = shell.run(manager, "skep volume restore shop_orders --replace", 1)
-    assert re.search(r"its last output:\s+broken", output)
+    assert re.search(r"the last output of the failed command:\s+broken", output)
     assert (read(manager, "shop_orders"), list_containers(manager, "shop_orders")) == (
         "live",
         before,

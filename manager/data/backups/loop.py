@@ -19,6 +19,7 @@ from manager.state.core.tables import (
     BACKUP_REPOSITORIES,
     CLAIMS,
     CLUSTERS,
+    NODE_VOLUMES,
     SECRETS,
     SERVICES,
     VOLUME_BACKUPS,
@@ -27,6 +28,7 @@ from manager.state.core.tables import (
 from manager.state.core.transaction import Transaction
 from manager.state.core.watch import WatchFilter
 from manager.state.objects.backup import BackupRepository, VolumeBackup
+from manager.state.objects.node import NodeVolume
 from manager.state.objects.service import Service
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.volume_operations import are_backups_paused
@@ -58,7 +60,7 @@ class BackupLoop:
             wait_for_object(store, VOLUME_BACKUPS, lambda _: True),
             wait_for_object(store, BACKUP_REPOSITORIES, lambda _: True),
         )
-        tables = SERVICES, CLAIMS, CLUSTERS, SECRETS, ACCESS_SETTINGS
+        tables = SERVICES, CLAIMS, NODE_VOLUMES, CLUSTERS, SECRETS, ACCESS_SETTINGS
         await run_controller(
             self,
             store,
@@ -75,6 +77,10 @@ class BackupLoop:
         """Read the labels again after a change that may affect a volume's settings."""
         if isinstance(event.object, Service):
             if any(map(_has_backup_labels, filter(None, (event.old, event.object)))):
+                self._settings = None
+        elif isinstance(event.object, NodeVolume):
+            # Its owner decides whose labels count.
+            if self._store.view().services.count(mount=event.object.name):
                 self._settings = None
         elif not isinstance(event.object, VolumeOperation | VolumeBackup | BackupRepository):
             self._settings = None

@@ -15,9 +15,11 @@ from msgspec import Struct
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.claims.core.consumers import State
 from manager.orchestrator.core.cron_schedule import CronSchedule, parse_cron, parse_zone
+from manager.state.objects.claim import Claim
+from manager.state.objects.node import NodeVolume
 from manager.state.objects.owners import get_owner
 from manager.state.queries.mounts import SourceExpander, list_mounts
-from manager.state.queries.scopes import find_scope, find_stack_scope
+from manager.state.queries.scopes import find_scope, find_stack_scope, has_volume_access
 from manager.state.queries.secret_versions import find_secret
 from skep.api.anonymous_volumes import build_anonymous_volume_name
 from skep.api.cluster_errors import InvalidSpec
@@ -241,7 +243,8 @@ def select_own_mounts(state: State, mounts: Sequence[LabelledMount]) -> list[Lab
     """
     if not mounts:
         return []
-    scope = find_stack_scope(state, _find_volume_owner(state, mounts[0].volume, mounts[0].owner))
+    owner = _find_volume_owner(state, mounts[0].volume, [mount.owner for mount in mounts])
+    scope = find_stack_scope(state, owner)
     own = (mount for mount in mounts if find_stack_scope(state, mount.owner) is scope)
     return sorted(own, key=lambda mount: (mount.priority, mount.spec.Name))
 
@@ -261,7 +264,7 @@ def build_settings(state: State, volume: str, mounts: Sequence[LabelledMount]) -
     is_readable = not BACKUP_KEEP.is_set(labels) or BACKUP_KEEP.find(labels)
     return BackupSettings(
         volume=volume,
-        owner=_find_volume_owner(state, volume, first.owner if first else ""),
+        owner=_find_volume_owner(state, volume, [first.owner] if first else []),
         repository=_find_repository(state, mounts),
         schedule=find_cron_schedule(BACKUP_SCHEDULE, labels),
         zone=read_zone(labels),
@@ -292,9 +295,24 @@ def _find_repository(state: State, mounts: Sequence[LabelledMount]) -> str:
     return ""
 
 
-def _find_volume_owner(state: State, volume: str, default: str) -> str:
-    owners = [claim.owner for claim in state.claims.by(source=volume)]
-    owners = owners or [copy.owner for copy in state.node_volumes.by(volume=volume) if copy.owner]
+def _find_volume_owner(state: State, volume: str, stacks: Sequence[str]) -> str:
+    """Return the stack whose volume a name stands for, given the stacks that mount that name.
+
+    Any team can create a volume with the name of another's. The backups stay with the older one.
+    """
+    claims, copies = state.claims.by(source=volume), state.node_volumes.by(volume=volume)
+    known: list[Claim | NodeVolume] = [*claims, *copies]
+    if not known:
+        return next(iter(stacks), "")
+    original = min(known, key=lambda item: (item.meta.created_ns, item.owner)).owner
+
+    def is_shared(stack: str) -> bool:
+        pairs = (stack, original), (original, stack)
+        return any(has_volume_access(state, user, volume, owner) for user, owner in pairs)
+
+    owners = [claim.owner for claim in claims if is_shared(claim.owner)]
+    owners = owners or [copy.owner for copy in copies if copy.owner and is_shared(copy.owner)]
+    default = next(filter(is_shared, stacks), "")
     return default if default in owners or not owners else owners[0]
 
 

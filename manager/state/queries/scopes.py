@@ -69,6 +69,13 @@ def may_use_volume(state: View | Transaction, stack: str, volume: str, owner: st
     return volume in other.Volumes or scopes.find_reserving_stack(volume) in other.stacks
 
 
+def has_volume_access(state: View | Transaction, stack: str, volume: str, owner: str) -> bool:
+    """As `may_use_volume`; also True if an administrator mounts an unowned volume in the stack."""
+    services = [] if owner else state.unfiltered.services.by(mount=volume)
+    is_mounted = any(not service.owner and get_owner(service) == stack for service in services)
+    return is_mounted or may_use_volume(state, stack, volume, owner)
+
+
 def _find_scopes(state: View | Transaction) -> ScopeIndex | None:
     policy = get_access_policy(state)
     if policy is None:

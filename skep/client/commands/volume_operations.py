@@ -46,8 +46,8 @@ def follow_operations(
                 progress.log(status.Message, *status.Notes, *_format_output(status))
             elif status.Phase is VolumeOperationPhase.FAILED:
                 progress.warn(f"the {describe_operation(status)} has failed: {status.Message}")
-                for output in _format_output(status):
-                    progress.warn(output)
+                if status.Output:
+                    progress.warn("\n".join(_format_output(status)))
                 progress.log(*status.Notes)
         active = [status for status in statuses.values() if not status.Phase.is_final]
         progress.update(*(_format_progress(s, progress.is_live) for s in active if s.Message))
@@ -71,7 +71,8 @@ def _fetch(api: ApiClient, ref: str) -> VolumeOperationStatus:
 
 
 def _format_output(status: VolumeOperationStatus) -> list[str]:
-    return ["\n  ".join(["its last output:", *status.Output])] if status.Output else []
+    lines = [f"  {line}" for line in status.Output]
+    return lines and ["the last output of the failed command:", *lines]
 
 
 def _format_progress(status: VolumeOperationStatus, shows_bytes: bool) -> str:

@@ -104,6 +104,11 @@ def _list(args: argparse.Namespace) -> ExitCode:
         print_listing(args, listing.Snapshots, _HEADINGS, _format_row)
     for failure in listing.Failures:
         print_error(f"{args.prog}: {failure}")
+    if not (listing.Snapshots or listing.Failures or args.repository):
+        print_error(
+            f"{args.prog}: if the backups are in another repository, such as that of a removed "
+            "stack, create its secret again, and name it with --repository"
+        )
     return ExitCode.FAILED if listing.Failures else ExitCode.OK
 
 

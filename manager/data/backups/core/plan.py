@@ -11,7 +11,7 @@ from manager.orchestrator.claims.core.consumers import State
 from manager.services.core.backup_settings import BackupSettings
 from manager.state.objects.volume_operation import BackupParameters, VolumeOperation
 from manager.state.queries.node_status import get_node_name
-from manager.state.queries.scopes import find_stack_scope
+from manager.state.queries.scopes import find_stack_scope, has_volume_access
 from manager.state.queries.targets import is_target
 from skep.api.errors import Conflict, Unavailable
 from skep.api.labels.table.backups import BACKUP_STOP
@@ -26,7 +26,10 @@ def build_backup(
 
     Errors:  Conflict, and those of `find_settings_repository`.
     """
-    name, owner = location.name, location.owner or settings.owner
+    name, owner = location.name, location.owner
+    # The snapshot's owner can read it, so a stack gets an unowned volume only if it may mount it.
+    if not owner and has_volume_access(state, settings.owner, name, ""):
+        owner = settings.owner
     if settings.service_name and (
         find_stack_scope(state, owner) is not find_stack_scope(state, settings.owner)
     ):

@@ -19,6 +19,7 @@ from manager.state.objects.node import Node, node_volume_id
 from manager.state.objects.task import Task
 from manager.state.objects.volume_operation import VolumeOperation
 from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.scopes import may_use_volume
 from manager.state.queries.targets import is_live_task, is_target
 from manager.state.queries.volume_operations import supports_steps
 from skep.api.errors import Conflict
@@ -128,7 +129,10 @@ def _check_source(state: State, location: DataLocation, group: DataGroup) -> Non
         raise MoveRefused(name, f"{node.display_name} runs a release before 0.4.0: upgrade it")
     mounted = {name, *(mount.source for slot in group.slots for mount in slot.mounts)}
     for source in group.sources:
-        if reason := _explain_immovable(state, group, source, is_mounted=source in mounted):
+        is_mounted = source in mounted
+        if reason := _explain_immovable(
+            state, group, source, location.owner, is_mounted=is_mounted
+        ):
             raise MoveRefused(name, reason)
     for task in filter(is_live_task, state.tasks.by(node=node.id)):
         used = {mount.name for mount in list_task_mounts(task)} & {*group.sources}
@@ -140,7 +144,9 @@ def _check_source(state: State, location: DataLocation, group: DataGroup) -> Non
             )
 
 
-def _explain_immovable(state: State, group: DataGroup, source: str, *, is_mounted: bool) -> str:
+def _explain_immovable(
+    state: State, group: DataGroup, source: str, owner: str, *, is_mounted: bool
+) -> str:
     node_name = get_node_name(state, group.node_id)
     if source.startswith("/"):
         return (
@@ -155,8 +161,10 @@ def _explain_immovable(state: State, group: DataGroup, source: str, *, is_mounte
     is_bound = any(source in claim.volumes for claim in group.claims)
     if is_mounted and is_bound and not _is_kept(state, group, source):
         return f"{node_name} does not have the volume {source}: restore it, or release its claim"
-    copies = state.node_volumes.by(volume=source)
-    if source in group.unclaimed and any(copy.node_id != group.node_id for copy in copies):
+    others = (c for c in state.node_volumes.by(volume=source) if c.node_id != group.node_id)
+    if source in group.unclaimed and any(
+        may_use_volume(state, owner, source, c.owner) for c in others
+    ):
         return (
             f"its services also mount {source}, which has no home and is on other nodes too: use "
             f"`skep claim adopt {source} NODE`, or label it skep.volume=cache"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -22,6 +23,7 @@ from manager.state.objects.backup import backup_record_id
 from manager.state.objects.node import Node
 from manager.state.objects.restore import Restore, RestoredVolume
 from manager.state.queries.node_status import get_node_name, is_up
+from manager.state.queries.scopes import may_use_volume
 from skep.api.access.rights import Rights
 from skep.api.access.unrestricted import UNRESTRICTED, Unrestricted
 from skep.api.errors import Conflict
@@ -75,11 +77,14 @@ def list_node_data(
             )
     for copy in sorted(state.node_volumes.by(node=node_id), key=lambda copy: copy.name):
         name, is_local = copy.name, copy.storage == VolumeStorage.LOCAL
-        is_settled = copy.copy_of or name in without or state.claims.count(source=name)
+        # Another scope may have a volume of the same name.
+        is_same = partial(may_use_volume, state, copy.owner, name)
+        has_home = any(is_same(claim.owner) for claim in state.claims.by(source=name))
+        is_settled = copy.copy_of or name in without or has_home
         if is_settled or not is_local or not is_permitted(copy.owner):
             continue
         record = state.volume_backups.get(backup_record_id(name))
-        copies = state.node_volumes.by(volume=name)
+        copies = [other for other in state.node_volumes.by(volume=name) if is_same(other.owner)]
         others = [c for c in copies if c.node_id != node_id and is_up(state.nodes.get(c.node_id))]
         has_backup = record is not None and record.last_good is not None
         if has_backup and others:

@@ -65,7 +65,9 @@ def choose_new_owner(
     if scope is not None and name not in scope.Volumes:
         check_name(rights, "volume", name, owner)
         check_name_unlisted(rights.scopes, "volume", name)
-    if not name.startswith(f"{owner}_") and state.unfiltered.claims.count(source=name):
+    cluster = state.unfiltered
+    is_taken = cluster.claims.count(source=name) or cluster.node_volumes.count(volume=name)
+    if is_taken and not name.startswith(f"{owner}_"):
         raise Conflict(f"another scope has a volume named {name}: use another name")
     return owner
 

@@ -5,12 +5,16 @@ from msgspec.structs import replace
 
 from manager.data.backups.start import reset_repository
 from manager.data.core.locations import locate_data
+from manager.data.moves.start import move_volumes
 from manager.data.operations.queries import cancel_operation
+from manager.inventory.reports import store_report
 from manager.state.objects.access import ACCESS_SETTINGS_ID
 from manager.state.objects.claim import Claim
 from skep.api.errors import Conflict, InvalidArgument, NotFound
 from skep.api.types.access import AccessRole, Grant, RoleRule
 from skep.api.types.backups import ResetRequest
+from skep.api.types.node_volumes import InventoryReport, ReportedVolume
+from skep.api.types.volume_operations import MoveRequest
 from skep.api.types.volume_operations import VolumeOperationPhase as Phase
 from tests.unit.manager.access.admission.harness import IN_SHOP, labels, mount, refused
 from tests.unit.manager.data.backups.world import backup, env_file, volume
@@ -168,6 +172,62 @@ def test_teams_volume_does_not_hide_the_administrators_of_the_same_name(shop):
     assert locate_data(shop.view, "rows").node_id == "w2"
     assert locate_data(shop.view, "rows", owner="shop").node_id == "w1"
     assert locate_data(shop.view, "rows", shop.env_of("alice").rights).node_id == "w1"
+
+
+def report_volume(shop, node_id, name, owner):
+    report = InventoryReport(Volumes=[ReportedVolume(Name=name, Owner=owner)])
+    shop.call(store_report(shop.leader.store, node_id, report))
+    shop.wait(1)
+
+
+def add_namesake(shop, name):
+    """Give the scope shop its own volume of a name, with a home on w2."""
+    claim = Claim(id="shop", owner="shop", node_id="w2", source=name, volumes=[name])
+    shop.call(shop.env.store.update(lambda tx: tx.claims.create(claim)))
+    report_volume(shop, "w2", name, "shop")
+
+
+def test_team_does_not_get_the_snapshot_of_an_older_volume_of_the_same_name(shop):
+    report_volume(shop, "w1", "ledger", "")
+    add_namesake(shop, "ledger")
+
+    operations = [shop.back_up("ledger"), shop.back_up("ledger", "alice")]
+
+    assert [(o.owner, o.source_node_id) for o in operations] == [("", "w1"), ("shop", "w2")]
+
+
+def test_team_does_not_get_the_snapshot_of_a_volume_that_its_service_only_names(shop):
+    report_volume(shop, "w1", "ledger", "")
+    idle = {"Mode": {"Replicated": {"Replicas": 0}}}
+    ledger = mount("volume", "ledger")
+    shop.create("alice", "shop_db", IN_SHOP, ledger, idle, labels(backup(schedule="@daily")))
+    shop.wait(1)
+
+    assert shop.record("ledger") is None
+    assert shop.back_up("ledger").owner == ""
+
+
+@pytest.mark.parametrize(
+    ("user", "service", "owner"), [("root", "st", ""), ("bob", "blog_db", "blog")]
+)
+def test_schedule_stays_with_the_older_volume_of_a_name(shop, user, service, owner):
+    report_volume(shop, "w1", "memo", owner)
+    idle = {"Mode": {"Replicated": {"Replicas": 0}}}
+    shop.create(user, service, mount("volume", "memo"), idle, labels(backup(schedule="@daily")))
+    shop.wait(1)
+
+    add_namesake(shop, "memo")
+
+    assert (shop.record("memo").owner, shop.record("memo").schedule) == (owner, "0 0 * * *")
+
+
+def test_teams_volume_does_not_block_the_move_of_an_older_one_of_the_same_name(shop):
+    report_volume(shop, "w1", "ledger", "")
+    add_namesake(shop, "ledger")
+
+    (move,) = shop.call(move_volumes(shop.env, MoveRequest(Volumes=["ledger"], DryRun=True)))
+
+    assert (move.SourceNode, move.TargetNode) == ("host-w1", "host-w3")
 
 
 def test_volume_with_two_homes_names_a_removed_node_by_its_hostname(shop):

@@ -125,8 +125,9 @@ def test_team_restores_only_into_its_own_volumes(world) -> None:
     for name in ("shop_pg", "shop_new", "uploads"):
         with refused("in the stack shop|only an administrator"):
             choose(world, "blog_pg", "bob", As=name)
-    with pytest.raises(Conflict, match="has another volume named data"):
-        choose(world, "blog_pg", "bob", As="data", Node=home)
+    for node_id in world.agents:
+        with pytest.raises(Conflict, match="another scope has a volume named data"):
+            choose(world, "blog_pg", "bob", As="data", Node=node_id)
     assert world.restore("blog_pg", "bob", As="scratch").owner == "blog"
 
 
