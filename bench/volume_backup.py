@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import shutil
 import sys
 import time
 from collections.abc import Callable
@@ -53,8 +52,11 @@ def prepare_restic(host: Host, s3: S3Server, volume: Path, bucket: str) -> Calla
 
 def prepare_skep(host: Host, s3: S3Server, volume: Path, bucket: str) -> Callable[[], float]:
     """Create a repository, and return the function that times a backup by Skep."""
+    earlier = host.docker("secret", "ls", "-q").stdout.split()
     host.docker("secret", "create", bucket, "-", stdin=s3.build_secret(bucket).encode())
     host.skep("cluster", "label", f"skep.backup.repository={bucket}")
+    for secret in earlier:  # a volume without labels would keep the repository of its last backup
+        host.docker("secret", "rm", secret)
     host.skep("volume", "backup", "empty")
     return partial(_time, host, f"skep volume backup {volume.parent.name}")
 
@@ -76,7 +78,7 @@ def main() -> int:
             for name, prepare in sides.items():
                 back_up = prepare(host, s3, volume, bucket := f"{name}-{number}")
                 times[name].append((back_up(), back_up()))
-                shutil.rmtree(s3.buckets / bucket)
+                s3.delete_bucket(bucket)
     report, first_s = Report(), {}
     for name, rounds in times.items():
         first_s[name], second_s = map(min, zip(*rounds, strict=True))
