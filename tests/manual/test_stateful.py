@@ -80,7 +80,6 @@ def test_each_slot_has_its_own_name_and_keeps_its_data_in_an_update(swarm, manag
 
     assert ids[0] != ids[1]
     assert (read_id(swarm, 1), read_id(swarm, 2)) == ids
-    assert manager.skep("exec", "db.1", "ls", "/data").split() == ["flushed", "id"]
 
 
 def test_prune_keeps_the_volume_but_a_deleted_one_is_never_replaced_unasked(swarm, manager) -> None:
@@ -140,6 +139,7 @@ def test_drain_takes_the_data_along(swarm, manager) -> None:
 
     assert manager not in (find_host(swarm, "db.1"), find_host(swarm, "db.2"))
     assert (read_id(swarm, 1), read_id(swarm, 2)) == ids
+    assert shell.run(manager, "skep exec db.1 ls /data").split() == ["flushed", "id"]
 
 
 def read_ids(swarm: Cluster, service: str) -> list[tuple[str, str]]:
