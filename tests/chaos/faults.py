@@ -156,9 +156,8 @@ def _shape_link(machine, _others, _chance):
 
 @contextmanager
 def _fill_disk(machine, _others, _chance):
-    machine.fill_disk()
-    yield
-    machine.free_disk()
+    with machine.full_disk():
+        yield
 
 
 @contextmanager

@@ -1,5 +1,7 @@
 """Machines whose disk can fill up, whose clock can jump, and whose power can fail."""
 
+import threading
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -8,6 +10,7 @@ from tests.integration.cluster.lan import run
 
 FAKETIME = Path(__file__).parents[2] / "build/clients/faketime/env/lib/libfaketime.so"
 _DISK_MIB = 32 * 1024
+_REFILL_INTERVAL_S = 0.5
 
 
 @dataclass
@@ -38,15 +41,30 @@ class FaultyMachine(Machine):
         (self.root / "clock.new").write_text(f"{offset_s:+d}\n")
         (self.root / "clock.new").replace(self.root / "clock")
 
-    def fill_disk(self):
-        """Shrink the disk first, so that filling it takes little memory."""
+    @contextmanager
+    def full_disk(self):
+        """Keep the disk full, although files may be deleted meanwhile.
+
+        The disk shrinks first, so that filling it takes little memory.
+        """
         used_mib = int(run("df", "-m", "--output=used", str(self.root / "data")).split()[-1])
         self._resize_disk(used_mib + 32)
-        super().fill_disk()
+        self.fill_disk()
+        stop = threading.Event()
 
-    def free_disk(self):
-        self._resize_disk(_DISK_MIB)
-        super().free_disk()
+        def refill():
+            while not stop.wait(_REFILL_INTERVAL_S):
+                self.fill_disk()
+
+        thread = threading.Thread(target=refill)
+        thread.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            thread.join()
+            self._resize_disk(_DISK_MIB)
+            self.free_disk()
 
     def power_off(self):
         """Unplug the machine first, so that no peer gets a reset; and lose the kernel's state."""
