@@ -286,7 +286,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.overview": {
         "StatusAdvice": classify("Reason Names Command", Message=MESSAGE),
-        "Finding": classify("Reason Kind Name Command", Message=MESSAGE),
+        "Finding": classify("Reason Kind Name Command After TaskID", Message=MESSAGE, Output=LOGS),
     },
     "skep.api.types.providers": {
         "JobRule": classify("User Claims"),
@@ -410,6 +410,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "TaskStatus": classify("Timestamp UnnamedVolumes", Message=MESSAGE, Err=MESSAGE),
         "VolumeAttachment": classify("ID Source Target"),
         "Task": classify("Name ServiceID NodeID", Labels=CREDENTIALS),
+    },
+    "skep.api.types.traffic": {
+        "TrafficHistory": classify("Start"),
     },
     "skep.api.types.trust": {
         "TrustRule": classify("Repositories Signers"),

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final, Generic, Literal, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, field
+
+from skep.api.types.traffic import RevisionTraffic, TrafficHistory, TrafficStats
 
 SortKey = Literal["name", "cpu", "memory", "network"]
 
@@ -59,12 +61,18 @@ class NodeStats(ObjectStats, frozen=True, kw_only=True):
 
 
 class ServiceStats(ObjectStats, frozen=True, kw_only=True):
-    """The total usage of a service's running tasks. A limit is 0 if any task is unlimited."""
+    """The total usage of a service's running tasks. A limit is 0 if any task is unlimited.
+
+    `Traffic` is null unless the service has an HTTP port.
+    """
 
     Limit: ResourceAmount
     Stack: str
     Tasks: int
     SampledTasks: int
+    Traffic: TrafficStats | None = None
+    TrafficByRevision: list[RevisionTraffic] = field(default_factory=list)
+    TrafficHistory: TrafficHistory | None = None
 
 
 class TaskStats(ObjectStats, frozen=True, kw_only=True):
@@ -77,6 +85,7 @@ class TaskStats(ObjectStats, frozen=True, kw_only=True):
     Slot: int
     Node: str
     NodeID: str
+    Traffic: TrafficStats | None = None
 
 
 StatsT = TypeVar("StatsT", bound=ObjectStats)

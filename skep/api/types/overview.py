@@ -34,6 +34,9 @@ class Finding(Struct, frozen=True, kw_only=True):
               `volume` or `repository`.
     Name:     the object's name; "" for the cluster and the gateway.
     Command:  the command to run next.
+    After:    the change that came just before the problem, such as a deploy; "" if none did.
+    TaskID:   the task whose log is most likely to explain the problem.
+    Output:   that task's last lines.
     """
 
     Level: FindingLevel
@@ -42,6 +45,9 @@ class Finding(Struct, frozen=True, kw_only=True):
     Name: str = ""
     Message: str
     Command: str
+    After: str = ""
+    TaskID: str = ""
+    Output: list[str] = field(default_factory=list)
 
 
 class StatusAdvice(Struct, frozen=True, kw_only=True):

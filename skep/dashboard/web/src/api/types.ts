@@ -254,6 +254,9 @@ export interface Finding {
   Name: string;
   Message: string;
   Command: string;
+  After: string;
+  TaskID: string;
+  Output: Array<string>;
 }
 
 export interface GenericResource {
@@ -594,6 +597,11 @@ export interface RevisionDiff {
   Changes: Array<StackChange>;
 }
 
+export interface RevisionTraffic {
+  Revision: number;
+  Traffic: TrafficStats;
+}
+
 export interface RolloutCheck {
   Name: string;
   State: string;
@@ -775,6 +783,9 @@ export interface ServiceStats {
   Stack: string;
   Tasks: number;
   SampledTasks: number;
+  Traffic: TrafficStats | null;
+  TrafficByRevision: Array<RevisionTraffic>;
+  TrafficHistory: TrafficHistory | null;
 }
 
 export interface ServiceStatus {
@@ -932,6 +943,7 @@ export interface TaskStats {
   Slot: number;
   Node: string;
   NodeID: string;
+  Traffic: TrafficStats | null;
 }
 
 export interface TaskSummary {
@@ -959,6 +971,29 @@ export interface TmpfsOptions {
 
 export interface Topology {
   Segments?: Record<string, string>;
+}
+
+export interface TrafficHistory {
+  Start: string;
+  StepSeconds: number;
+  RequestsPerSecond: Array<number | null>;
+  ErrorsPerSecond: Array<number | null>;
+  LatencyP50Ms: Array<number | null>;
+  LatencyP95Ms: Array<number | null>;
+}
+
+export interface TrafficStats {
+  WindowSeconds: number;
+  Requests: number;
+  RequestsPerSecond: number;
+  Errors: number;
+  Status2xx: number;
+  Status3xx: number;
+  Status4xx: number;
+  Status5xx: number;
+  LatencyP50Ms: number | null;
+  LatencyP95Ms: number | null;
+  LatencyP99Ms: number | null;
 }
 
 export interface Ulimit {

@@ -1,0 +1,89 @@
+"""The requests that the HTTP gateways serve: nodes' reports, statistics and the access log."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from skep.api.types.gateway import RequestCount
+
+
+class TaskTraffic(Struct, frozen=True, gc=False):
+    """The requests that one gateway has finished for one task since its previous report.
+
+    An empty `task_id` stands for the service's requests that are not attributed to a task, such as
+    those that the gateway answered itself. `count.statuses` covers every request.
+    """
+
+    service_id: str
+    task_id: str
+    count: RequestCount
+
+
+class TrafficReport(Struct, frozen=True, kw_only=True):
+    """A node's requests in the `window_s` seconds that ended `age_s` seconds ago."""
+
+    tasks: tuple[TaskTraffic, ...] = ()
+    window_s: float = 0.0
+    age_s: float = 0.0
+
+
+class TrafficStats(Struct, frozen=True, kw_only=True):
+    """The requests of the last `WindowSeconds`.
+
+    Errors:   requests with the status 5xx or a gRPC server error, or without a response.
+    Latency…: the time until the response's headers; null without a response.
+    """
+
+    WindowSeconds: float
+    Requests: int
+    RequestsPerSecond: float
+    Errors: int
+    Status2xx: int
+    Status3xx: int
+    Status4xx: int
+    Status5xx: int
+    LatencyP50Ms: float | None
+    LatencyP95Ms: float | None
+    LatencyP99Ms: float | None
+
+
+class RevisionTraffic(Struct, frozen=True, kw_only=True):
+    """The requests to the tasks of one revision of a service."""
+
+    Revision: int
+    Traffic: TrafficStats
+
+
+class TrafficHistory(Struct, frozen=True, kw_only=True):
+    """The traffic in each step from `Start` until now; null for a step without samples."""
+
+    Start: str
+    StepSeconds: int
+    RequestsPerSecond: list[float | None]
+    ErrorsPerSecond: list[float | None]
+    LatencyP50Ms: list[float | None]
+    LatencyP95Ms: list[float | None]
+
+
+class GatewayLogEntry(Struct, frozen=True, kw_only=True):
+    """One request in the access log. It has no query values and no credentials.
+
+    Service, Task:  names; "" if the request matched no service, or reached no task.
+    Status:         0 if the client got no response.
+    Reason:         why the gateway answered or ended the request itself; "" if a task answered.
+    """
+
+    Time: str
+    Node: str
+    Client: str
+    Method: str
+    Host: str
+    Path: str
+    Status: int
+    DurationMs: int
+    Bytes: int
+    Service: str = ""
+    ServiceID: str = ""
+    Task: str = ""
+    TaskID: str = ""
+    Reason: str = ""
