@@ -30,6 +30,7 @@ from engine.overlay.env import OverlayEnv
 from skep.api.errors import SkepError
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.overlay import NetworkUpdate, OverlayUpdate
+from skep.api.types.traffic import TaskTraffic
 from skep.process.backoff import Backoff
 from skep.process.clock import Clock
 
@@ -182,6 +183,10 @@ class Gateway:
             self._is_synced = False
         problems = self._failure, *self._network_problems, *self._routes.problems, report.problem
         return replace(report, problem="; ".join(filter(None, problems)))
+
+    async def take_traffic(self) -> tuple[TaskTraffic, ...]:
+        """Return the requests that have finished since the previous call, by service and task."""
+        return await self._proxy.take_traffic() if self._is_running else ()
 
     async def diagnose(self) -> list[str]:
         """Return messages that describe problems and nftables drift. Errors: Internal."""

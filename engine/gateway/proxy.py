@@ -7,6 +7,7 @@ from typing import Protocol
 
 from engine.gateway.core.route import ProxyRoute
 from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.traffic import TaskTraffic
 
 
 class Proxy(Protocol):
@@ -48,6 +49,10 @@ class Proxy(Protocol):
 
     async def report(self) -> GatewayReport:
         """Return any problems, and cumulative request counts for rollouts and autoscaling."""
+        ...
+
+    async def take_traffic(self) -> tuple[TaskTraffic, ...]:
+        """Return the requests that have finished since the previous call, by service and task."""
         ...
 
     async def detach(self) -> None:

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from skep.api.types.gateway import GatewayReport, HostCertificate
 from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.traffic import TaskTraffic
 
 
 class NodeGateway(Protocol):
@@ -50,6 +51,10 @@ class NodeGateway(Protocol):
 
     async def report(self) -> GatewayReport | None:
         """Return request counts and problems; None while this node needs no gateway."""
+        ...
+
+    async def take_traffic(self) -> tuple[TaskTraffic, ...]:
+        """Return the requests that have finished since the previous call, by service and task."""
         ...
 
     async def diagnose(self) -> list[str]:

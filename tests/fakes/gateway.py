@@ -10,6 +10,7 @@ from engine.gateway.core.route import ProxyRoute
 from engine.ports.overlay import NftTransaction
 from skep.api.errors import Internal, SkepError
 from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.traffic import TaskTraffic
 from tests.fakes.overlay import FakeNftRunner
 
 _COMMAND = re.compile(r"^(add|delete) (table|element) inet (\S+)(?: (\S+) \{ (.*) \})?$", re.M)
@@ -25,6 +26,7 @@ class FakeProxy:
         self.error: SkepError | None = None
         self.refused: set[str] = set()
         self.problem = ""
+        self.traffic: tuple[TaskTraffic, ...] = ()
         self.draining_tasks: frozenset[str] = frozenset()
         self._ports: dict[str, int] = {}
         self._free_ports = count(20000)
@@ -63,6 +65,10 @@ class FakeProxy:
 
     async def report(self) -> GatewayReport:
         return GatewayReport(problem=self.problem)
+
+    async def take_traffic(self) -> tuple[TaskTraffic, ...]:
+        traffic, self.traffic = self.traffic, ()
+        return traffic
 
     async def detach(self) -> None:
         return

@@ -39,6 +39,7 @@ from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
 from engine.gateway.haproxy.worker import HaProxyWorker
 from skep.api.errors import Internal
 from skep.api.types.gateway import GatewayReport, HostCertificate
+from skep.api.types.traffic import TaskTraffic
 from skep.process import linux
 from skep.process.clock import Clock
 from skep.process.tasks import cancel, finish_in_thread, run_to_completion, wait_first
@@ -167,6 +168,10 @@ class HaProxy:
             problem="; ".join(problems),
             requests=parse_totals(requests, self._desired.counted_services),
         )
+
+    async def take_traffic(self) -> tuple[TaskTraffic, ...]:
+        """Return the requests that have finished since the previous call, by service and task."""
+        return ()
 
     async def detach(self) -> None:
         """Stop supervising the proxy, but leave it running."""
