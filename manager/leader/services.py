@@ -40,6 +40,7 @@ from manager.outbound.metrics_provider import MetricsProvider
 from manager.overload.monitor import LoadMonitor, announce_overload
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
+from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.collector import RolloutCollector
@@ -102,6 +103,7 @@ class LeaderServices:
     overlays: OverlayLoop
     network_keys: NetworkKeyLoop
     collector: RolloutCollector
+    traffic_verdicts: TrafficVerdicts
     autoscaling: AutoscaleLoop
     one_offs: OneOffLoop
     images: ImageTracker
@@ -147,6 +149,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
     overlays = OverlayLoop(store, clock, sessions)
     network_keys = NetworkKeyLoop(store, clock, store.now_ns, partial(token_bytes, SECRET_BYTES))
     collector = RolloutCollector(GatewayReports(), sessions.connections, CheckResultCache())
+    traffic_verdicts = TrafficVerdicts()
     autoscaling = AutoscaleLoop(
         store, clock, sessions.stats, collector.reports, env.metrics_provider
     )
@@ -169,6 +172,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
         overlays=overlays,
         network_keys=network_keys,
         collector=collector,
+        traffic_verdicts=traffic_verdicts,
         autoscaling=autoscaling,
         one_offs=one_offs,
         images=images,

@@ -9,6 +9,7 @@ from manager.access.oidc.login import OidcEnv
 from manager.autoscale.status import AutoscaleEnv
 from manager.health.core.reports import HealthReports
 from manager.reporting.stats_store import StatsStore
+from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.env import RolloutsEnv
 
 
@@ -18,3 +19,4 @@ class MonitoringEnv(RolloutsEnv, AutoscaleEnv, OidcEnv):
 
     health: Callable[[], HealthReports | None] = lambda: None
     stats: Callable[[], StatsStore | None] = lambda: None
+    traffic_verdicts: Callable[[], TrafficVerdicts | None] = lambda: None

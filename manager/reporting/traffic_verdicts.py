@@ -1,0 +1,88 @@
+"""The leader's current verdicts on the traffic of HTTP services.
+
+`monitoring/traffic/` writes them. They are kept here so that lower layers can read them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from skep.api.types.overview import FindingLevel
+from skep.process.notifier import Notifier
+
+ERROR_RATE: Final = "error-rate"
+SLOW_RESPONSES: Final = "slow-responses"
+TRAFFIC_REASONS: Final = (ERROR_RATE, SLOW_RESPONSES)
+
+
+class TrafficProblem(Struct, frozen=True, kw_only=True):
+    """An ongoing problem in a service's traffic.
+
+    reason:      one of `TRAFFIC_REASONS`.
+    started_ns:  the estimated time of the first affected request, on the store's clock.
+    message:     the current figures. It has no program output, and names no other service.
+    task_id:     the task with the most affected requests; "" if they reached no task.
+    slow_ms:     for `SLOW_RESPONSES`, the latency above which a response counts as slow.
+    """
+
+    reason: str
+    level: FindingLevel
+    started_ns: int
+    message: str
+    task_id: str = ""
+    slow_ms: int = 0
+
+
+class TrafficVerdicts:
+    """The verdicts of one leadership term.
+
+    version:  increases when a problem begins or ends, and when a service becomes known. New figures
+              of an ongoing problem do not count.
+    """
+
+    def __init__(self) -> None:
+        self.version = 0
+        self._problems: dict[str, tuple[TrafficProblem, ...]] = {}
+        self._known: dict[str, frozenset[str]] = {}
+        self._changed = Notifier()
+
+    @property
+    def problems(self) -> Mapping[str, Sequence[TrafficProblem]]:
+        """The problems by service id. Copy the mapping before another thread reads it."""
+        return self._problems
+
+    def is_healthy(self, service_id: str, reason: str) -> bool:
+        """Return whether this leader has seen enough requests to rule out a problem.
+
+        If there is no problem either, the state is unknown: a problem that an earlier leader
+        reported may still exist.
+        """
+        problems = self._problems.get(service_id, ())
+        is_known = reason in self._known.get(service_id, ())
+        return is_known and all(problem.reason != reason for problem in problems)
+
+    async def wait_changed(self, version: int) -> None:
+        """Wait until `self.version` differs from `version`."""
+        await self._changed.wait_for(lambda: self.version != version)
+
+    def put(
+        self, service_id: str, problems: Sequence[TrafficProblem], known: frozenset[str]
+    ) -> None:
+        """Replace a service's verdict. `known` has the reasons that could be judged."""
+        before = self._summarize(service_id)
+        self._problems.pop(service_id, None)
+        self._known.pop(service_id, None)
+        if problems:
+            self._problems[service_id] = tuple(problems)
+        if known:
+            self._known[service_id] = known
+        if self._summarize(service_id) != before:
+            self.version += 1
+            self._changed.notify()
+
+    def _summarize(self, service_id: str) -> tuple[set[str], frozenset[str] | None]:
+        reasons = {problem.reason for problem in self._problems.get(service_id, ())}
+        return reasons, self._known.get(service_id)
