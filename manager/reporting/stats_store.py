@@ -8,11 +8,13 @@ from math import inf
 from typing import Final
 from zlib import crc32
 
+from manager.reporting.history import FINE_STEP_S, History
 from manager.reporting.stats_series import RETENTION_S, SeriesTable, TimedSample
+from manager.reporting.traffic_store import TrafficStore
 from manager.state.core.query import View
 from skep.api.types.usage import UsageReport, UsageSample
 
-STEP_S: Final = 30
+STEP_S: Final = FINE_STEP_S
 TASK_STEP_S: Final = 300
 
 MAX_SAMPLES_PER_S: Final = 10_000
@@ -39,13 +41,24 @@ class StatsStore:
 
     started_s:     when the term began.
     get_period_s:  returns the heartbeat period.
+    history:       the closed steps, which outlive the term.
+    epoch_s:       the wall clock minus the monotonic clock, when the term began.
 
     `sample_period_s` is the mean sampling interval. Samples are sent with heartbeats, so the
     effective interval is never shorter than the heartbeat period.
     """
 
-    def __init__(self, started_s: float, get_period_s: Callable[[], float] = float) -> None:
+    def __init__(
+        self,
+        started_s: float,
+        get_period_s: Callable[[], float] = float,
+        history: History | None = None,
+        epoch_s: float = 0.0,
+    ) -> None:
         self.started_s = started_s
+        self.epoch_s = epoch_s
+        self.history = history or History()
+        self.traffic = TrafficStore(started_s, get_period_s, self.history, epoch_s)
         self.nodes = SeriesTable(STEP_S)
         self.services = SeriesTable(STEP_S)
         self.tasks = SeriesTable(TASK_STEP_S)

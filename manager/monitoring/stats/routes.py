@@ -71,7 +71,7 @@ def _describe_list(page: Any, filters: str) -> dict[str, Any]:
         "sort": (SortKey, "By name (the default), or the highest usage first."),
         "offset": (int, "How many objects to skip."),
         "limit": (int, "The page size. The default and maximum is 1000, or 250 with history."),
-        "history": (int, "Add the history of this many seconds, at most 3600."),
+        "history": (int, "Add the history of this many seconds, at most 86400."),
     }
     return describe(page, query=query)
 

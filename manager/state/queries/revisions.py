@@ -9,6 +9,7 @@ from manager.state.core.query import View
 from manager.state.core.tables import REVISIONS
 from manager.state.core.transaction import Transaction
 from manager.state.objects.service import Revision, Service
+from manager.state.objects.task import Task
 from skep.api.labels.tasks import has_same_tasks
 
 MAX_REVISIONS: Final = 10
@@ -17,6 +18,17 @@ MAX_REVISIONS: Final = 10
 def revisions_of(view: View | Transaction, service_id: str) -> list[Revision]:
     """Return a service's revisions, oldest first."""
     return sorted(view.revisions.by(service=service_id), key=lambda revision: revision.number)
+
+
+def find_revision_number(view: View | Transaction, task: Task) -> int:
+    """Return the number of the revision that a task runs; 0 if it is unknown.
+
+    A change such as scaling makes a new spec version but no revision, so a task may be newer.
+    """
+    revisions = revisions_of(view, task.service_id)
+    same = [r for r in revisions if r.spec_version == task.spec_version]
+    earlier = [r for r in revisions if 0 <= r.spec_version < task.spec_version]
+    return max((revision.number for revision in same or earlier), default=0)
 
 
 def record_revision(

@@ -100,7 +100,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.cluster_stats": {
         "UsageHistory": classify("Start"),
         "ObjectStats": classify("ID Name", Reason=MESSAGE),
-        "ServiceStats": classify("Stack"),
+        "ServiceStats": classify("Stack", TrafficReason=MESSAGE),
         "TaskStats": classify("Service ServiceID Stack Node NodeID"),
         "StatsPage": classify("Items CollectedSince"),
     },

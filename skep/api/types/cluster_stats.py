@@ -8,9 +8,9 @@ from msgspec import Struct, field
 
 from skep.api.types.traffic import RevisionTraffic, TrafficHistory, TrafficStats
 
-SortKey = Literal["name", "cpu", "memory", "network"]
+SortKey = Literal["name", "cpu", "memory", "network", "requests", "errors", "latency"]
 
-MAX_HISTORY_S: Final = 3600
+MAX_HISTORY_S: Final = 24 * 3600
 MAX_PAGE_SIZE: Final = 1000
 MAX_HISTORY_PAGE_SIZE: Final = 250
 
@@ -32,7 +32,11 @@ class ResourceAmount(Struct, frozen=True, gc=False):
 
 
 class UsageHistory(Struct, frozen=True, kw_only=True):
-    """The mean usage in each step from `Start` until now; null for a step without samples."""
+    """The mean usage in each step from `Start` until now; null for a step without samples.
+
+    A step of a node or service has 30 seconds, or 300 if the history is longer than an hour. A
+    task's steps have 300 seconds, and cover at most an hour.
+    """
 
     Start: str
     StepSeconds: int
@@ -63,7 +67,8 @@ class NodeStats(ObjectStats, frozen=True, kw_only=True):
 class ServiceStats(ObjectStats, frozen=True, kw_only=True):
     """The total usage of a service's running tasks. A limit is 0 if any task is unlimited.
 
-    `Traffic` is null unless the service has an HTTP port.
+    `Traffic` is null unless the service has an HTTP port. If it is incomplete, `TrafficReason`
+    explains why. `TrafficHistory` has the steps of `History`.
     """
 
     Limit: ResourceAmount
@@ -71,6 +76,7 @@ class ServiceStats(ObjectStats, frozen=True, kw_only=True):
     Tasks: int
     SampledTasks: int
     Traffic: TrafficStats | None = None
+    TrafficReason: str = ""
     TrafficByRevision: list[RevisionTraffic] = field(default_factory=list)
     TrafficHistory: TrafficHistory | None = None
 

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from typing import Final
+
+from msgspec import Struct, field
 
 from skep.api.types.gateway import RequestCount
+
+MAX_REPORT_ROWS: Final = 1000
+"""The most services, and the most tasks, in one report. The others follow in the next."""
+MAX_REPORT_WINDOW_S: Final = 24 * 3600
+MAX_REPORTS_PER_HEARTBEAT: Final = 3
 
 
 class TaskTraffic(Struct, frozen=True, gc=False):
@@ -20,11 +27,20 @@ class TaskTraffic(Struct, frozen=True, gc=False):
 
 
 class TrafficReport(Struct, frozen=True, kw_only=True):
-    """A node's requests in the `window_s` seconds that ended `age_s` seconds ago."""
+    """A node's requests in the `window_s` seconds that ended `age_s` seconds ago.
 
+    services:            all requests of the window, by service id.
+    tasks:               the requests since the last report that had counts by task. In a large
+                         cluster, most reports have none.
+    instance, sequence:  identify the report, so that a repetition is not counted twice.
+    """
+
+    services: dict[str, RequestCount] = field(default_factory=dict)
     tasks: tuple[TaskTraffic, ...] = ()
     window_s: float = 0.0
     age_s: float = 0.0
+    instance: str = ""
+    sequence: int = 0
 
 
 class TrafficStats(Struct, frozen=True, kw_only=True):

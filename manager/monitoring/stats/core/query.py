@@ -45,7 +45,7 @@ class StatsQuery:
             )
         if not 0 <= self.history_s <= MAX_HISTORY_S:
             raise InvalidArgument(
-                f"history must be 0 to {MAX_HISTORY_S} seconds: the leader keeps the last hour"
+                f"history must be 0 to {MAX_HISTORY_S} seconds: the leader keeps the last day"
             )
         if self.offset < 0:
             raise InvalidArgument("offset must not be negative")

@@ -784,6 +784,7 @@ export interface ServiceStats {
   Tasks: number;
   SampledTasks: number;
   Traffic: TrafficStats | null;
+  TrafficReason: string;
   TrafficByRevision: Array<RevisionTraffic>;
   TrafficHistory: TrafficHistory | null;
 }

@@ -139,7 +139,7 @@ async def test_tasks_are_filtered_sorted_and_paged(
     ("target", "status", "text"),
     [
         ("nodes?sort=size", 400, "use name, cpu, memory, network"),
-        ("nodes?history=3601", 400, "the last hour"),
+        ("nodes?history=86401", 400, "the last day"),
         ("nodes?limit=1001", 400, "offset"),
         ("nodes?limit=251&history=60", 400, "250 with history"),
         ("nodes?offset=-1", 400, "negative"),
