@@ -179,7 +179,7 @@ def new_node(
             ),
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
-            usage=UsageSampler(counters.read, clock),
+            usage=UsageSampler(counters.read, clock, disks.get_data_space),
             health=health,
             track_mtu=mtu.run,
             set_cluster_mtu=mtu.set_cluster_mtu,

@@ -12,6 +12,8 @@ def to_wire(report: UsageReport | None) -> wire.UsageReport | None:
         return None
     return wire.UsageReport(
         age_s=report.age_s,
+        disk_bytes=report.disk_bytes,
+        disk_free_bytes=report.disk_free_bytes,
         node=None if report.node is None else _sample_to_wire("", report.node),
         tasks=[_sample_to_wire(task_id, sample) for task_id, sample in report.tasks.items()],
     )
@@ -24,6 +26,8 @@ def from_wire(request: wire.HeartbeatRequest) -> UsageReport | None:
     report = request.usage
     return UsageReport(
         age_s=report.age_s,
+        disk_bytes=report.disk_bytes,
+        disk_free_bytes=report.disk_free_bytes,
         node=_sample_from_wire(report.node) if report.HasField("node") else None,
         tasks={sample.task_id: _sample_from_wire(sample) for sample in report.tasks},
     )

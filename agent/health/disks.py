@@ -83,6 +83,10 @@ class DiskSpaceMonitor:
             if disk.level
         ]
 
+    def get_data_space(self) -> DiskSpace | None:
+        """Return the data root's space at the last check; None if it could not be read."""
+        return next((d.space for d in self._disks.values() if DiskPurpose.DATA in d.purposes), None)
+
     async def run(self) -> Never:
         """Check the disks until cancelled."""
         while True:

@@ -6,7 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 import structlog
+from msgspec.structs import replace
 
+from agent.core.disk_space import DiskSpace
 from agent.stats.core.usage import CounterReading, build_report
 from skep.api.errors import SkepError
 from skep.api.types.usage import UsageReport
@@ -27,10 +29,16 @@ class UsageSampler:
     `period_s` is the minimum time between readings; the leader sets it in a large cluster.
     """
 
-    def __init__(self, read: Callable[[], Awaitable[CounterReading]], clock: Clock) -> None:
+    def __init__(
+        self,
+        read: Callable[[], Awaitable[CounterReading]],
+        clock: Clock,
+        get_disk: Callable[[], DiskSpace | None] = lambda: None,
+    ) -> None:
         self.period_s = 0.0
         self._read = read
         self._clock = clock
+        self._get_disk = get_disk
         self._due_s = 0.0
         self._scheduled = asyncio.Event()
         self._reported: CounterReading | None = None
@@ -62,7 +70,10 @@ class UsageSampler:
         if latest.node.time_s - previous.node.time_s < _MIN_INTERVAL_S:
             return UsageReport()
         self._reported = latest
-        return build_report(previous, latest, self._clock.now_s())
+        report = build_report(previous, latest, self._clock.now_s())
+        if (disk := self._get_disk()) is None:
+            return report
+        return replace(report, disk_bytes=disk.total_bytes, disk_free_bytes=disk.free_bytes)
 
     async def _take_reading(self) -> None:
         try:

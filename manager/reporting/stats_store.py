@@ -12,6 +12,7 @@ from manager.reporting.history import FINE_STEP_S, History
 from manager.reporting.stats_series import RETENTION_S, SeriesTable, TimedSample
 from manager.reporting.traffic_store import TrafficStore
 from manager.state.core.query import View
+from skep.api.types.cluster_stats import NodeDisk
 from skep.api.types.usage import UsageReport, UsageSample
 
 STEP_S: Final = FINE_STEP_S
@@ -62,6 +63,7 @@ class StatsStore:
         self.nodes = SeriesTable(STEP_S)
         self.services = SeriesTable(STEP_S)
         self.tasks = SeriesTable(TASK_STEP_S)
+        self.disks: dict[str, NodeDisk] = {}
         self.problems: dict[str, ReportProblem] = {}
         self.sample_period_s = 0.0
         self._get_period_s = get_period_s
@@ -110,6 +112,10 @@ class StatsStore:
         time_s = now_s - report.age_s
         if report.node is not None:
             self.nodes.add(node_id, report.node, time_s)
+            if report.disk_bytes >= max(report.disk_free_bytes, 1):
+                self.disks[node_id] = NodeDisk(report.disk_bytes, report.disk_free_bytes)
+            else:
+                self.disks.pop(node_id, None)
         for task_id, sample in report.tasks.items():
             task = tasks.get(task_id)
             if task is not None and task.node_id == node_id:

@@ -97,37 +97,49 @@ async def roll_back_to_revision(
     Errors:  NoSuchService, NoSuchRevision, ReferencesMissing, PublishedPortTaken, UntrustedImage.
     """
     image = await admit_revision(env, await find_current_service(env, ref), number)
+    return await env.store.update(
+        lambda tx: apply_rollback(
+            tx, ref, number, image, principal.author, restores_secrets, is_immediate=is_immediate
+        )
+    )
 
-    def change(tx: Transaction) -> ServiceUpdateResponse:
-        service = resolve_service(tx.services, ref)
-        keeps_current_secrets = (
-            keeps_secrets(tx, service) if restores_secrets is None else not restores_secrets
-        )
-        updated = replace(
-            with_revision_spec(
-                tx, service, number, image, keep_current_secrets=keeps_current_secrets
-            ),
-            update_status=manual_rollback_status(tx.now_ns),
-        )
-        if is_immediate:
-            if tx.schema < IMMEDIATE_ROLLBACKS.schema:
-                raise FeatureUnavailable(IMMEDIATE_ROLLBACKS)
-            updated = make_immediate(updated)
-        rollout = active_rollout(tx, service.id)
-        if rollout is not None and service.spec == updated.spec:
-            return ServiceUpdateResponse()  # already in progress
-        secret_warnings = describe_kept_secrets(
-            tx, _get_revision(tx, service, number).spec, updated.spec
-        )
-        updated = tx.services.update(updated)
-        record_revision(tx, service, updated, principal.author)
-        if rollout is not None:
-            supersede_rollout(tx, updated, rollout)
-        return build_rollback_response(
-            tx, service.id, [*secret_warnings, *image.record(tx, service.id)]
-        )
 
-    return await env.store.update(change)
+def apply_rollback(
+    tx: Transaction,
+    ref: str,
+    number: int,
+    image: ImageAdmission,
+    author: str,
+    restores_secrets: bool | None = None,
+    *,
+    is_immediate: bool = False,
+) -> ServiceUpdateResponse:
+    """Write the changes of `roll_back_to_revision`, which a plan makes in a dry run."""
+    service = resolve_service(tx.services, ref)
+    keeps_current_secrets = (
+        keeps_secrets(tx, service) if restores_secrets is None else not restores_secrets
+    )
+    updated = replace(
+        with_revision_spec(tx, service, number, image, keep_current_secrets=keeps_current_secrets),
+        update_status=manual_rollback_status(tx.now_ns),
+    )
+    if is_immediate:
+        if tx.schema < IMMEDIATE_ROLLBACKS.schema:
+            raise FeatureUnavailable(IMMEDIATE_ROLLBACKS)
+        updated = make_immediate(updated)
+    rollout = active_rollout(tx, service.id)
+    if rollout is not None and service.spec == updated.spec:
+        return ServiceUpdateResponse()  # already in progress
+    secret_warnings = describe_kept_secrets(
+        tx, _get_revision(tx, service, number).spec, updated.spec
+    )
+    updated = tx.services.update(updated)
+    record_revision(tx, service, updated, author)
+    if rollout is not None:
+        supersede_rollout(tx, updated, rollout)
+    return build_rollback_response(
+        tx, service.id, [*secret_warnings, *image.record(tx, service.id)]
+    )
 
 
 async def admit_revision(env: TrustEnv, service: Service, number: int) -> ImageAdmission:

@@ -5,7 +5,7 @@ Downtime is reported as a *hazard*: a risk that the deploy plan shows, with a re
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -84,11 +84,14 @@ def _simulate_scheduling(changeset: Changeset) -> dict[str, TaskForecast]:
 
 
 def list_downtime_hazards(
-    changeset: Changeset, forecasts: Mapping[str, TaskForecast]
+    changeset: Changeset, forecasts: Mapping[str, TaskForecast], services: Sequence[Service] = ()
 ) -> Iterator[Hazard]:
-    """Yield a hazard for each service whose running tasks all stop before a new one starts."""
+    """Yield a hazard for each service whose running tasks all stop before a new one starts.
+
+    services:  the services to consider; by default those of the stack.
+    """
     tx = changeset.tx
-    services = list_services(tx, changeset.stack)
+    services = services or list_services(tx, changeset.stack)
     dependency_ids = {
         target.id
         for service in services

@@ -12,6 +12,7 @@ from manager.stacks.builds import BuildPlanEnv, plan_stack_builds
 from manager.stacks.core.history import get_settings
 from manager.stacks.deploy import deploy_stack, plan_stack
 from manager.stacks.rollback import plan_rollback, roll_back_stack
+from manager.stacks.service_rollback import plan_service_rollback
 from manager.stacks.status import compare_stack_revisions, list_history, list_stacks, report_stack
 from manager.tasks.index_cache import Indexes
 from skep.api.access.unrestricted import UNRESTRICTED
@@ -19,7 +20,7 @@ from skep.api.errors import InvalidArgument
 from skep.api.http.bodies import JsonResponse
 from skep.api.http.openapi import describe
 from skep.api.http.principals import get_principal, get_rights
-from skep.api.types.revisions import RevisionDiff
+from skep.api.types.revisions import RevisionDiff, ServiceRollbackPlan
 from skep.api.types.stack_builds import BuildPlanRequest, PlannedBuild
 from skep.api.types.stacks import (
     StackDeployRequest,
@@ -113,6 +114,12 @@ async def post_stack_rollback(
 async def post_stack_rollback_plan(name: str, env: Env, rollback: _RollbackBody) -> JsonResponse:
     """Show the changes, hazards and errors of a rollback, without changing anything."""
     return JsonResponse(await plan_rollback(env, name, rollback))
+
+
+@router.post("/services/{ref}/revisions/{number}/plan", openapi_extra=describe(ServiceRollbackPlan))
+async def post_service_rollback_plan(ref: str, number: int, env: Env) -> JsonResponse:
+    """Show the changes and hazards of a service's rollback, without changing anything."""
+    return JsonResponse(await plan_service_rollback(env, ref, number))
 
 
 def _check_name(name: str, deploy: StackDeployRequest) -> None:

@@ -66,9 +66,10 @@ class StatsLoop:
         await self._prune_table(stats.nodes, self._store.view().nodes)
         await self._prune_table(stats.services, self._store.view().services)
         await self._prune_table(stats.tasks, self._store.view().tasks)
-        for node_id in list(stats.problems):
+        for node_id in {*stats.problems, *stats.disks}:
             if node_id not in self._store.view().nodes:
-                del stats.problems[node_id]
+                stats.problems.pop(node_id, None)
+                stats.disks.pop(node_id, None)
 
     async def _prune_table(self, table: SeriesTable, existing: Rows[Any]) -> None:
         oldest_s = self._clock.now_s() - RETENTION_S

@@ -7,9 +7,11 @@ import gzip
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Request
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from manager.monitoring.env import MonitoringEnv
+from manager.monitoring.stats.core.paths import with_broken_paths
 from manager.monitoring.stats.core.query import StatsQuery
 from manager.monitoring.stats.core.render import StatsView
 from manager.monitoring.stats.listing import (
@@ -79,9 +81,12 @@ def _describe_list(page: Any, filters: str) -> dict[str, Any]:
 @router.get(
     "/cluster/stats/nodes", openapi_extra=_describe_list(StatsPage[NodeStats], "id, name, label")
 )
-async def list_node_stats(view: Stats, query: ListQuery) -> JsonResponse:
-    """List the CPU, memory and network usage of nodes."""
-    return JsonResponse(await build_page(view, query, scan_nodes(view, query), view.stats.nodes))
+async def list_node_stats(view: Stats, query: ListQuery, env: Env) -> JsonResponse:
+    """List the CPU, memory, network and disk usage of nodes, and their broken paths."""
+    page = await build_page(view, query, scan_nodes(view, query), view.stats.nodes)
+    if (health := env.health()) is not None and health.latest:
+        page = replace(page, Items=[with_broken_paths(view.cluster, health, n) for n in page.Items])
+    return JsonResponse(page)
 
 
 @router.get(

@@ -40,6 +40,7 @@ from skep.api.types.summaries import (
     ServiceSummary,
     StackSummary,
     SummaryPage,
+    TaskOrder,
     TaskSelection,
     TaskSummary,
 )
@@ -110,6 +111,7 @@ async def list_service_summaries(
         node=(str, "Only this node."),
         secret=(str, "Only tasks with any version of this secret. Needs the right to inspect it."),
         state=(TaskSelection, "The tasks to list; all by default."),
+        sort=(TaskOrder, "By name (the default), or the most recently created first."),
     ),
 )
 async def list_task_summaries(
@@ -121,7 +123,8 @@ async def list_task_summaries(
         stack=query.text("stack"),
         node=query.text("node"),
         secret=query.text("secret"),
-        state=_parse_state(query, TaskSelection),
+        state=_parse_choice(query, "state", TaskSelection.ALL),
+        order=_parse_choice(query, "sort", TaskOrder.NAME),
     )
     _authorize_ref(request, env, "TaskInspect", query.text("ref"))
     _authorize_ref(request, env, "SecretUsage", criteria.secret)
@@ -139,7 +142,7 @@ async def list_task_summaries(
 async def list_node_summaries(request: Request, env: Env, query: Query) -> JsonResponse:
     """List a page of nodes by name, managers first."""
     _authorize_ref(request, env, "NodeInspect", query.text("ref"))
-    state = _parse_state(query, NodeSelection)
+    state = _parse_choice(query, "state", NodeSelection.ALL)
     return JsonResponse(await summarize_nodes(env, _parse_query(query), state))
 
 
@@ -167,12 +170,12 @@ def _parse_query(query: Arguments) -> SummaryQuery:
     )
 
 
-def _parse_state(query: Arguments, kind: type[_SelectionT]) -> _SelectionT:
-    text = query.text("state") or "all"
+def _parse_choice(query: Arguments, name: str, default: _SelectionT) -> _SelectionT:
+    kind, text = type(default), query.text(name) or default.value
     try:
         return kind(text)
     except ValueError:
-        raise InvalidArgument(f"invalid state {text[:64]!r}: use {', '.join(kind)}") from None
+        raise InvalidArgument(f"invalid {name} {text[:64]!r}: use {', '.join(kind)}") from None
 
 
 def _authorize_as(env: ClusterEnv, request: AccessRequest, operation_name: str, ref: str) -> None:

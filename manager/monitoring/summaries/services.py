@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from functools import partial
 
+from manager.monitoring.summaries.addresses import list_addresses
 from manager.monitoring.summaries.batching import iter_timed_batches, render_page, select_by_name
+from manager.monitoring.summaries.jobs import summarize_job
 from manager.reporting.search import SummaryQuery, get_image, get_image_name
 from manager.routing.env import ClusterEnv
 from manager.services.queries import get_mode_name
@@ -37,7 +39,7 @@ async def summarize_services(
     async with cache.open(env.store) as (view, index):
         candidates = find_services(view, query.ref, stack)
         services = await select_by_name(candidates, matches, lambda service: service.spec.Name)
-        render = partial(_render_service, view, index)
+        render = partial(_render_service, view, index, env.store.now_ns())
         return await render_page(query.select_page(services), len(services), render)
 
 
@@ -66,8 +68,9 @@ def find_services(view: View, ref: str, stack: str) -> Iterable[Service]:
     return view.services.by(label=f"{NAMESPACE_LABEL}={stack}") if stack else view.services
 
 
-def _render_service(view: View, index: TaskIndex, service: Service) -> ServiceSummary:
+def _render_service(view: View, index: TaskIndex, now_ns: int, service: Service) -> ServiceSummary:
     running, desired = index.count_tasks([service])
+    tasks = index.get(service.id)
     revisions, rollout = revisions_of(view, service.id), view.rollouts.get(service.id)
     return ServiceSummary(
         ID=service.id,
@@ -82,6 +85,9 @@ def _render_service(view: View, index: TaskIndex, service: Service) -> ServiceSu
         RolloutState=rollout.state if rollout and is_latest_update(service, rollout) else "",
         IsHalted=rollout is not None and is_halted(rollout),
         UpdatedAt=to_api_time(service.meta.updated_ns),
+        Addresses=list_addresses(view, service, tasks.current),
+        Restarts=tasks.restart_count,
+        Job=summarize_job(view, service, now_ns),
     )
 
 

@@ -6,6 +6,7 @@ import heapq
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache, partial, reduce
 from itertools import chain, islice
+from operator import attrgetter
 
 from msgspec import Struct
 
@@ -15,6 +16,7 @@ from manager.orchestrator.core.dirty import CanaryClassifier
 from manager.orchestrator.core.reload_progress import list_notified_ids
 from manager.reporting.search import SummaryQuery, get_image
 from manager.routing.env import ClusterEnv
+from manager.runs.core.one_off import get_exit_code
 from manager.secrets.kinds import SECRET
 from manager.secrets.queries import resolve_versions
 from manager.state.core.query import View
@@ -27,7 +29,7 @@ from manager.state.refs import resolve, resolve_task
 from manager.tasks.core.index_entry import TaskEntry, get_recency_key
 from manager.tasks.index_cache import TaskIndexCache
 from manager.tasks.render import get_displayed_status
-from skep.api.types.summaries import SummaryPage, TaskSelection, TaskSummary
+from skep.api.types.summaries import SummaryPage, TaskOrder, TaskSelection, TaskSummary
 from skep.process.times import ZERO_TIME, to_api_time
 
 # For up to this many tasks, building a separate index is faster than filtering the full index.
@@ -42,6 +44,7 @@ class TaskCriteria(Struct, frozen=True, kw_only=True):
     node: str = ""
     secret: str = ""
     state: TaskSelection = TaskSelection.ALL
+    order: TaskOrder = TaskOrder.NAME
 
 
 async def summarize_tasks(
@@ -62,8 +65,7 @@ async def summarize_tasks(
             lambda service: service.spec.Name,
         )
         groups = [index.get(service.id).select(criteria.state) for service in services]
-        sort_by_recency = criteria.state is TaskSelection.PROBLEMS
-        entries = heapq.merge(*groups, key=get_recency_key) if sort_by_recency else chain(*groups)
+        entries = _sort(groups, criteria)
         if ids is None and not query.search:
             total = sum(map(len, groups))
             matches = await _filter(islice(entries, min(query.offset + query.limit, total)))
@@ -73,6 +75,14 @@ async def summarize_tasks(
     tasks = [view.tasks.require(entry.id) for entry in query.select_page(matches)]
     get_classifier = cache(partial(_build_canary_classifier, view))
     return await render_page(tasks, total, partial(_render, view, get_classifier, versions))
+
+
+def _sort(groups: Sequence[Sequence[TaskEntry]], criteria: TaskCriteria) -> Iterable[TaskEntry]:
+    if criteria.state is TaskSelection.PROBLEMS:
+        return heapq.merge(*groups, key=get_recency_key)
+    if criteria.order is TaskOrder.NEWEST:
+        return sorted(chain(*groups), key=attrgetter("negated_created_ns"))
+    return chain(*groups)
 
 
 def _get_secret_versions(view: View, secret: str) -> dict[str, int]:
@@ -139,4 +149,7 @@ def _render(
         if status.Timestamp == ZERO_TIME
         else status.Timestamp,
         SecretVersion=next((versions[id_] for id_ in mounted_ids if id_ in versions), 0),
+        StartedAt=to_api_time(task.running_ns) if task.running_ns else "",
+        ExitCode=get_exit_code(task),
+        Run=task.job_iteration,
     )

@@ -86,7 +86,7 @@ def build_one_off(
 def describe_task(view: View, task: Task) -> RunTask:
     """Return a task's state, and its exit code or the reason why it has none."""
     node, container = view.nodes.get(task.node_id), task.spec.ContainerSpec
-    state, exit_code, error = task.status.State, _get_exit_code(task), task.status.Err
+    state, exit_code, error = task.status.State, get_exit_code(task), task.status.Err
     if exit_code is None and task.one_off is not None and task.one_off.stop_reason:
         # Report the task as shut down, since a lost node never reports its exit.
         state, error = max(state, TaskState.SHUTDOWN), task.one_off.stop_reason
@@ -161,7 +161,8 @@ def _build_labels(service: Service, request: OneOffRequest) -> dict[str, str]:
     return labels
 
 
-def _get_exit_code(task: Task) -> int | None:
+def get_exit_code(task: Task) -> int | None:
+    """Return the exit code of a task whose command has exited on its own; otherwise None."""
     container = task.status.ContainerStatus
     if task.status.State is TaskState.COMPLETE:
         return 0

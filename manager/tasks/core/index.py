@@ -33,7 +33,7 @@ class IndexedTasks:
         self.all: list[TaskEntry] = []
         self.current: list[TaskEntry] = []
         self.problems: list[TaskEntry] = []
-        self.running_count = self.desired_count = 0
+        self.running_count = self.desired_count = self.restart_count = 0
         self.reserved_nano_cpus = self.reserved_memory_bytes = 0
         self._running_error_count = 0
         # Maps each slot to (task count, steady task count). A steady task needs no attention.
@@ -73,6 +73,7 @@ class IndexedTasks:
     def _count(self, entry: TaskEntry, sign: int) -> None:
         self.running_count += sign * entry.is_running
         self.desired_count += sign * entry.is_desired
+        self.restart_count += sign * entry.restarts
         self.reserved_nano_cpus += sign * entry.reservation.NanoCPUs
         self.reserved_memory_bytes += sign * entry.reservation.MemoryBytes
         self._running_error_count += sign * entry.has_running_error

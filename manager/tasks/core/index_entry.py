@@ -26,6 +26,7 @@ class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
 
     slot_node_id:  the node id, which takes the place of the slot in a global service.
     is_desired:    counts towards the desired tasks of a global service.
+    restarts:      the restarts of its slot with this spec; 0 once the task is no longer wanted.
     """
 
     slot: int
@@ -41,6 +42,7 @@ class TaskEntry(Struct, frozen=True, gc=False, kw_only=True, order=True):
     is_desired: bool
     is_steady: bool
     has_running_error: bool
+    restarts: int
     reservation: ResourceAmount
 
 
@@ -70,6 +72,7 @@ def build_entry(task: Task, service: Service, node: Node | None) -> TaskEntry:
         is_desired=is_node_up and counts_as_desired(task),
         is_steady=task.desired_state < TaskState.REMOVE and is_steady(task, is_node_up=is_node_up),
         has_running_error=bool(error) and (state is TaskState.RUNNING or bool(task.ending_task_id)),
+        restarts=task.attempt if is_wanted and is_latest_run else 0,
         reservation=get_resources(task)[0] if should_run and is_node_up else _NO_RESOURCES,
     )
 

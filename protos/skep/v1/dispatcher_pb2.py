@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/skep/v1/dispatcher.proto\x12\x07skep.v1\"9\n\x13ReportHealthRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0e\n\x06report\x18\x02 \x01(\x0c\"\x89\x01\n\x14ReportHealthResponse\x12?\n\thostnames\x18\x01 \x03(\x0b\x32,.skep.v1.ReportHealthResponse.HostnamesEntry\x1a\x30\n\x0eHostnamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x15\n\x13VolumesWatchRequest\"\x17\n\x15VolumesReportResponse\",\n\x08\x41piValue\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07msgpack\x18\x02 \x01(\x0c\"\xda\x01\n\x0eSessionRequest\x12&\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x11.skep.v1.ApiValue\x12\x1b\n\x13previous_session_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x17\n\x0fmanager_address\x18\x04 \x01(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x05 \x01(\t\x12\x10\n\x08is_probe\x18\x06 \x01(\x08\x12,\n\rhost_networks\x18\x10 \x01(\x0b\x32\x15.skep.v1.HostNetworks\"@\n\x0cHostNetworks\x12\x0f\n\x07subnets\x18\x01 \x03(\t\x12\x0e\n\x06routes\x18\x02 \x03(\t\x12\x0f\n\x07\x62ridges\x18\x03 \x03(\t\"\xd9\x03\n\x0eSessionMessage\x12 \n\x06leader\x18\x01 \x01(\x0b\x32\x10.skep.v1.Manager\x12\x12\n\nsession_id\x18\x02 \x01(\t\x12\x1b\n\x13heartbeat_period_ms\x18\x03 \x01(\r\x12\"\n\x08managers\x18\x04 \x03(\x0b\x32\x10.skep.v1.Manager\x12\x1f\n\x04role\x18\x05 \x01(\x0e\x32\x11.skep.v1.NodeRole\x12\x19\n\x11root_certificates\x18\x06 \x01(\x0c\x12\x19\n\x11renew_certificate\x18\x07 \x01(\x08\x12/\n\x0c\x61vailability\x18\t \x01(\x0e\x32\x19.skep.v1.NodeAvailability\x12\x14\n\x0ctrust_policy\x18\n \x01(\x0c\x12\x19\n\x11has_access_policy\x18\x0b \x01(\x08\x12\x1b\n\x13reconnect_window_ms\x18\x0c \x01(\r\x12\x19\n\x11successor_address\x18\r \x01(\t\x12\x1b\n\x13\x63ompatibility_level\x18\x0e \x01(\t\x12\x15\n\raddress_pools\x18\x18 \x03(\t\x12\x13\n\x0bnode_blocks\x18\x19 \x03(\t\x12\x10\n\x08link_mtu\x18\x1a \x01(\rJ\x04\x08\x08\x10\t\";\n\x07Manager\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06weight\x18\x03 \x01(\r\"{\n\x10HeartbeatRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12.\n\x0b\x63onnections\x18\x02 \x01(\x0b\x32\x19.skep.v1.ConnectionCounts\x12#\n\x05usage\x18\x03 \x01(\x0b\x32\x14.skep.v1.UsageReport\"j\n\x11HeartbeatResponse\x12\x11\n\tperiod_ms\x18\x01 \x01(\r\x12\x18\n\x10\x63ounted_services\x18\x02 \x03(\t\x12\x17\n\x0fusage_period_ms\x18\x03 \x01(\r\x12\x0f\n\x07time_ms\x18\x04 \x01(\x03\"<\n\x10\x43onnectionCounts\x12(\n\x06\x63ounts\x18\x01 \x03(\x0b\x32\x18.skep.v1.ConnectionCount\"d\n\x0f\x43onnectionCount\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\r\n\x05\x62\x65gun\x18\x03 \x01(\x04\x12\x0f\n\x07refused\x18\x04 \x01(\x04\x12\x12\n\nunanswered\x18\x05 \x01(\x04\"e\n\x0bUsageReport\x12\r\n\x05\x61ge_s\x18\x01 \x01(\x02\x12\"\n\x04node\x18\x02 \x01(\x0b\x32\x14.skep.v1.UsageSample\x12#\n\x05tasks\x18\x03 \x03(\x0b\x32\x14.skep.v1.UsageSample\"\x94\x01\n\x0bUsageSample\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x10\n\x08window_s\x18\x02 \x01(\x02\x12\x11\n\tcpu_cores\x18\x03 \x01(\x02\x12\x14\n\x0cmemory_bytes\x18\x04 \x01(\x02\x12\x1b\n\x13receive_bytes_per_s\x18\x05 \x01(\x02\x12\x1c\n\x14transmit_bytes_per_s\x18\x06 \x01(\x02\"\r\n\x0bPingRequest\"\x0e\n\x0cPingResponse\"\"\n\x0cPauseRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\"\x0f\n\rPauseResponse\"\x12\n\x10NodeLeaveRequest\"\x13\n\x11NodeLeaveResponse\"9\n\x12\x41ssignmentsRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\"\x96\x01\n\x12\x41ssignmentsMessage\x12\x10\n\x08\x63omplete\x18\x01 \x01(\x08\x12\x14\n\x0cmore_follows\x18\x02 \x01(\x08\x12 \n\x03set\x18\x03 \x03(\x0b\x32\x13.skep.v1.Assignment\x12\'\n\x07removed\x18\x04 \x03(\x0b\x32\x16.skep.v1.AssignmentKey\x12\r\n\x05tasks\x18\x05 \x03(\x0c\"B\n\rAssignmentKey\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.skep.v1.AssignmentKind\x12\n\n\x02id\x18\x02 \x01(\t\"S\n\nAssignment\x12#\n\x03key\x18\x01 \x01(\x0b\x32\x16.skep.v1.AssignmentKey\x12 \n\x05value\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"F\n\x10TaskStatusUpdate\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12!\n\x06status\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"Y\n\x17UpdateTaskStatusRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12*\n\x07updates\x18\x02 \x03(\x0b\x32\x19.skep.v1.TaskStatusUpdate\"\x1a\n\x18UpdateTaskStatusResponse*R\n\x08NodeRole\x12\x19\n\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n\x10NODE_ROLE_WORKER\x10\x01\x12\x15\n\x11NODE_ROLE_MANAGER\x10\x02*\x8d\x01\n\x10NodeAvailability\x12!\n\x1dNODE_AVAILABILITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18NODE_AVAILABILITY_ACTIVE\x10\x01\x12\x1b\n\x17NODE_AVAILABILITY_PAUSE\x10\x02\x12\x1b\n\x17NODE_AVAILABILITY_DRAIN\x10\x03*\xbc\x01\n\x0e\x41ssignmentKind\x12\x1f\n\x1b\x41SSIGNMENT_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41SSIGNMENT_KIND_TASK\x10\x01\x12\x1a\n\x16\x41SSIGNMENT_KIND_SECRET\x10\x02\x12\x1a\n\x16\x41SSIGNMENT_KIND_CONFIG\x10\x03\x12\x1b\n\x17\x41SSIGNMENT_KIND_NETWORK\x10\x04\x12\x1a\n\x16\x41SSIGNMENT_KIND_VOLUME\x10\x05\x32\xad\x04\n\nDispatcher\x12=\n\x07Session\x12\x17.skep.v1.SessionRequest\x1a\x17.skep.v1.SessionMessage0\x01\x12\x42\n\tHeartbeat\x12\x19.skep.v1.HeartbeatRequest\x1a\x1a.skep.v1.HeartbeatResponse\x12\x33\n\x04Ping\x12\x14.skep.v1.PingRequest\x1a\x15.skep.v1.PingResponse\x12\x36\n\x05Pause\x12\x15.skep.v1.PauseRequest\x1a\x16.skep.v1.PauseResponse\x12>\n\x05Leave\x12\x19.skep.v1.NodeLeaveRequest\x1a\x1a.skep.v1.NodeLeaveResponse\x12I\n\x0b\x41ssignments\x12\x1b.skep.v1.AssignmentsRequest\x1a\x1b.skep.v1.AssignmentsMessage0\x01\x12W\n\x10UpdateTaskStatus\x12 .skep.v1.UpdateTaskStatusRequest\x1a!.skep.v1.UpdateTaskStatusResponse\x12K\n\x0cReportHealth\x12\x1c.skep.v1.ReportHealthRequest\x1a\x1d.skep.v1.ReportHealthResponse2\xbb\x01\n\x07Volumes\x12:\n\x05Watch\x12\x1c.skep.v1.VolumesWatchRequest\x1a\x11.skep.v1.ApiValue0\x01\x12;\n\x06Report\x12\x11.skep.v1.ApiValue\x1a\x1e.skep.v1.VolumesReportResponse\x12\x37\n\x0fReportInventory\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValueb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fprotos/skep/v1/dispatcher.proto\x12\x07skep.v1\"9\n\x13ReportHealthRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0e\n\x06report\x18\x02 \x01(\x0c\"\x89\x01\n\x14ReportHealthResponse\x12?\n\thostnames\x18\x01 \x03(\x0b\x32,.skep.v1.ReportHealthResponse.HostnamesEntry\x1a\x30\n\x0eHostnamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x15\n\x13VolumesWatchRequest\"\x17\n\x15VolumesReportResponse\",\n\x08\x41piValue\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x0f\n\x07msgpack\x18\x02 \x01(\x0c\"\xda\x01\n\x0eSessionRequest\x12&\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x11.skep.v1.ApiValue\x12\x1b\n\x13previous_session_id\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12\x17\n\x0fmanager_address\x18\x04 \x01(\t\x12\x19\n\x11\x64\x61ta_path_address\x18\x05 \x01(\t\x12\x10\n\x08is_probe\x18\x06 \x01(\x08\x12,\n\rhost_networks\x18\x10 \x01(\x0b\x32\x15.skep.v1.HostNetworks\"@\n\x0cHostNetworks\x12\x0f\n\x07subnets\x18\x01 \x03(\t\x12\x0e\n\x06routes\x18\x02 \x03(\t\x12\x0f\n\x07\x62ridges\x18\x03 \x03(\t\"\xd9\x03\n\x0eSessionMessage\x12 \n\x06leader\x18\x01 \x01(\x0b\x32\x10.skep.v1.Manager\x12\x12\n\nsession_id\x18\x02 \x01(\t\x12\x1b\n\x13heartbeat_period_ms\x18\x03 \x01(\r\x12\"\n\x08managers\x18\x04 \x03(\x0b\x32\x10.skep.v1.Manager\x12\x1f\n\x04role\x18\x05 \x01(\x0e\x32\x11.skep.v1.NodeRole\x12\x19\n\x11root_certificates\x18\x06 \x01(\x0c\x12\x19\n\x11renew_certificate\x18\x07 \x01(\x08\x12/\n\x0c\x61vailability\x18\t \x01(\x0e\x32\x19.skep.v1.NodeAvailability\x12\x14\n\x0ctrust_policy\x18\n \x01(\x0c\x12\x19\n\x11has_access_policy\x18\x0b \x01(\x08\x12\x1b\n\x13reconnect_window_ms\x18\x0c \x01(\r\x12\x19\n\x11successor_address\x18\r \x01(\t\x12\x1b\n\x13\x63ompatibility_level\x18\x0e \x01(\t\x12\x15\n\raddress_pools\x18\x18 \x03(\t\x12\x13\n\x0bnode_blocks\x18\x19 \x03(\t\x12\x10\n\x08link_mtu\x18\x1a \x01(\rJ\x04\x08\x08\x10\t\";\n\x07Manager\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x0e\n\x06weight\x18\x03 \x01(\r\"{\n\x10HeartbeatRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12.\n\x0b\x63onnections\x18\x02 \x01(\x0b\x32\x19.skep.v1.ConnectionCounts\x12#\n\x05usage\x18\x03 \x01(\x0b\x32\x14.skep.v1.UsageReport\"j\n\x11HeartbeatResponse\x12\x11\n\tperiod_ms\x18\x01 \x01(\r\x12\x18\n\x10\x63ounted_services\x18\x02 \x03(\t\x12\x17\n\x0fusage_period_ms\x18\x03 \x01(\r\x12\x0f\n\x07time_ms\x18\x04 \x01(\x03\"<\n\x10\x43onnectionCounts\x12(\n\x06\x63ounts\x18\x01 \x03(\x0b\x32\x18.skep.v1.ConnectionCount\"d\n\x0f\x43onnectionCount\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\r\x12\r\n\x05\x62\x65gun\x18\x03 \x01(\x04\x12\x0f\n\x07refused\x18\x04 \x01(\x04\x12\x12\n\nunanswered\x18\x05 \x01(\x04\"\x92\x01\n\x0bUsageReport\x12\r\n\x05\x61ge_s\x18\x01 \x01(\x02\x12\"\n\x04node\x18\x02 \x01(\x0b\x32\x14.skep.v1.UsageSample\x12#\n\x05tasks\x18\x03 \x03(\x0b\x32\x14.skep.v1.UsageSample\x12\x12\n\ndisk_bytes\x18\x04 \x01(\x04\x12\x17\n\x0f\x64isk_free_bytes\x18\x05 \x01(\x04\"\x94\x01\n\x0bUsageSample\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x10\n\x08window_s\x18\x02 \x01(\x02\x12\x11\n\tcpu_cores\x18\x03 \x01(\x02\x12\x14\n\x0cmemory_bytes\x18\x04 \x01(\x02\x12\x1b\n\x13receive_bytes_per_s\x18\x05 \x01(\x02\x12\x1c\n\x14transmit_bytes_per_s\x18\x06 \x01(\x02\"\r\n\x0bPingRequest\"\x0e\n\x0cPingResponse\"\"\n\x0cPauseRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\"\x0f\n\rPauseResponse\"\x12\n\x10NodeLeaveRequest\"\x13\n\x11NodeLeaveResponse\"9\n\x12\x41ssignmentsRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\"\x96\x01\n\x12\x41ssignmentsMessage\x12\x10\n\x08\x63omplete\x18\x01 \x01(\x08\x12\x14\n\x0cmore_follows\x18\x02 \x01(\x08\x12 \n\x03set\x18\x03 \x03(\x0b\x32\x13.skep.v1.Assignment\x12\'\n\x07removed\x18\x04 \x03(\x0b\x32\x16.skep.v1.AssignmentKey\x12\r\n\x05tasks\x18\x05 \x03(\x0c\"B\n\rAssignmentKey\x12%\n\x04kind\x18\x01 \x01(\x0e\x32\x17.skep.v1.AssignmentKind\x12\n\n\x02id\x18\x02 \x01(\t\"S\n\nAssignment\x12#\n\x03key\x18\x01 \x01(\x0b\x32\x16.skep.v1.AssignmentKey\x12 \n\x05value\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"F\n\x10TaskStatusUpdate\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12!\n\x06status\x18\x02 \x01(\x0b\x32\x11.skep.v1.ApiValue\"Y\n\x17UpdateTaskStatusRequest\x12\x12\n\nsession_id\x18\x01 \x01(\t\x12*\n\x07updates\x18\x02 \x03(\x0b\x32\x19.skep.v1.TaskStatusUpdate\"\x1a\n\x18UpdateTaskStatusResponse*R\n\x08NodeRole\x12\x19\n\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x14\n\x10NODE_ROLE_WORKER\x10\x01\x12\x15\n\x11NODE_ROLE_MANAGER\x10\x02*\x8d\x01\n\x10NodeAvailability\x12!\n\x1dNODE_AVAILABILITY_UNSPECIFIED\x10\x00\x12\x1c\n\x18NODE_AVAILABILITY_ACTIVE\x10\x01\x12\x1b\n\x17NODE_AVAILABILITY_PAUSE\x10\x02\x12\x1b\n\x17NODE_AVAILABILITY_DRAIN\x10\x03*\xbc\x01\n\x0e\x41ssignmentKind\x12\x1f\n\x1b\x41SSIGNMENT_KIND_UNSPECIFIED\x10\x00\x12\x18\n\x14\x41SSIGNMENT_KIND_TASK\x10\x01\x12\x1a\n\x16\x41SSIGNMENT_KIND_SECRET\x10\x02\x12\x1a\n\x16\x41SSIGNMENT_KIND_CONFIG\x10\x03\x12\x1b\n\x17\x41SSIGNMENT_KIND_NETWORK\x10\x04\x12\x1a\n\x16\x41SSIGNMENT_KIND_VOLUME\x10\x05\x32\xad\x04\n\nDispatcher\x12=\n\x07Session\x12\x17.skep.v1.SessionRequest\x1a\x17.skep.v1.SessionMessage0\x01\x12\x42\n\tHeartbeat\x12\x19.skep.v1.HeartbeatRequest\x1a\x1a.skep.v1.HeartbeatResponse\x12\x33\n\x04Ping\x12\x14.skep.v1.PingRequest\x1a\x15.skep.v1.PingResponse\x12\x36\n\x05Pause\x12\x15.skep.v1.PauseRequest\x1a\x16.skep.v1.PauseResponse\x12>\n\x05Leave\x12\x19.skep.v1.NodeLeaveRequest\x1a\x1a.skep.v1.NodeLeaveResponse\x12I\n\x0b\x41ssignments\x12\x1b.skep.v1.AssignmentsRequest\x1a\x1b.skep.v1.AssignmentsMessage0\x01\x12W\n\x10UpdateTaskStatus\x12 .skep.v1.UpdateTaskStatusRequest\x1a!.skep.v1.UpdateTaskStatusResponse\x12K\n\x0cReportHealth\x12\x1c.skep.v1.ReportHealthRequest\x1a\x1d.skep.v1.ReportHealthResponse2\xbb\x01\n\x07Volumes\x12:\n\x05Watch\x12\x1c.skep.v1.VolumesWatchRequest\x1a\x11.skep.v1.ApiValue0\x01\x12;\n\x06Report\x12\x11.skep.v1.ApiValue\x1a\x1e.skep.v1.VolumesReportResponse\x12\x37\n\x0fReportInventory\x12\x11.skep.v1.ApiValue\x1a\x11.skep.v1.ApiValueb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,12 +33,12 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REPORTHEALTHRESPONSE_HOSTNAMESENTRY']._loaded_options = None
   _globals['_REPORTHEALTHRESPONSE_HOSTNAMESENTRY']._serialized_options = b'8\001'
-  _globals['_NODEROLE']._serialized_start=2493
-  _globals['_NODEROLE']._serialized_end=2575
-  _globals['_NODEAVAILABILITY']._serialized_start=2578
-  _globals['_NODEAVAILABILITY']._serialized_end=2719
-  _globals['_ASSIGNMENTKIND']._serialized_start=2722
-  _globals['_ASSIGNMENTKIND']._serialized_end=2910
+  _globals['_NODEROLE']._serialized_start=2539
+  _globals['_NODEROLE']._serialized_end=2621
+  _globals['_NODEAVAILABILITY']._serialized_start=2624
+  _globals['_NODEAVAILABILITY']._serialized_end=2765
+  _globals['_ASSIGNMENTKIND']._serialized_start=2768
+  _globals['_ASSIGNMENTKIND']._serialized_end=2956
   _globals['_REPORTHEALTHREQUEST']._serialized_start=44
   _globals['_REPORTHEALTHREQUEST']._serialized_end=101
   _globals['_REPORTHEALTHRESPONSE']._serialized_start=104
@@ -67,38 +67,38 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONNECTIONCOUNTS']._serialized_end=1454
   _globals['_CONNECTIONCOUNT']._serialized_start=1456
   _globals['_CONNECTIONCOUNT']._serialized_end=1556
-  _globals['_USAGEREPORT']._serialized_start=1558
-  _globals['_USAGEREPORT']._serialized_end=1659
-  _globals['_USAGESAMPLE']._serialized_start=1662
-  _globals['_USAGESAMPLE']._serialized_end=1810
-  _globals['_PINGREQUEST']._serialized_start=1812
-  _globals['_PINGREQUEST']._serialized_end=1825
-  _globals['_PINGRESPONSE']._serialized_start=1827
-  _globals['_PINGRESPONSE']._serialized_end=1841
-  _globals['_PAUSEREQUEST']._serialized_start=1843
-  _globals['_PAUSEREQUEST']._serialized_end=1877
-  _globals['_PAUSERESPONSE']._serialized_start=1879
-  _globals['_PAUSERESPONSE']._serialized_end=1894
-  _globals['_NODELEAVEREQUEST']._serialized_start=1896
-  _globals['_NODELEAVEREQUEST']._serialized_end=1914
-  _globals['_NODELEAVERESPONSE']._serialized_start=1916
-  _globals['_NODELEAVERESPONSE']._serialized_end=1935
-  _globals['_ASSIGNMENTSREQUEST']._serialized_start=1937
-  _globals['_ASSIGNMENTSREQUEST']._serialized_end=1994
-  _globals['_ASSIGNMENTSMESSAGE']._serialized_start=1997
-  _globals['_ASSIGNMENTSMESSAGE']._serialized_end=2147
-  _globals['_ASSIGNMENTKEY']._serialized_start=2149
-  _globals['_ASSIGNMENTKEY']._serialized_end=2215
-  _globals['_ASSIGNMENT']._serialized_start=2217
-  _globals['_ASSIGNMENT']._serialized_end=2300
-  _globals['_TASKSTATUSUPDATE']._serialized_start=2302
-  _globals['_TASKSTATUSUPDATE']._serialized_end=2372
-  _globals['_UPDATETASKSTATUSREQUEST']._serialized_start=2374
-  _globals['_UPDATETASKSTATUSREQUEST']._serialized_end=2463
-  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_start=2465
-  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_end=2491
-  _globals['_DISPATCHER']._serialized_start=2913
-  _globals['_DISPATCHER']._serialized_end=3470
-  _globals['_VOLUMES']._serialized_start=3473
-  _globals['_VOLUMES']._serialized_end=3660
+  _globals['_USAGEREPORT']._serialized_start=1559
+  _globals['_USAGEREPORT']._serialized_end=1705
+  _globals['_USAGESAMPLE']._serialized_start=1708
+  _globals['_USAGESAMPLE']._serialized_end=1856
+  _globals['_PINGREQUEST']._serialized_start=1858
+  _globals['_PINGREQUEST']._serialized_end=1871
+  _globals['_PINGRESPONSE']._serialized_start=1873
+  _globals['_PINGRESPONSE']._serialized_end=1887
+  _globals['_PAUSEREQUEST']._serialized_start=1889
+  _globals['_PAUSEREQUEST']._serialized_end=1923
+  _globals['_PAUSERESPONSE']._serialized_start=1925
+  _globals['_PAUSERESPONSE']._serialized_end=1940
+  _globals['_NODELEAVEREQUEST']._serialized_start=1942
+  _globals['_NODELEAVEREQUEST']._serialized_end=1960
+  _globals['_NODELEAVERESPONSE']._serialized_start=1962
+  _globals['_NODELEAVERESPONSE']._serialized_end=1981
+  _globals['_ASSIGNMENTSREQUEST']._serialized_start=1983
+  _globals['_ASSIGNMENTSREQUEST']._serialized_end=2040
+  _globals['_ASSIGNMENTSMESSAGE']._serialized_start=2043
+  _globals['_ASSIGNMENTSMESSAGE']._serialized_end=2193
+  _globals['_ASSIGNMENTKEY']._serialized_start=2195
+  _globals['_ASSIGNMENTKEY']._serialized_end=2261
+  _globals['_ASSIGNMENT']._serialized_start=2263
+  _globals['_ASSIGNMENT']._serialized_end=2346
+  _globals['_TASKSTATUSUPDATE']._serialized_start=2348
+  _globals['_TASKSTATUSUPDATE']._serialized_end=2418
+  _globals['_UPDATETASKSTATUSREQUEST']._serialized_start=2420
+  _globals['_UPDATETASKSTATUSREQUEST']._serialized_end=2509
+  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_start=2511
+  _globals['_UPDATETASKSTATUSRESPONSE']._serialized_end=2537
+  _globals['_DISPATCHER']._serialized_start=2959
+  _globals['_DISPATCHER']._serialized_end=3516
+  _globals['_VOLUMES']._serialized_start=3519
+  _globals['_VOLUMES']._serialized_end=3706
 # @@protoc_insertion_point(module_scope)

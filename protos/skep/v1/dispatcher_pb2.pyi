@@ -196,14 +196,18 @@ class ConnectionCount(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., port: _Optional[int] = ..., begun: _Optional[int] = ..., refused: _Optional[int] = ..., unanswered: _Optional[int] = ...) -> None: ...
 
 class UsageReport(_message.Message):
-    __slots__ = ("age_s", "node", "tasks")
+    __slots__ = ("age_s", "node", "tasks", "disk_bytes", "disk_free_bytes")
     AGE_S_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
+    DISK_FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
     age_s: float
     node: UsageSample
     tasks: _containers.RepeatedCompositeFieldContainer[UsageSample]
-    def __init__(self, age_s: _Optional[float] = ..., node: _Optional[_Union[UsageSample, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[UsageSample, _Mapping]]] = ...) -> None: ...
+    disk_bytes: int
+    disk_free_bytes: int
+    def __init__(self, age_s: _Optional[float] = ..., node: _Optional[_Union[UsageSample, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[UsageSample, _Mapping]]] = ..., disk_bytes: _Optional[int] = ..., disk_free_bytes: _Optional[int] = ...) -> None: ...
 
 class UsageSample(_message.Message):
     __slots__ = ("task_id", "window_s", "cpu_cores", "memory_bytes", "receive_bytes_per_s", "transmit_bytes_per_s")

@@ -101,6 +101,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "UsageHistory": classify("Start"),
         "ObjectStats": classify("ID Name", Reason=MESSAGE),
         "ServiceStats": classify("Stack", TrafficReason=MESSAGE),
+        "NodePath": classify("From To Fault", Remedy=MESSAGE),
         "TaskStats": classify("Service ServiceID Stack Node NodeID"),
         "StatsPage": classify("Items CollectedSince"),
     },
@@ -308,6 +309,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     },
     "skep.api.types.revisions": {
         "ServiceRevision": classify("CreatedAt Author"),
+        "ServiceRollbackPlan": classify(Warnings=MESSAGE),
     },
     "skep.api.types.rollouts": {
         "RolloutSide": classify("Side"),
@@ -361,8 +363,9 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
     "skep.api.types.summaries": {
         "SummaryPage": classify("Items"),
         "StackSummary": classify("Name"),
-        "ServiceSummary": classify("ID Name Stack Image Mode UpdateState RolloutState UpdatedAt"),
-        "TaskSummary": classify("ID Name Service Stack Node NodeID Image Side State DesiredState Since", Message=MESSAGE, Error=MESSAGE),
+        "JobSummary": classify("Schedule State LastRunAt NextRunAt"),
+        "ServiceSummary": classify("ID Name Stack Image Mode UpdateState RolloutState UpdatedAt Addresses"),
+        "TaskSummary": classify("ID Name Service Stack Node NodeID Image Side State DesiredState Since StartedAt", Message=MESSAGE, Error=MESSAGE),
         "NodeSummary": classify("ID Name State Availability ManagerStatus Address Version"),
         "SecretSummary": classify("ID Name Stack Source CreatedAt ExpiresAt"),
         "CertificateExpiry": classify("Kind Name ExpiresAt"),

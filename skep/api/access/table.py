@@ -110,6 +110,7 @@ SKEP_OPERATIONS: Final = (
     Operation("ServiceVolumeList", "GET /services/{id}/volumes", "inspect", "service", MANAGER, level=TARGET),
     Operation("RevisionList", "GET /services/{id}/revisions", "inspect", "service", MANAGER, level=TARGET),
     Operation("ServiceDiff", "GET /services/{id}/diff", "inspect", "service", MANAGER, level=TARGET),
+    Operation("RevisionRollbackPlan", "POST /services/{id}/revisions/{number}/plan", "update", "service", LEADER, level=TARGET, since=_ROLLBACK_PLANS),
     Operation("RevisionRollback", "POST /services/{id}/revisions/{number}", "update", "service", LEADER, level=TARGET, since=_REVISIONS),
 
     Operation("AccessPolicyInspect", "GET /cluster/access", "inspect", "access", MANAGER, level=CLUSTER),

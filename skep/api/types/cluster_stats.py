@@ -57,11 +57,34 @@ class ObjectStats(Struct, frozen=True, kw_only=True):
     History: UsageHistory | None = None
 
 
+class NodeDisk(Struct, frozen=True, gc=False):
+    """The file system of a node's data root, which holds its images, volumes and logs."""
+
+    TotalBytes: int
+    FreeBytes: int
+
+
+class NodePath(Struct, frozen=True, kw_only=True):
+    """A broken network path between two nodes, by name. `Fault` is a `PathFault`."""
+
+    From: str
+    To: str
+    Fault: str
+    Remedy: str
+
+
 class NodeStats(ObjectStats, frozen=True, kw_only=True):
-    """The usage of a whole machine. `Reservation` is the sum over its running tasks."""
+    """The usage of a whole machine. `Reservation` is the sum over its running tasks.
+
+    Disk:         null without `Usage`, and for a node older than 0.4.0.
+    BrokenPaths:  the first ten of the `BrokenPathCount` broken paths from and to the node.
+    """
 
     Capacity: ResourceAmount
     Tasks: int
+    Disk: NodeDisk | None = None
+    BrokenPaths: list[NodePath] = field(default_factory=list)
+    BrokenPathCount: int = 0
 
 
 class ServiceStats(ObjectStats, frozen=True, kw_only=True):

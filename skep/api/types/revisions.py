@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct, field
 
+from skep.api.types.hazards import Hazard
 from skep.api.types.services import ServiceSpec
 from skep.api.types.stacks import StackChange
 
@@ -24,3 +25,11 @@ class RevisionDiff(Struct, frozen=True, kw_only=True):
     From: int
     To: int
     Changes: list[StackChange]
+
+
+class ServiceRollbackPlan(Struct, frozen=True, kw_only=True):
+    """The changes that a service's rollback would make, and its risks."""
+
+    Changes: list[StackChange]
+    Warnings: list[str]
+    Hazards: list[Hazard]

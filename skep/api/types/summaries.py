@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Generic, TypeVar
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from skep.api.types.cluster_stats import ResourceAmount
 from skep.api.types.stacks import StackHistoryEntry
@@ -23,6 +23,13 @@ class TaskSelection(StrEnum):
     ALL = "all"
     CURRENT = "current"
     PROBLEMS = "problems"
+
+
+class TaskOrder(StrEnum):
+    """The values of the `sort` parameter when listing tasks."""
+
+    NAME = "name"
+    NEWEST = "newest"
 
 
 class NodeSelection(StrEnum):
@@ -49,6 +56,19 @@ class StackSummary(Struct, frozen=True, kw_only=True):
     Revision: StackHistoryEntry | None
 
 
+class JobSummary(Struct, frozen=True, kw_only=True):
+    """A job's schedule and its latest run. Each field is "" if it does not apply.
+
+    Schedule:  in words, with its time zone.
+    State:     the `JobRunState` of the latest run.
+    """
+
+    Schedule: str
+    State: str
+    LastRunAt: str
+    NextRunAt: str
+
+
 class ServiceSummary(Struct, frozen=True, kw_only=True):
     """A service.
 
@@ -57,6 +77,8 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     UpdateState:   as in `UpdateStatus`; "" before the first update.
     RolloutState:  the state of the last rollout; "" if there is none or it is outdated.
     IsHalted:      a failure or missing data has paused the rollout.
+    Addresses:     the URLs of its host names, then those of its HTTP port on one of its nodes.
+    Restarts:      how often its current tasks' slots have restarted since their last update.
     """
 
     ID: str
@@ -71,6 +93,9 @@ class ServiceSummary(Struct, frozen=True, kw_only=True):
     RolloutState: str
     IsHalted: bool
     UpdatedAt: str
+    Addresses: list[str] = field(default_factory=list)
+    Restarts: int = 0
+    Job: JobSummary | None = None
 
 
 class TaskSummary(Struct, frozen=True, kw_only=True):
@@ -80,6 +105,9 @@ class TaskSummary(Struct, frozen=True, kw_only=True):
     Side:           `stable` or `canary` during a rollout; otherwise "".
     Since:          when the task entered its state.
     SecretVersion:  the task's version of the secret specified in the request, if any; otherwise 0.
+    StartedAt:      when the managers learned that it runs; "" if they never did.
+    ExitCode:       null unless its command has exited on its own.
+    Run:            the job's run that it belongs to; null in other services.
     """
 
     ID: str
@@ -96,6 +124,9 @@ class TaskSummary(Struct, frozen=True, kw_only=True):
     Error: str
     Since: str
     SecretVersion: int = 0
+    StartedAt: str = ""
+    ExitCode: int | None = None
+    Run: int | None = None
 
 
 class NodeSummary(Struct, frozen=True, kw_only=True):

@@ -25,9 +25,11 @@ class UsageReport(Struct, frozen=True, kw_only=True):
     """The samples of a node, and of its tasks by id. It is empty if no new samples are ready.
 
     `age_s` is the time since the samples were taken. A report has no timestamp, because the nodes'
-    clocks may differ.
+    clocks may differ. `disk_bytes` is the size of the data root's file system; 0 if unknown.
     """
 
     node: UsageSample | None = None
     tasks: dict[str, UsageSample] = field(default_factory=dict)
     age_s: float = 0.0
+    disk_bytes: int = 0
+    disk_free_bytes: int = 0

@@ -60,6 +60,7 @@ def render_node(view: StatsView, node: Node, tasks: TaskSum) -> NodeStats:
         Reservation=tasks.reservation,
         Capacity=ResourceAmount(resources.NanoCPUs, resources.MemoryBytes),
         Tasks=tasks.task_count,
+        Disk=None if sample is None else view.stats.disks.get(node.id),
     )
 
 

@@ -28,7 +28,14 @@ Details = dict[str, Detail]
 
 _PROJECT_LABEL: Final = "com.docker.compose.project"
 _DRY_RUNS: Final = frozenset(
-    {"StackPlan", "StackBuildPlan", "StackRollbackPlan", "SecretPlan", "ConfigPlan"}
+    {
+        "StackPlan",
+        "StackBuildPlan",
+        "StackRollbackPlan",
+        "RevisionRollbackPlan",
+        "SecretPlan",
+        "ConfigPlan",
+    }
 )
 _SUMMARIZED_OPERATIONS: Final = frozenset(
     {

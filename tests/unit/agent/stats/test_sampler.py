@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 from structlog.testing import capture_logs
 
+from agent.core.disk_space import DiskSpace
 from agent.stats.sampler import UsageSampler
 from skep.api.types.usage import UsageReport
 from skep.process.tasks import cancel
@@ -21,7 +22,8 @@ class Harness:
     def __init__(self) -> None:
         self.clock = FakeClock(0)
         self.counters = FakeCounters(self.clock)
-        self.sampler = UsageSampler(self.counters.read, self.clock)
+        self.disk: DiskSpace | None = None
+        self.sampler = UsageSampler(self.counters.read, self.clock, lambda: self.disk)
 
     async def heartbeat(self, delay_s: float = 5) -> UsageReport:
         """Schedule a heartbeat, let the time pass, and return the heartbeat's report."""
@@ -103,3 +105,11 @@ async def test_failed_baseline_is_read_again_despite_the_leaders_period() -> Non
     await cancel(running)
 
     assert summarize(reports[-1]) == (15, 0.25)
+
+
+async def test_report_has_the_space_of_the_data_root(harness: Harness) -> None:
+    harness.disk = DiskSpace(total_bytes=100, free_bytes=40)
+
+    report = await harness.heartbeat()
+
+    assert (report.disk_bytes, report.disk_free_bytes) == (100, 40)

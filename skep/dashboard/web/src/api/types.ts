@@ -318,6 +318,13 @@ export interface JobStatus {
   NextExecution: string;
 }
 
+export interface JobSummary {
+  Schedule: string;
+  State: string;
+  LastRunAt: string;
+  NextRunAt: string;
+}
+
 export interface Limit {
   NanoCPUs?: number;
   MemoryBytes?: number;
@@ -431,9 +438,21 @@ export interface NodeDescription {
   CSIInfo?: Array<NodeCSIInfo>;
 }
 
+export interface NodeDisk {
+  TotalBytes: number;
+  FreeBytes: number;
+}
+
 export interface NodeFailure {
   Node: string;
   Error: string;
+}
+
+export interface NodePath {
+  From: string;
+  To: string;
+  Fault: string;
+  Remedy: string;
 }
 
 export interface NodeSpec {
@@ -452,6 +471,9 @@ export interface NodeStats {
   History: UsageHistory | null;
   Capacity: ResourceAmount;
   Tasks: number;
+  Disk: NodeDisk | null;
+  BrokenPaths: Array<NodePath>;
+  BrokenPathCount: number;
 }
 
 export interface NodeStatus {
@@ -808,6 +830,9 @@ export interface ServiceSummary {
   RolloutState: string;
   IsHalted: boolean;
   UpdatedAt: string;
+  Addresses: Array<string>;
+  Restarts: number;
+  Job: JobSummary | null;
 }
 
 export interface ServiceVolume {
@@ -962,6 +987,9 @@ export interface TaskSummary {
   Error: string;
   Since: string;
   SecretVersion: number;
+  StartedAt: string;
+  ExitCode: number | null;
+  Run: number | null;
 }
 
 export interface TmpfsOptions {

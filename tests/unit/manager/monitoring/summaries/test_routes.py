@@ -19,8 +19,9 @@ from skep.api.access.control import AccessControl
 from skep.api.access.principal import Principal, PrincipalKind
 from skep.api.http.enforcer import PolicyEnforcer
 from skep.api.types.access import AccessPolicy, AccessRole, AccessScope, Grant, RoleRule
+from skep.api.types.cluster_networks import Endpoint, PortConfig
 from skep.api.types.stacks import NAMESPACE_LABEL
-from skep.api.types.tasks import TaskState, TaskStatus
+from skep.api.types.tasks import ContainerStatus, TaskState, TaskStatus
 from skep.process.clock import SystemClock
 from tests.fakes.manager_app import ManagerApp, create_test_app
 from tests.fakes.service_cluster import service_cluster
@@ -235,3 +236,61 @@ async def test_reference_needs_the_right_to_inspect(
     status, body = await get_as(api, user, target)
 
     assert (status, f"lacks the right 'inspect {kind}'" in body["message"]) == (403, True)
+
+
+async def test_service_has_the_addresses_of_its_hosts_and_its_http_port(api: ApiHarness) -> None:
+    labels = {
+        "skep.http.port": "80",
+        "skep.http.host": "example.com/api",
+        "skep.http.preview-host": "preview.example.com",
+    }
+    spec = {"Name": "site", "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "web"}}}
+    service_id = await api.create("services", spec)
+    ports = [PortConfig(Protocol="tcp", TargetPort=n, PublishedPort=8000 + n) for n in (22, 80)]
+    await api.cluster.store.update(
+        lambda tx: tx.services.update(
+            replace(tx.services.require(service_id), endpoint=Endpoint(Ports=ports))
+        )
+    )
+    await api.cluster.change_node(
+        "w2", lambda node: replace(node, status=replace(node.status, Addr="fd00::2"))
+    )
+    assert await list_column(api, "services?ref=site", "Addresses") == [["http://example.com/api"]]
+
+    await api.create_task(service_id, 20, node_id="w2")
+
+    addresses = ["http://example.com/api", "http://[fd00::2]:8080"]
+    assert await list_column(api, "services", "Addresses") == [[], [], addresses]
+
+
+async def test_restarts_count_once_for_each_slot(api: ApiHarness) -> None:
+    [bank] = await list_column(api, "services?stack=bank", "ID")
+    failed = {"status": TaskStatus(State=TaskState.FAILED), "desired_state": TaskState.SHUTDOWN}
+    await api.create_task(bank, 20, id="ended", attempt=2, **failed)
+    await api.create_task(bank, 20, attempt=3)
+    await api.create_task(bank, 21, attempt=1)
+
+    assert await list_column(api, "services", "Restarts") == [4, 0]
+
+
+async def test_job_has_its_schedule_in_words_and_its_runs_newest_first(api: ApiHarness) -> None:
+    labels = {"skep.schedule": "0 3 * * *", "skep.schedule.timezone": "Europe/Berlin"}
+    template = {"ContainerSpec": {"Image": "busybox"}, "RestartPolicy": {"Condition": "none"}}
+    spec = {"Name": "job", "Labels": labels, "TaskTemplate": template}
+    job_id = await api.create("services", {**spec, "Mode": {"ReplicatedJob": {}}})
+    [job] = await list_column(api, "services?ref=job", "Job")
+    assert (job["Schedule"], job["State"]) == ("At 03:00 every day (Europe/Berlin)", "")
+    assert job["NextRunAt"] == (await api.app.get("/services/job"))["JobStatus"]["NextExecution"]
+
+    run = (await api.app.request("POST", "/services/job/job-run"))[1]["Iteration"]
+    done = {"status": TaskStatus(State=TaskState.COMPLETE), "desired_state": TaskState.COMPLETE}
+    await api.create_task(job_id, 1, id="earlier", job_iteration=run - 1, **done)
+    api.cluster.now_ns += 10**9
+    status = TaskStatus(State=TaskState.FAILED, ContainerStatus=ContainerStatus(ExitCode=3))
+    await api.create_task(
+        job_id, 2, id="latest", job_iteration=run, status=status, desired_state=TaskState.SHUTDOWN
+    )
+
+    tasks = (await api.app.get("/cluster/summary/tasks?service=job&sort=newest"))["Items"]
+    assert [(task["Run"], task["ExitCode"]) for task in tasks] == [(run, 3), (run - 1, 0)]
+    assert (await list_column(api, "services?ref=job", "Job"))[0]["State"] == "failed"

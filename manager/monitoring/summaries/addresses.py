@@ -1,0 +1,39 @@
+"""List the URLs at which a browser reaches a service."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from manager.gateway.core.certificates import select_certificate
+from manager.state.core.query import View
+from manager.state.objects.service import Service
+from manager.tasks.core.index_entry import TaskEntry
+from skep.api.labels.http import http_settings
+
+
+def list_addresses(view: View, service: Service, tasks: Iterable[TaskEntry]) -> list[str]:
+    """Return the URLs of a service's host names, and then those of its published HTTP port."""
+    if (settings := http_settings(service.spec.Labels)) is None:
+        return []
+    # Another scope's service may share the host name, and decide on its certificate.
+    addresses = [
+        f"{'https' if select_certificate(view.unfiltered, rule.name) else 'http'}://"
+        f"{rule.name}{rule.path}"
+        for rule in settings.hosts
+        if not rule.is_preview
+    ]
+    ports = [
+        port.PublishedPort
+        for port in service.endpoint.Ports
+        if port.TargetPort == settings.port and port.PublishedPort and port.Protocol in ("", "tcp")
+    ]
+    # Unlike other nodes, the node of a running task answers with any publish mode and policy.
+    host = next(_iter_node_hosts(view, tasks), "") if ports else ""
+    return addresses + [f"http://{host}:{port}" for port in ports if host]
+
+
+def _iter_node_hosts(view: View, tasks: Iterable[TaskEntry]) -> Iterator[str]:
+    for entry in tasks:
+        node = view.nodes.get(view.tasks.require(entry.id).node_id) if entry.is_running else None
+        if node is not None and (address := node.status.Addr):
+            yield f"[{address}]" if ":" in address else address
