@@ -19,6 +19,7 @@ COLD_START_TIMEOUT_S: Final = 60
 
 MAX_PEM_BYTES: Final = 24 * 1024
 """Maximum size of a certificate chain plus its key, which must fit in HAProxy's command buffer."""
+MAX_HTTP_PORTS: Final = 8
 MAX_HOSTS_PER_LABEL: Final = 100
 MAX_CERTIFICATE_NAMES: Final = 2 * MAX_HOSTS_PER_LABEL
 """Twice the limit per label, since a certificate covers both regular and preview host names."""
@@ -92,11 +93,28 @@ class HostRule(Struct, frozen=True, kw_only=True):
     The name may begin with `*.`, which matches one DNS label. The prefix is "" or begins with a
     slash, and matches whole segments. An exact name wins over `*.`, then the longest prefix.
     is_preview: requests go to the canary as long as it has targets.
+    port:       one of the route's `extra_ports`, or 0 for its main port.
     """
 
     name: str
     path: str = ""
     is_preview: bool = False
+    port: int = 0
+
+
+class ListenerSettings(Struct, frozen=True, kw_only=True):
+    """The swarm's settings for ports 80 and 443, which every route with host names carries.
+
+    balancers:    subnets whose connections begin with a header of the PROXY protocol.
+    default_host: the host name whose routes also serve the names that no route has.
+    health_path:  the path at which the gateway itself answers 200 for such names.
+    https_port:   the port at which clients reach port 443, for redirects.
+    """
+
+    balancers: tuple[str, ...] = ()
+    default_host: str = ""
+    health_path: str = ""
+    https_port: int = HTTPS_PORT
 
 
 class HostCertificate(Struct, frozen=True, kw_only=True):
@@ -112,7 +130,12 @@ class HostCertificate(Struct, frozen=True, kw_only=True):
 class HttpRoute(Struct, frozen=True, kw_only=True):
     """A service's HTTP port, which the gateway load-balances per request.
 
-    `hosts`, `certificates` and `acme_thumbprint` are set on only one of the service's networks.
+    `hosts`, `certificates`, `acme_thumbprint` and `listener` are set on only one of the service's
+    networks.
+    extra_ports:     further HTTP ports. A node serves each by a copy of the route with that `port`
+                     and its hosts, so all other settings apply to every port.
+    is_sticky:       a cookie keeps each user on one task.
+    allows_plain_http: requests on port 80 are served even if their host has a certificate.
     certificates:    plain HTTP requests for a host that has a certificate are redirected to HTTPS.
     acme_thumbprint: the ACME account key thumbprint, used to answer the hosts' HTTP challenges.
     trusted_proxies: subnets whose `Forwarded` and `X-Forwarded-…` headers are kept.
@@ -132,6 +155,10 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     is_counted: bool = False
     waits_for_task: bool = False
     repeats_requests: bool = False
+    extra_ports: tuple[int, ...] = ()
+    is_sticky: bool = False
+    allows_plain_http: bool = False
+    listener: ListenerSettings = ListenerSettings()
 
 
 class StatusClass(IntEnum):
