@@ -351,6 +351,7 @@ FIELD_CLASSES: Final[Mapping[str, Mapping[str, Mapping[str, FieldVisibility]]]] 
         "StackRollbackPlan": classify("Stack", Warnings=MESSAGE, Errors=MESSAGE),
         "StackDeployResponse": classify(Warnings=MESSAGE),
         "StackHistoryEntry": classify("Summary Author CreatedAt EndedAt Message Commit Images", Reason=MESSAGE, Errors=MESSAGE),
+        "WatchStatus": classify("StartedAt EndsAt", Reason=MESSAGE),
         "FailedTask": classify("Name Node", Error=MESSAGE, Log=LOGS, HealthOutput=LOGS, Note=MESSAGE),
         "StackServiceStatus": classify("Name Image", Message=MESSAGE),
         "StackStatus": classify("Name"),

@@ -292,6 +292,30 @@ class ServiceState(StrEnum):
     SUPERSEDED = "superseded"
 
 
+class WatchState(StrEnum):
+    """The state of the watch period that follows a deploy, with `skep.auto-rollback`."""
+
+    WATCHING = "watching"
+    PASSED = "passed"
+    FAILED = "failed"
+    """The release has failed. If the revision is still `deployed`, it could not be rolled back."""
+    CANCELLED = "cancelled"
+    """The period ended without a verdict, for example because of a newer deploy."""
+
+
+class WatchStatus(Struct, frozen=True, kw_only=True):
+    """The watch period of a revision.
+
+    EndsAt: its planned end while it lasts, and then its actual end.
+    Reason: why it has failed or was cancelled.
+    """
+
+    State: WatchState
+    StartedAt: str
+    EndsAt: str
+    Reason: str = ""
+
+
 class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     """A revision of a stack, and the result of its deploy.
 
@@ -300,6 +324,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Commit: for a rollback, the commit of the restored revision.
     Images: each service's image; empty if the deploy failed.
     Phase: the phase that the deploy is in, or ended in; null for a single-phase deploy.
+    Watch: the watch period; null if there is none, or if the deploy has not succeeded.
     """
 
     Number: int
@@ -314,6 +339,7 @@ class StackHistoryEntry(Struct, frozen=True, kw_only=True):
     Commit: str = ""
     Images: dict[str, str] = field(default_factory=dict)
     Phase: DeployPhase | None = None
+    Watch: WatchStatus | None = None
 
 
 class FailedTask(Struct, frozen=True, kw_only=True):

@@ -883,6 +883,7 @@ export interface StackHistoryEntry {
   Commit: string;
   Images: Record<string, string>;
   Phase: "images" | "backups" | "dependencies" | "jobs" | "services" | null;
+  Watch: WatchStatus | null;
 }
 
 export interface StackLogLine {
@@ -1090,6 +1091,13 @@ export interface VolumeOptions {
   Labels: Record<string, string> | null;
   Subpath: string;
   DriverConfig: VolumeDriverConfig | null;
+}
+
+export interface WatchStatus {
+  State: "watching" | "passed" | "failed" | "cancelled";
+  StartedAt: string;
+  EndsAt: string;
+  Reason: string;
 }
 
 export interface WhoAmI {
