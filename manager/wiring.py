@@ -25,7 +25,9 @@ from manager.leader.services import CurrentLeaderServices, LeaderEnv
 from manager.lifecycle.components import ManagerComponents
 from manager.lifecycle.process import ReadyNotice, run_process
 from manager.logs.leader_logs import LeaderLogs
+from manager.monitoring.alerts.loop import RunChecks
 from manager.monitoring.events.node_source import EventsEnv
+from manager.monitoring.overview.inspect import scan_cluster
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.outbound.http_metrics_provider import HttpMetricsProvider
 from manager.overload.heartbeat_repeater import HeartbeatRepeater
@@ -51,6 +53,7 @@ from manager.state.core.entry import EntryLimits
 from manager.state.directory import OpenedRaftLog, StateDirectory
 from manager.state.replicated_store import ReplicatedStore
 from manager.swarm.backup_file import AesGcmBackupCodec
+from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.image_verifier import RegistryImageVerifier
 from manager.tunnel.forwarder import TunnelForwarder
 from manager.tunnel.rpc import order_dial
@@ -62,6 +65,7 @@ from skep.api.access.control import AccessControl
 from skep.api.access.unrestricted import UNRESTRICTED
 from skep.api.addresses import local_address
 from skep.api.audit.recorder import DIRECTORY_NAME
+from skep.api.types.overview import Finding
 from skep.pki.channels import Credentials
 from skep.process.bursts import BurstCoalescer
 from skep.process.clock import Clock, SystemClock
@@ -259,9 +263,16 @@ def _wire(
     tunnels = Tunnels(
         options.advertise, partial(order_dial, lambda: consensus.leader_address, open_channel)
     )
-    leader = CurrentLeaderServices(_create_leader_env(core, issuer, image_verifier, tunnels))
+    manager_env, indexes = _create_manager_env(core), TaskIndexCache()
+
+    async def run_checks() -> tuple[list[Finding], float]:
+        return await scan_cluster(env, manager_env, access.recorder.list_problems(), indexes)
+
+    leader_env = _create_leader_env(core, issuer, image_verifier, tunnels, run_checks)
+    leader = CurrentLeaderServices(leader_env)
     env = _create_app_env(core, leader, issuer, autolock, image_verifier)
-    app = _create_app(core, env, tunnels, access)
+    app = _create_app(core, env, manager_env, tunnels, access)
+    app.state.task_index_cache = indexes
     return ManagerComponents(
         options=options,
         state=state,
@@ -290,7 +301,11 @@ def _wire(
 
 
 def _create_leader_env(
-    core: _Core, issuer: Issuer, image_verifier: RegistryImageVerifier, tunnels: Tunnels
+    core: _Core,
+    issuer: Issuer,
+    image_verifier: RegistryImageVerifier,
+    tunnels: Tunnels,
+    run_checks: RunChecks,
 ) -> LeaderEnv:
     return LeaderEnv(
         node_id=core.node_id,
@@ -307,6 +322,7 @@ def _create_leader_env(
         keep_verifier_ready=image_verifier.keep_ready,
         backups=AesGcmBackupCodec(),
         open_stream=tunnels.open,
+        run_checks=run_checks,
     )
 
 
@@ -349,8 +365,8 @@ def _create_app_env(
     )
 
 
-def _create_app(core: _Core, env: AppEnv, tunnels: Tunnels, access: ManagerAccess) -> FastAPI:
-    manager_env = ManagerEnv(
+def _create_manager_env(core: _Core) -> ManagerEnv:
+    return ManagerEnv(
         leadership=core.consensus,
         members=core.status,
         statuses=core.status,
@@ -360,6 +376,11 @@ def _create_app(core: _Core, env: AppEnv, tunnels: Tunnels, access: ManagerAcces
         clock=core.clock,
         read_disk_gauges=partial(read_disk_gauges, core.options.state_dir),
     )
+
+
+def _create_app(
+    core: _Core, env: AppEnv, manager_env: ManagerEnv, tunnels: Tunnels, access: ManagerAccess
+) -> FastAPI:
     forwarders = [
         Middleware(TunnelForwarder, tunnels, core.store.view, access.control),
         Middleware(PartitionExplainer, manager_env),

@@ -8,8 +8,6 @@ from typing import Any
 
 from manager.access.logins.operations import remove_expired_credentials
 from manager.allocator.loop import AllocateLoop
-from manager.data.status.core.alerts import ALERT_OUTBOX
-from manager.data.status.loop import AlertLoop
 from manager.health.core.partitions import PartitionTracker
 from manager.health.core.reports import HealthReports
 from manager.health.loop import track_partitioned_nodes
@@ -103,8 +101,6 @@ def create_service_loops(
         "rollout_series": partial(record_rollout_series, store, clock, now_ns, collector),
         "analysis": AnalysisLoop(store, clock, metrics_provider, connections, results).run,
         "notifications": NotificationLoop(store, clock, metrics_provider).run,
-        "alerts": AlertLoop(store, clock).run,
-        "alert notifications": NotificationLoop(store, clock, metrics_provider, ALERT_OUTBOX).run,
     }
 
 

@@ -34,6 +34,8 @@ from manager.leader.run_loops import Loop, TermLoops
 from manager.leader.service_loops import create_service_loops
 from manager.logs.broker import LogBroker
 from manager.loops.controller import run_on_demand
+from manager.monitoring.alerts.core.outbox import ALERT_OUTBOX
+from manager.monitoring.alerts.loop import AlertLoop, RunChecks
 from manager.monitoring.stats.loop import StatsLoop
 from manager.nodes.role_loop import RoleLoop
 from manager.outbound.metrics_provider import MetricsProvider
@@ -44,6 +46,7 @@ from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
 from manager.rollouts.collector import RolloutCollector
+from manager.rollouts.notifications.loop import NotificationLoop
 from manager.runs.loop import OneOffLoop
 from manager.secrets.sources import (
     SourceClient,
@@ -89,6 +92,7 @@ class LeaderEnv:
     keep_verifier_ready: Callable[[], Awaitable[None]]
     open_stream: OpenStream
     backups: BackupCodec
+    run_checks: RunChecks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -186,6 +190,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "access feed": access_feed.run,
             "dispatch": dispatch.run,
             "stats": StatsLoop(store, clock, sessions.stats).run,
+            "alerts": AlertLoop(store, clock, env.run_checks, traffic_verdicts).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,
@@ -220,6 +225,7 @@ def _create_cluster_loops(env: LeaderEnv) -> dict[str, Loop]:
 
     return {
         "overload": partial(announce_overload, env.node_id, store, env.load.meter, clock),
+        "webhooks": NotificationLoop(store, clock, env.metrics_provider, ALERT_OUTBOX).run,
         "roles": RoleLoop(env.node_id, store, env.members).run,
         "rotation": RootRotationLoop(store, env.issuer).run,
         "join tokens": JoinTokenLoop(store, clock, env.issuer).run,

@@ -12,16 +12,17 @@ from msgspec.structs import replace
 from manager.autoscale.status import list_autoscalers
 from manager.monitoring.env import MonitoringEnv
 from manager.monitoring.overview.core.cluster import ManagerLink, Voter
-from manager.monitoring.overview.core.overview import Observations, build_overview
+from manager.monitoring.overview.core.overview import Observations, build_overview, list_findings
 from manager.relay.partition import explain_partition
 from manager.routing.env import ManagerEnv
 from manager.secrets.findings import iter_secret_checks
+from manager.state.core.query import View
 from manager.state.queries.scopes import get_access_policy
 from manager.swarm.status import get_cluster_status
 from manager.tasks.index_cache import TaskIndexCache
 from manager.trust.admission import list_mirrors
 from skep.api.access.unrestricted import UNRESTRICTED
-from skep.api.types.overview import Overview
+from skep.api.types.overview import Finding, Overview
 
 log = structlog.get_logger(__name__)
 
@@ -38,6 +39,28 @@ async def inspect_cluster(
 
     `is_stale` means that no leader has confirmed that this manager's state is up to date.
     """
+    view, observed = await _observe(env, manager, audit_problems, indexes, is_stale=is_stale)
+    return await asyncio.to_thread(build_overview, view, observed, manager.clock.now_ns())
+
+
+async def scan_cluster(
+    env: MonitoringEnv, manager: ManagerEnv, audit_problems: Sequence[str], indexes: TaskIndexCache
+) -> tuple[list[Finding], float]:
+    """Return all findings, and the seconds that the checks took without waiting for managers."""
+    view, observed = await _observe(env, manager, audit_problems, indexes, is_stale=False)
+    started_s = manager.clock.now_s()
+    findings = await asyncio.to_thread(list_findings, view, observed, manager.clock.now_ns())
+    return findings, manager.clock.now_s() - started_s
+
+
+async def _observe(
+    env: MonitoringEnv,
+    manager: ManagerEnv,
+    audit_problems: Sequence[str],
+    indexes: TaskIndexCache,
+    *,
+    is_stale: bool,
+) -> tuple[View, Observations]:
     failures: dict[str, str] = {}
 
     async def explain_missing_leader() -> str:
@@ -81,11 +104,11 @@ async def inspect_cluster(
         observed = replace(observed, autoscalers=list_autoscalers(env))
     with _record_failure("registry mirrors", failures):
         observed = replace(observed, registry_mirrors=await list_mirrors(env))
-    view, now_ns = env.store.view(), manager.clock.now_ns()
+    view = env.store.view()
     if await indexes.try_update(env.store):
         async with indexes.open(env.store) as (view, index):
             observed = replace(observed, slot_counts=index.count_slots(view.services.scan()))
-    return await asyncio.to_thread(build_overview, view, observed, now_ns)
+    return view, observed
 
 
 @contextmanager

@@ -101,7 +101,7 @@ KINDS: Final[dict[str, int]] = {
     "volume_inventory": 4,
     "local_image": 4,
     "volume_operation": 4,
-    "alert": 4,
+    "alert_queue": 4,
     "volume_backup": 4,
     "backup_repository": 4,
 }

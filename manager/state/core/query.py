@@ -11,7 +11,7 @@ from manager.state.core.state import StoreState
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
-    ALERTS,
+    ALERT_QUEUES,
     BACKUP_REPOSITORIES,
     CERTIFICATES,
     CLAIMS,
@@ -196,7 +196,7 @@ class View:
     volume_operations = _RowsAttribute(VOLUME_OPERATIONS)
     volume_backups = _RowsAttribute(VOLUME_BACKUPS)
     backup_repositories = _RowsAttribute(BACKUP_REPOSITORIES)
-    alerts = _RowsAttribute(ALERTS)
+    alert_queues = _RowsAttribute(ALERT_QUEUES)
     local_images = _RowsAttribute(LOCAL_IMAGES)
     extensions = _RowsAttribute(EXTENSIONS)
     resources = _RowsAttribute(RESOURCES)

@@ -20,7 +20,7 @@ from manager.state.core.errors import NoSuchObject
 from manager.state.core.node_local import NODE_LOCAL_NETWORKS
 from manager.state.core.secret_references import list_secret_and_config_ids
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
-from manager.state.objects.alert import Alert
+from manager.state.objects.alert import AlertQueue
 from manager.state.objects.backup import BackupRepository, VolumeBackup
 from manager.state.objects.certificate import AcmeAccount, Certificate
 from manager.state.objects.claim import Claim
@@ -436,7 +436,7 @@ VOLUME_BACKUPS: Table[VolumeBackup] = Table(
 BACKUP_REPOSITORIES: Table[BackupRepository] = Table(
     "backup_repository", BackupRepository, {"owner": _attribute_index("owner")}
 )
-ALERTS: Table[Alert] = Table("alert", Alert, {})
+ALERT_QUEUES: Table[AlertQueue] = Table("alert_queue", AlertQueue, {})
 EXTENSIONS: Table[Extension] = Table(
     "extension", Extension, _ANNOTATION_INDEXES, name=_annotated_name
 )
@@ -499,6 +499,6 @@ TABLES: Mapping[str, Table[Any]] = {
         CERTIFICATES, ACME_ACCOUNTS, SIGNING_KEYS, SYNC_PROBLEMS, STACK_REVISIONS,
         ACCESS_SETTINGS, USERS, CREDENTIALS, USED_ID_TOKENS,
         NODE_VOLUMES, VOLUME_INVENTORIES, LOCAL_IMAGES,
-        VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERTS,
+        VOLUME_OPERATIONS, VOLUME_BACKUPS, BACKUP_REPOSITORIES, ALERT_QUEUES,
     )
 }  # fmt: skip

@@ -20,7 +20,7 @@ from manager.state.core.query import Rows
 from manager.state.core.tables import (
     ACCESS_SETTINGS,
     ACME_ACCOUNTS,
-    ALERTS,
+    ALERT_QUEUES,
     BACKUP_REPOSITORIES,
     CERTIFICATES,
     CLAIMS,
@@ -184,7 +184,7 @@ class Transaction:
     volume_operations = _EditableRowsAttribute(VOLUME_OPERATIONS)
     volume_backups = _EditableRowsAttribute(VOLUME_BACKUPS)
     backup_repositories = _EditableRowsAttribute(BACKUP_REPOSITORIES)
-    alerts = _EditableRowsAttribute(ALERTS)
+    alert_queues = _EditableRowsAttribute(ALERT_QUEUES)
     local_images = _EditableRowsAttribute(LOCAL_IMAGES)
     extensions = _EditableRowsAttribute(EXTENSIONS)
     resources = _EditableRowsAttribute(RESOURCES)

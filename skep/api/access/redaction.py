@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
-from skep.api.labels.table.notifications import BACKUP_NOTIFY, NOTIFY
+from skep.api.labels.table.notifications import ALERT_NOTIFY, NOTIFY
 from skep.api.labels.table.rollout_checks import ROLLOUT_WEBHOOK
 
 if TYPE_CHECKING:
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 HIDDEN: Final = "(hidden)"
 
 # A webhook URL is redacted entirely, since its path is often its only credential.
-_WEBHOOK_LABELS: Final = frozenset({NOTIFY.name, BACKUP_NOTIFY.name, ROLLOUT_WEBHOOK.name})
+_WEBHOOK_LABELS: Final = frozenset({NOTIFY.name, ALERT_NOTIFY.name, ROLLOUT_WEBHOOK.name})
 _CREDENTIAL_KEY: Final = re.compile(
     r"(?:password|passwd|[-_]pass|secret|token|credentials?|(?:api|access|secret)[-_.]?key)\Z",
     re.IGNORECASE,

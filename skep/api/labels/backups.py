@@ -16,7 +16,6 @@ from skep.api.labels.table.backups import (
     BACKUP_REPOSITORY,
     BACKUPS,
 )
-from skep.api.labels.table.notifications import BACKUP_NOTIFY
 from skep.api.types.containers import Mount, VolumeOptions
 from skep.api.types.services import ServiceSpec
 from skep.api.types.tasks import TaskSpec
@@ -25,12 +24,8 @@ COMMAND_LABELS: Final = (BACKUP_DUMP, BACKUP_LOAD, BACKUP_BEFORE, BACKUP_AFTER)
 
 
 def select_backup_labels(labels: Mapping[str, str]) -> dict[str, str]:
-    """Return the backup labels among an object's labels, except those of notifications."""
-    return {
-        key: text
-        for key, text in labels.items()
-        if key.startswith(BACKUPS.prefix) and not key.startswith(BACKUP_NOTIFY.name)
-    }
+    """Return the backup labels among an object's labels."""
+    return {key: text for key, text in labels.items() if key.startswith(BACKUPS.prefix)}
 
 
 def get_mount_backup_labels(mount: Mount) -> dict[str, str]:

@@ -82,19 +82,26 @@ def test_failing_backup_is_reported_until_one_succeeds(manager):
     with run_receiver(manager, home) as receiver:
         address = f"{receiver.address}/on-call\n{(home / 'ca.pem').read_text()}"
         (home / "webhook-address.txt").write_text(address)
-        shell.run(manager, example("monitoring.md", "backup-notify"))
+        shell.run(manager, example("notifications.md", "notify"))
         set_hook("exit 3")
         shell.run(manager, "skep volume backup shop_rows", exit_code=1)
-        wait_until(lambda: receiver.requests("/on-call"), "the notification of the failure")
+        wait_until(
+            lambda: receiver.list_events("/on-call", "shop_rows"),
+            "the notification of the failure",
+            90,
+        )
         status = shell.run(manager, "skep status --strict", exit_code=1)
         metrics = manager.run("busybox", "wget", "-qO-", f"http://{METRICS}/metrics")
         set_hook("true")
         shell.run(manager, "skep volume backup shop_rows")
-        wait_until(lambda: receiver.requests("/on-call")[1:], "the notification of its end")
+        wait_until(
+            lambda: receiver.list_events("/on-call", "shop_rows")[1:],
+            "the notification of its end",
+            120,
+        )
 
     assert "volume/shop_rows: the last backup has failed, and there is no good one" in status
     assert 'skep_backup_failures{kind="volume",name="shop_rows"} 1' in metrics
-    events = [post.body["Event"] for post in receiver.requests("/on-call")]
-    assert events == ["backup_problem", "backup_resolved"]
+    assert receiver.list_events("/on-call", "shop_rows") == ["problem", "resolved"]
     assert get_volume(manager)["LastBackup"] != ""
     assert "Advice" not in shell.run(manager, "skep status --strict 2>&1")

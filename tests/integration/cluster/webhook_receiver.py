@@ -40,6 +40,11 @@ class Receiver(NamedTuple):
         *lines, _unfinished = (self.directory / _LOG).read_text().split("\n")
         return [post for line in lines if (post := Post(*json.loads(line))).path == path]
 
+    def list_events(self, path: str, name: str) -> list[str]:
+        """Return the events of the notifications about one object's problems."""
+        notifications = (n for post in self.requests(path) for n in post.body["Notifications"])
+        return [n["Event"] for n in notifications if n["Name"] == name]
+
 
 def write_certificate(directory: Path, name: str) -> None:
     """Write NAME.pem and NAME.key: a self-signed certificate for 127.0.0.1, as users make one."""

@@ -45,7 +45,7 @@ from skep.api.labels.row import LabelScope
 from skep.api.labels.table.backups import BACKUP_REPOSITORY
 from skep.api.labels.table.cluster import ACME_CA
 from skep.api.labels.table.http import HTTP_CERTIFICATE
-from skep.api.labels.table.notifications import BACKUP_NOTIFY_SECRET, NOTIFY_SECRET
+from skep.api.labels.table.notifications import ALERT_NOTIFY_SECRET, NOTIFY_SECRET
 from skep.api.labels.table.vault import VAULT_CA
 from skep.api.types.access import Entitlement
 from skep.api.types.objects import Driver
@@ -57,7 +57,7 @@ _SWARM_LABELS: Final = (
     ACME_CA.name,
     VAULT_CA.name,
     NOTIFY_SECRET.name,
-    BACKUP_NOTIFY_SECRET.name,
+    ALERT_NOTIFY_SECRET.name,
     BACKUP_REPOSITORY.name,
 )
 """The swarm's labels that name a secret or config. A secret wins over a same-named config."""

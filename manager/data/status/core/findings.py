@@ -8,7 +8,7 @@ from typing import Final
 from manager.data.core.copies import CopyKind
 from manager.data.core.groups import is_slot_mounting
 from manager.data.status.core.problems import get_subject, is_stuck, list_problems
-from manager.reporting.finding import FindingSubject, join_names
+from manager.reporting.finding import join_names
 from manager.services.core.backup_settings import (
     group_by_volume,
     iter_labelled_mounts,
@@ -34,8 +34,8 @@ _PROGRESS_REASONS: Final = {
 
 
 def check_data(view: View, now_ns: int) -> Iterator[Finding]:
-    """Yield the problems of backups, the moves and restores, and undelivered notifications."""
-    yield from (problem.finding for problem in list_problems(view, now_ns))
+    """Yield the problems of backups, and the moves and restores in progress."""
+    yield from list_problems(view, now_ns)
     for operation in view.volume_operations:
         reason = _PROGRESS_REASONS.get(operation.kind)
         if reason and operation.volumes and operation.is_active and not is_stuck(operation, now_ns):
@@ -43,12 +43,6 @@ def check_data(view: View, now_ns: int) -> Iterator[Finding]:
             message += f": {operation.message}" if operation.message else ""
             subject = get_subject(operation.volumes[0])
             yield subject.report(Level.PROGRESS, reason, message, "skep volume operations")
-    for alert in view.alerts:
-        if alert.error:
-            message = f"the notification about {alert.reason} was not delivered: {alert.error}"
-            command = "skep help labels skep.backup.notify"
-            subject = FindingSubject(alert.kind, alert.name)
-            yield subject.report(Level.WARNING, "notification-failed", message, command)
 
 
 def list_advice(view: View) -> list[StatusAdvice]:

@@ -37,7 +37,7 @@ def build_backup_gauges(view: View, now_ns: int) -> list[Gauge]:
             {labels: _count(check.failure) for labels, check in checks.items()},
         ),
     }
-    findings = (problem.finding for problem in list_problems(view, now_ns))
+    findings = list_problems(view, now_ns)
     problems = {(f.Kind, f.Name, f.Reason, f.Level.value): 1.0 for f in findings}
     return [
         *(

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from msgspec import Struct
-
 from manager.data.backups.core.schedule import compute_backup_due_ns, compute_check_due_ns
 from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.orchestrator.core.cron_schedule import CronSchedule
@@ -36,41 +34,21 @@ _FAILURES_OF_AN_ERROR: Final = 3
 _BACKUP_KINDS: Final = (VolumeOperationKind.BACKUP, VolumeOperationKind.CLUSTER_BACKUP)
 
 
-class DataProblem(Struct, frozen=True):
-    """A finding, and a key that stays the same for as long as its subject has any problem.
-
-    is_unattended:  no user has seen it as the result of a command.
-    """
-
-    key: str
-    finding: Finding
-    is_unattended: bool = True
-
-
-def list_problems(view: View, now_ns: int) -> list[DataProblem]:
+def list_problems(view: View, now_ns: int) -> list[Finding]:
     """Return the problems of the visible backups, repositories and operations."""
-    backups = [
-        DataProblem(f"backup/{record.volume}", finding, is_unattended=bool(record.schedule))
-        for record in view.volume_backups
-        if (finding := check_backup(view, record, now_ns))
-    ]
+    backups = (check_backup(view, record, now_ns) for record in view.volume_backups)
     repositories = [
-        p for record in view.backup_repositories for p in _check_repository(view, record, now_ns)
+        f for record in view.backup_repositories for f in _check_repository(view, record, now_ns)
     ]
-    operations = [
-        DataProblem(f"operation/{operation.id}", _report_stuck(operation))
-        for operation in view.volume_operations
-        if is_stuck(operation, now_ns)
-    ]
-    return [*_check_pause(view), *backups, *repositories, *operations]
+    operations = [_report_stuck(o) for o in view.volume_operations if is_stuck(o, now_ns)]
+    return [*_check_pause(view), *filter(None, backups), *repositories, *operations]
 
 
-def _check_pause(view: View) -> Iterator[DataProblem]:
+def _check_pause(view: View) -> Iterator[Finding]:
     if are_backups_paused(view) and any(record.schedule for record in view.volume_backups):
         message = "no backup schedule runs since the restore: recover the volumes, and then back up"
         command = "skep cluster backup --repository"
-        finding = get_subject(CLUSTER_STATE).report(Level.ERROR, "backups-paused", message, command)
-        yield DataProblem("paused", finding)
+        yield get_subject(CLUSTER_STATE).report(Level.ERROR, "backups-paused", message, command)
 
 
 def get_subject(volume: str) -> FindingSubject:
@@ -131,24 +109,21 @@ def _compute_deadline_ns(view: View, record: VolumeBackup, due_ns: int) -> int:
     return max(deadline_ns, min(next_ns, due_ns + _MAX_RUN_NS))
 
 
-def _check_repository(view: View, record: BackupRepository, now_ns: int) -> Iterator[DataProblem]:
+def _check_repository(view: View, record: BackupRepository, now_ns: int) -> Iterator[Finding]:
     subject, name = FindingSubject("repository", record.secret), record.secret
     command = f"skep volume check {name}"
     due_ns = compute_check_due_ns(record, find_cron_schedule(BACKUP_CHECK, get_swarm_labels(view)))
     if failure := _drop_cancelled(record.check.failure):
         message = "its check has failed, so a restore may fail too: "
         message += hide_in_text(failure.message)
-        finding = subject.report(Level.ERROR, "repository-check-failed", message, command)
-        yield DataProblem(f"check/{name}", finding)
+        yield subject.report(Level.ERROR, "repository-check-failed", message, command)
     elif 0 < due_ns < now_ns - _CHECK_LATE_AFTER_NS:
         message = f"its check of {_format_time(due_ns)} is late"
-        finding = subject.report(Level.WARNING, "repository-check-late", message, command)
-        yield DataProblem(f"check/{name}", finding)
+        yield subject.report(Level.WARNING, "repository-check-late", message, command)
     if failure := _drop_cancelled(record.prune.failure):
         message = f"expired snapshots cannot be deleted: {hide_in_text(failure.message)}"
         command = f"skep volume check --prune {name}"
-        finding = subject.report(Level.WARNING, "repository-prune-failed", message, command)
-        yield DataProblem(f"prune/{name}", finding)
+        yield subject.report(Level.WARNING, "repository-prune-failed", message, command)
 
 
 def _drop_cancelled(failure: BackupFailure | None) -> BackupFailure | None:

@@ -18,6 +18,7 @@ from manager.gateway.core.status import ORDER_IN_PROGRESS, build_gateway_status
 from manager.health.core.findings import check_node_problems, check_paths
 from manager.identity.core.keyring import check_signing_keys
 from manager.images.core.findings import check_local_images
+from manager.monitoring.alerts.core.outbox import check_deliveries
 from manager.monitoring.overview.core.cluster import (
     ManagerLink,
     Voter,
@@ -89,12 +90,7 @@ class Observations(Struct, frozen=True, kw_only=True):
 
 def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
     """Return the cluster's problems and the changes in progress."""
-    findings = sorted(
-        _iter_findings(view, observed, now_ns),
-        key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
-    )
-    if is_change_disabled(view, SUGGESTED_COMMANDS):
-        findings = [replace(f, Command=_DOCKER_VERBS.sub("docker ", f.Command)) for f in findings]
+    findings = list_findings(view, observed, now_ns)
     counts = {level: sum(finding.Level is level for finding in findings) for level in Level}
     problem_count = counts[Level.ERROR] + counts[Level.WARNING]
     return Overview(
@@ -107,6 +103,17 @@ def build_overview(view: View, observed: Observations, now_ns: int) -> Overview:
         Hazards=list_cluster_risks(view)[:MAX_FINDINGS],
         Advice=list_advice(view),
     )
+
+
+def list_findings(view: View, observed: Observations, now_ns: int) -> list[Finding]:
+    """Return all findings, the most severe first."""
+    findings = sorted(
+        _iter_findings(view, observed, now_ns),
+        key=lambda f: (_LEVELS.index(f.Level), _KINDS.index(f.Kind), f.Name),
+    )
+    if is_change_disabled(view, SUGGESTED_COMMANDS):
+        findings = [replace(f, Command=_DOCKER_VERBS.sub("docker ", f.Command)) for f in findings]
+    return findings
 
 
 def _iter_findings(view: View, observed: Observations, now_ns: int) -> Iterator[Finding]:
@@ -164,6 +171,7 @@ def _iter_checks(
     yield "backups", partial(check_data, view, now_ns)
     yield from observed.secret_checks(view, now_ns)
     yield "autoscaling", partial(_check_autoscalers, observed.autoscalers)
+    yield "webhooks", partial(check_deliveries, view, has_cluster_wide_access=may_read_messages)
     yield "the gateway", partial(_check_gateway, view, observed.gateway_reports or {}, now_ns)
 
 

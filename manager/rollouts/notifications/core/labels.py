@@ -1,4 +1,4 @@
-"""The labels `skep.rollout.notify` and `skep.backup.notify`, which configure webhooks.
+"""The labels `skep.rollout.notify` and `skep.notify`, which configure webhooks.
 
 A service's labels take precedence over the swarm's.
 """

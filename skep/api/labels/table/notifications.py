@@ -1,4 +1,4 @@
-"""The labels that configure notifications about rollouts and backups."""
+"""The labels that configure notifications about rollouts and problems."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from skep.api.labels.table.rollouts import STORED_OFF_WORDS
 from skep.api.labels.value_types import SECRET_NAME, URL, choice, or_off
 
 NOTIFICATIONS: Final = Topic("notifications", "rollouts.md#notifications")
-BACKUP_NOTIFICATIONS: Final = Topic("notifications about backups", "monitoring.md#notifications")
+ALERTS: Final = Topic("notifications about problems", "notifications.md")
 
 
 def _require_either(address: Label[str], secret: Label[str]) -> Prerequisite:
@@ -59,22 +59,22 @@ NOTIFY_FORMAT: Final = Label(
     help="The format of notifications.",
 )
 
-BACKUP_NOTIFY: Final = replace(
+ALERT_NOTIFY: Final = replace(
     NOTIFY,
-    name="skep.backup.notify",
-    topic=BACKUP_NOTIFICATIONS,
+    name="skep.notify",
+    topic=ALERTS,
     since="0.4.0",
-    help="The address to which notifications about problems of backups are sent.",
+    help="The address to which the start and end of each problem in `skep status` are sent.",
 )
-BACKUP_NOTIFY_SECRET: Final = replace(
-    NOTIFY_SECRET, name="skep.backup.notify.secret", topic=BACKUP_NOTIFICATIONS, since="0.4.0"
+ALERT_NOTIFY_SECRET: Final = replace(
+    NOTIFY_SECRET, name="skep.notify.secret", topic=ALERTS, since="0.4.0"
 )
-BACKUP_NOTIFY_FORMAT: Final = replace(
+ALERT_NOTIFY_FORMAT: Final = replace(
     NOTIFY_FORMAT,
-    name="skep.backup.notify.format",
-    topic=BACKUP_NOTIFICATIONS,
+    name="skep.notify.format",
+    topic=ALERTS,
     since="0.4.0",
-    needs=(_require_either(BACKUP_NOTIFY, BACKUP_NOTIFY_SECRET),),
+    needs=(_require_either(ALERT_NOTIFY, ALERT_NOTIFY_SECRET),),
 )
 
 
@@ -87,5 +87,5 @@ class Receiver(Struct, frozen=True):
 
 
 ROLLOUT_RECEIVER: Final = Receiver(NOTIFY, NOTIFY_SECRET, NOTIFY_FORMAT)
-BACKUP_RECEIVER: Final = Receiver(BACKUP_NOTIFY, BACKUP_NOTIFY_SECRET, BACKUP_NOTIFY_FORMAT)
-RECEIVERS: Final = (ROLLOUT_RECEIVER, BACKUP_RECEIVER)
+ALERT_RECEIVER: Final = Receiver(ALERT_NOTIFY, ALERT_NOTIFY_SECRET, ALERT_NOTIFY_FORMAT)
+RECEIVERS: Final = (ROLLOUT_RECEIVER, ALERT_RECEIVER)

@@ -16,7 +16,7 @@ from manager.state.core.snapshot import encode_snapshot
 from manager.state.core.state import StoreState
 from manager.state.core.transaction import Transaction
 from manager.state.objects.access import AccessSettings, StoredCredential, StoredUser, UsedIdToken
-from manager.state.objects.alert import Alert
+from manager.state.objects.alert import Alert, AlertEvent, AlertEventType, AlertQueue
 from manager.state.objects.backup import (
     BackupFailure,
     BackupRepository,
@@ -153,7 +153,18 @@ def _create(tx: Transaction, schema: int) -> None:
         )
         tx.volume_backups.create(VolumeBackup(id="vb1", last_good=good, failure=failure))
         tx.backup_repositories.create(BackupRepository(id="br1", check=Upkeep(failure=failure)))
-        tx.alerts.create(Alert(id="al1", kind="volume", name="data", is_announced=True))
+        alert = Alert(
+            key="k",
+            kind="volume",
+            name="data",
+            level="error",
+            reason="backup-late",
+            message="late",
+            command="skep status",
+            since_ns=1,
+        )
+        batch = [AlertEvent(AlertEventType.PROBLEM, alert, 1)]
+        tx.alert_queues.create(AlertQueue(id="swarm", alerts=[alert], batch=batch, batches_ns=[1]))
         cleanups = [Cleanup(node_id="n1", volume="data")]
         tx.volume_operations.create(VolumeOperation(id="vo1", volumes=["data"], cleanups=cleanups))
     tx.resources.create(

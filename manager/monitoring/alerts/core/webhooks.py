@@ -1,0 +1,95 @@
+"""Choose the webhooks that hear of a problem.
+
+A service with its own labels `skep.notify…` takes its problems, and those of its stack and of the
+volumes that it backs up, away from the swarm's webhook.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from hashlib import sha256
+from typing import Final
+
+from msgspec import Struct
+
+from manager.rollouts.notifications.core.labels import find_webhook_labels, has_webhook_labels
+from manager.services.core.backup_settings import (
+    group_by_volume,
+    iter_labelled_mounts,
+    select_own_mounts,
+)
+from manager.state.core.query import View
+from manager.state.core.transaction import Transaction
+from manager.state.objects.service import Service
+from skep.api.labels.table.notifications import ALERT_RECEIVER
+from skep.api.types.stacks import NAMESPACE_LABEL
+
+_LABELS: Final = (ALERT_RECEIVER.address, ALERT_RECEIVER.secret, ALERT_RECEIVER.format)
+
+
+class Webhook(Struct, frozen=True):
+    """A receiver: the id of its queue, and a service that has its labels ("" for the swarm)."""
+
+    id: str
+    service_id: str = ""
+
+
+_SWARM: Final = Webhook("swarm")
+
+
+class WebhookRouter:
+    """The webhooks of a view of the state."""
+
+    def __init__(self, view: View) -> None:
+        self.webhooks: dict[str, Webhook] = {}
+        self._default = {_SWARM.id} if find_labels("", view) is not None else set()
+        self._ids: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+        if self._default:
+            self.webhooks[_SWARM.id] = _SWARM
+        for service in sorted(iter_subscribers(view), key=lambda service: service.id):
+            self._add(view, service)
+        if self._ids:
+            self._add_volumes(view)
+
+    def route(self, kind: str, name: str) -> set[str]:
+        """Return the ids of the webhooks that hear of an object's problems."""
+        return self._ids.get((kind, name), self._default)
+
+    def _add(self, view: View, service: Service) -> None:
+        ids = self._ids["service", service.spec.Name]  # stays empty if the label is `off`
+        if (labels := find_labels(service.id, view)) is None:
+            return
+        # Services with equal labels share a queue, and so its requests and its rate limit.
+        stack = labels.get(NAMESPACE_LABEL, "")
+        values = [stack, *(labels.get(label.name, "") for label in _LABELS)]
+        webhook = Webhook(sha256(repr(values).encode()).hexdigest()[:25], service.id)
+        self.webhooks.setdefault(webhook.id, webhook)
+        ids.add(webhook.id)
+        if stack:
+            self._ids["stack", stack].add(webhook.id)
+
+    def _add_volumes(self, view: View) -> None:
+        for volume, mounts in group_by_volume(iter_labelled_mounts(view)).items():
+            for mount in select_own_mounts(view, mounts):
+                if ("service", mount.spec.Name) in self._ids:
+                    self._ids["volume", volume] |= self._ids["service", mount.spec.Name]
+
+
+def iter_subscribers(view: View) -> Iterator[Service]:
+    """Yield the services that configure a webhook, or switch it off."""
+    for label in (ALERT_RECEIVER.address, ALERT_RECEIVER.secret):
+        yield from filter(is_subscriber, view.services.by(label=label.name))
+
+
+def is_subscriber(service: Service) -> bool:
+    """Return whether a service configures a webhook, or switches it off."""
+    return not service.is_removed and has_webhook_labels(ALERT_RECEIVER, service.spec.Labels)
+
+
+def find_labels(service_id: str, view: View | Transaction) -> Mapping[str, str] | None:
+    """Return the labels of a webhook; None once the service or swarm that had them has none."""
+    service = view.services.get(service_id)
+    if service_id and not (service and is_subscriber(service)):
+        return None
+    return find_webhook_labels(view, ALERT_RECEIVER, service)
