@@ -139,34 +139,35 @@ def _member_from_wire(member: overlay_pb2.Member) -> Member:
 
 
 def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
-    return overlay_pb2.ServiceEndpoint(
+    route = b"" if service.http is None else msgspec.msgpack.encode(service.http)
+    has_guard = service.http is not None and service.http.options.has_guard
+    message = overlay_pb2.ServiceEndpoint(
         id=service.id,
         names=service.names,
         addresses=service.addresses,
         targets=_weights_to_wire(service.targets),
-        ports=_ports_to_wire(service, is_limited=False),
-        limited_ports=_ports_to_wire(service, is_limited=True),
         local_only=service.is_local_only,
         health_port=service.health_port,
-        http=b"" if service.http is None else msgspec.msgpack.encode(service.http),
+        http=b"" if has_guard else route,
+        guarded_http=route if has_guard else b"",
     )
-
-
-def _ports_to_wire(service: OverlayService, *, is_limited: bool) -> list[overlay_pb2.Port]:
-    return [
-        overlay_pb2.Port(
-            protocol=port.Protocol or "tcp",
-            published=port.PublishedPort,
-            target=port.TargetPort,
-            subnets=subnets,
+    for port in service.ports:
+        protocol = port.Protocol or "tcp"
+        subnets = service.port_subnets.get((protocol, port.PublishedPort))
+        if service.is_guarded_port(port):
+            ports = message.guarded_ports
+        else:
+            ports = message.ports if subnets is None else message.limited_ports
+        ports.add(
+            protocol=protocol, published=port.PublishedPort, target=port.TargetPort, subnets=subnets
         )
-        for port in service.ports
-        for subnets in [service.port_subnets.get((port.Protocol or "tcp", port.PublishedPort))]
-        if (subnets is not None) is is_limited
-    ]
+    return message
 
 
 def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
+    route = _route_from_wire(service.guarded_http or service.http)
+    guarded_ports = service.guarded_ports if route and route.options.has_guard else ()
+    limited_ports = (*service.limited_ports, *(port for port in guarded_ports if port.subnets))
     return OverlayService(
         id=service.id,
         names=tuple(service.names),
@@ -174,14 +175,14 @@ def _service_from_wire(service: overlay_pb2.ServiceEndpoint) -> OverlayService:
         targets={target.member_id: target.weight for target in service.targets},
         ports=tuple(
             PortConfig(Protocol=port.protocol, PublishedPort=port.published, TargetPort=port.target)
-            for port in (*service.ports, *service.limited_ports)
+            for port in (*service.ports, *service.limited_ports, *guarded_ports)
         ),
         port_subnets={
-            (port.protocol, port.published): tuple(port.subnets) for port in service.limited_ports
+            (port.protocol, port.published): tuple(port.subnets) for port in limited_ports
         },
         is_local_only=service.local_only,
         health_port=service.health_port,
-        http=_route_from_wire(service.http),
+        http=route,
     )
 
 

@@ -251,6 +251,8 @@ def compute_published_targets(
             port, target_port = _to_port(config), config.TargetPort
             host_weights = host_targets.setdefault(port, {})
             sandbox_weights = sandbox_targets.setdefault(port, {})
+            if service.is_guarded_port(config):
+                continue  # without targets, the port is closed while the gateway does not serve it
             remote_weights: dict[int, int] = {}
             for address, weight in _iter_eligible_targets(env, service, members):
                 if address in gwbridge_addresses:

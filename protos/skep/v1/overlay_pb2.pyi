@@ -186,7 +186,7 @@ class Member(_message.Message):
     def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., node_id: _Optional[str] = ..., node_address: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
-    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports")
+    __slots__ = ("id", "names", "addresses", "targets", "ports", "local_only", "health_port", "http", "limited_ports", "guarded_http", "guarded_ports")
     ID_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
@@ -196,6 +196,8 @@ class ServiceEndpoint(_message.Message):
     HEALTH_PORT_FIELD_NUMBER: _ClassVar[int]
     HTTP_FIELD_NUMBER: _ClassVar[int]
     LIMITED_PORTS_FIELD_NUMBER: _ClassVar[int]
+    GUARDED_HTTP_FIELD_NUMBER: _ClassVar[int]
+    GUARDED_PORTS_FIELD_NUMBER: _ClassVar[int]
     id: str
     names: _containers.RepeatedScalarFieldContainer[str]
     addresses: _containers.RepeatedScalarFieldContainer[str]
@@ -205,7 +207,9 @@ class ServiceEndpoint(_message.Message):
     health_port: int
     http: bytes
     limited_ports: _containers.RepeatedCompositeFieldContainer[Port]
-    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ...) -> None: ...
+    guarded_http: bytes
+    guarded_ports: _containers.RepeatedCompositeFieldContainer[Port]
+    def __init__(self, id: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., addresses: _Optional[_Iterable[str]] = ..., targets: _Optional[_Iterable[_Union[Target, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., local_only: _Optional[bool] = ..., health_port: _Optional[int] = ..., http: _Optional[bytes] = ..., limited_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ..., guarded_http: _Optional[bytes] = ..., guarded_ports: _Optional[_Iterable[_Union[Port, _Mapping]]] = ...) -> None: ...
 
 class Target(_message.Message):
     __slots__ = ("member_id", "weight")

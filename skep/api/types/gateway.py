@@ -12,6 +12,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from skep.api.types.http_options import NO_OPTIONS, HttpOptions
+
 HTTP_PORT: Final = 80
 HTTPS_PORT: Final = 443
 COLD_START_TIMEOUT_S: Final = 60
@@ -94,12 +96,14 @@ class HostRule(Struct, frozen=True, kw_only=True):
     slash, and matches whole segments. An exact name wins over `*.`, then the longest prefix.
     is_preview: requests go to the canary as long as it has targets.
     port:       one of the route's `extra_ports`, or 0 for its main port.
+    redirect_to: the host name to which requests are redirected; "" if the tasks get them.
     """
 
     name: str
     path: str = ""
     is_preview: bool = False
     port: int = 0
+    redirect_to: str = ""
 
 
 class ListenerSettings(Struct, frozen=True, kw_only=True):
@@ -159,6 +163,7 @@ class HttpRoute(Struct, frozen=True, kw_only=True):
     is_sticky: bool = False
     allows_plain_http: bool = False
     listener: ListenerSettings = ListenerSettings()
+    options: HttpOptions = NO_OPTIONS
 
 
 class StatusClass(IntEnum):

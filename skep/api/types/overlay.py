@@ -59,6 +59,15 @@ class OverlayService(Struct, frozen=True, kw_only=True):
     health_port: int = 0
     http: HttpRoute | None = None
 
+    def is_guarded_port(self, port: PortConfig) -> bool:
+        """Return whether a published port has a guard, so that only the gateway may serve it."""
+        return (
+            self.http is not None
+            and self.http.options.has_guard
+            and port.TargetPort in (self.http.port, *self.http.extra_ports)
+            and port.Protocol in ("", "tcp")
+        )
+
 
 class TargetsChange(Struct, frozen=True, kw_only=True):
     """An incremental update that adds, reweights or removes some of a service's targets."""
