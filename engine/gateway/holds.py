@@ -45,7 +45,8 @@ class ConnectionHolds:
             # Skip ingress entries (only they have published ports): no client uses their VIPs.
             if service.http is not None and not service.ports
             if net_state is None or service.id not in net_state.services
-            for element in build_hold_elements(service.addresses, service.http.port)
+            for port in (service.http.port, *service.http.extra_ports)
+            for element in build_hold_elements(service.addresses, port)
         }
         if not elements:
             return

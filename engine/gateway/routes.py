@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from engine.gateway.core.plan import RoutePlan
-from engine.gateway.core.route import ProxyRoute
+from engine.gateway.core.plan import RoutePlan, get_main_key
+from engine.gateway.core.route import ProxyRoute, is_for_other_port
 from engine.gateway.core.tables import (
     RouteNftElements,
     build_host_port_elements,
@@ -39,6 +39,7 @@ class ServedRoutes:
         self._ports = HostNamePorts(env)
         self._plans: dict[str, RoutePlan] = {}
         self._keys_with_hosts: set[str] = set()
+        self._extra_port_keys: set[str] = set()
 
     @property
     def problems(self) -> list[str]:
@@ -50,7 +51,12 @@ class ServedRoutes:
         return [key for key, plan in self._plans.items() if plan.network_id == network_id]
 
     async def update(self, changes: Mapping[str, RoutePlan | None]) -> None:
-        """Add or update route plans by key; None removes a route. Errors: Internal."""
+        """Add or update route plans by key; None removes a route. Errors: Internal.
+
+        If `changes` has a service's main route, it must have all its extra ports that are to stay.
+        """
+        stale_keys = (key for key in self._extra_port_keys if get_main_key(key) in changes)
+        changes = {**dict.fromkeys(stale_keys), **changes}
         changed = {key: plan for key, plan in changes.items() if self._plans.get(key) != plan}
         if not changed:
             return
@@ -59,9 +65,14 @@ class ServedRoutes:
             for key, plan in changed.items()
             if _get_route(plan) != _get_route(self._plans.get(key))
         }
+        closed_keys = [
+            key
+            for key, plan in changed.items()
+            if plan is None or is_for_other_port(_get_route(self._plans.get(key)), plan.route)
+        ]
         self._store_plans(changed)
         # Remove redirects first: the proxy may reassign a removed route's port to another route.
-        await self._dnat.update_rules({key: None for key, plan in changed.items() if plan is None})
+        await self._dnat.update_rules(dict.fromkeys(closed_keys))
         if routes:
             await self._proxy.apply(routes)
         rules = {key: self._build_rules(key) for key in changed}
@@ -94,12 +105,15 @@ class ServedRoutes:
     def _store_plans(self, changes: Mapping[str, RoutePlan | None]) -> None:
         for key, plan in changes.items():
             self._keys_with_hosts.discard(key)
+            self._extra_port_keys.discard(key)
             if plan is None:
                 self._plans.pop(key, None)
                 continue
             self._plans[key] = plan
             if plan.route.http.hosts:
                 self._keys_with_hosts.add(key)
+            if get_main_key(key) != key:
+                self._extra_port_keys.add(key)
 
     def _build_rules(self, key: str) -> RouteNftElements | None:
         port = self._proxy.get_route_port(key) if key in self._plans else 0

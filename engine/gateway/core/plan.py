@@ -65,14 +65,42 @@ def build_route_plans(
     """Return a service's route plans on one network by key; None marks a route to remove.
 
     A service with `is_local_only` has two routes: one for its published ports, which uses only
-    local tasks, and one for its host names, which uses all tasks.
+    local tasks, and one for its host names, which uses all tasks. Each extra port has routes of its
+    own, whose keys `get_main_key` leads back to the first key.
     """
     key = f"{service_id}/{endpoint.network_id}"
-    local_key = f"{key}/local"
-    if service is None or service.http is None:
-        return {key: None, local_key: None}
+    if service is None or (http := service.http) is None:
+        return {key: None, f"{key}/local": None}
     tasks = _select_task_addresses(endpoint, service.targets, members)
-    route = ProxyRoute(service_id=service_id, http=service.http, tasks=tasks)
+    plans: dict[str, RoutePlan | None] = {}
+    for port in (http.port, *http.extra_ports):
+        route = ProxyRoute(service_id=service_id, http=_select_port(http, port), tasks=tasks)
+        port_key = key if port == http.port else f"{key}:{port}"
+        plans |= _build_port_plans(port_key, route, endpoint, service, members)
+    return plans
+
+
+def get_main_key(key: str) -> str:
+    """Return the key of the main route if `key` is that of an extra port, and otherwise `key`."""
+    return key.partition(":")[0]
+
+
+def _select_port(http: HttpRoute, port: int) -> HttpRoute:
+    """Return a copy of the route that leads to one port, with only that port's host names."""
+    if not http.extra_ports:
+        return http
+    hosts = tuple(rule for rule in http.hosts if (rule.port or http.port) == port)
+    return replace(http, port=port, hosts=hosts, certificates=http.certificates if hosts else ())
+
+
+def _build_port_plans(
+    key: str,
+    route: ProxyRoute,
+    endpoint: GatewayEndpoint,
+    service: OverlayService,
+    members: Mapping[str, Member],
+) -> dict[str, RoutePlan | None]:
+    local_key, http, tasks = f"{key}/local", route.http, route.tasks
     plan = RoutePlan(network_id=endpoint.network_id, route=route)
     if not endpoint.is_ingress:
         addresses = endpoint.addresses if service.addresses else ()
@@ -81,7 +109,7 @@ def build_route_plans(
     ports = tuple(
         port.PublishedPort
         for port in service.ports
-        if port.TargetPort == service.http.port and port.Protocol in ("", "tcp")
+        if port.TargetPort == http.port and port.Protocol in ("", "tcp")
     )
     if not ports:
         return {key: plan, local_key: None}
@@ -94,9 +122,9 @@ def build_route_plans(
     }
     # Keep the port closed while all local tasks have weight 0, so load balancers skip this node.
     is_open = any(service.targets[task_id] for task_id in local_tasks)
-    route = replace(route, http=_restrict_to_tasks(service.http, local_tasks), tasks=local_tasks)
+    route = replace(route, http=_restrict_to_tasks(http, local_tasks), tasks=local_tasks)
     return {
-        key: plan if service.http.hosts else None,
+        key: plan if http.hosts else None,
         local_key: replace(plan, route=route, published_ports=ports if is_open else ()),
     }
 

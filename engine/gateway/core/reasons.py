@@ -10,6 +10,8 @@ from typing import Final
 
 REASONS: Final = {
     "unknown-host": "no service has this host name and path",
+    "malformed-request": "the request has an invalid header name, version or URL",
+    "health-check": "answered a balancer's health check",
     "dot-segment": "the path has a .. segment",
     "https-redirect": "redirected to HTTPS",
     "acme-challenge": "answered an ACME challenge",

@@ -23,3 +23,14 @@ class ProxyRoute(Struct, frozen=True, kw_only=True):
     tasks: Mapping[str, str] = {}
     addresses: tuple[str, ...] = ()
     has_internal_clients: bool = field(default=False, name="is_inside")
+
+
+def is_for_other_port(old: ProxyRoute | None, new: ProxyRoute | None) -> bool:
+    """Return whether a route now leads to another of its service's several ports.
+
+    The route's clients asked for the old port, so they must not follow it. A service's only port
+    merely gets a new number.
+    """
+    if old is None or new is None or old.http.port == new.http.port:
+        return False
+    return bool(old.http.extra_ports or new.http.extra_ports)

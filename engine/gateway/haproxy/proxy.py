@@ -30,7 +30,7 @@ from engine.gateway.core.haproxy.counts import (
 from engine.gateway.core.haproxy.slots import MAX_POOL_SIZE, RouteSlot, SlotPool
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState
 from engine.gateway.core.haproxy.validation import check_route
-from engine.gateway.core.route import ProxyRoute
+from engine.gateway.core.route import ProxyRoute, is_for_other_port
 from engine.gateway.haproxy import files, process
 from engine.gateway.haproxy.certificate_store import ProxyCertificates
 from engine.gateway.haproxy.dead_connections import DeadConnectionReaper
@@ -77,6 +77,7 @@ class HaProxy:
         self._worker: HaProxyWorker | None = None
         """None while the worker's state is unknown."""
         self._loaded_slot_count = 0
+        self._loaded_default_certificate: str | None = None
         self._pending_probe_results: dict[int, dict[str, bool]] = {}
         self._problems: dict[str, str] = {}
         self._failure = ""
@@ -239,6 +240,8 @@ class HaProxy:
         if (slot := slot or self._pool.find_free(key)) is None:
             self._record_problem(key, route, f"a node serves at most {MAX_POOL_SIZE} routes")
             return None
+        if is_for_other_port(slot.route, route):
+            slot = self._pool.with_new_serial(slot)
         accepted, problem = await self._certificates.load(route.http.certificates)
         if problem:
             self._record_problem(key, route, problem)
@@ -266,7 +269,11 @@ class HaProxy:
 
     async def _load(self, scope: ChangeScope) -> None:
         """Write the changed slot files, then update the running worker."""
-        if self._worker is None or self._loaded_slot_count != len(self._pool):
+        if (
+            self._worker is None
+            or self._loaded_slot_count != len(self._pool)
+            or self._loaded_default_certificate != self._desired.default_certificate
+        ):
             await self._synchronize()
             return
         await self._write_slots()
@@ -288,7 +295,8 @@ class HaProxy:
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""
         self._worker = None
-        static_files, config_hash = render_static_files(self._host, len(self._pool))
+        certificate = self._desired.default_certificate
+        static_files, config_hash = render_static_files(self._host, len(self._pool), certificate)
         self._dirty_slots.update(range(self._loaded_slot_count, len(self._pool)))
         await self._write_slots()
         await finish_in_thread(files.write, self._directory, static_files)
@@ -306,6 +314,7 @@ class HaProxy:
         await self._certificates.prune(self._desired.certificates.keys())
         await self._clear_stale_counts()
         self._worker, self._loaded_slot_count, self._failure = worker, len(self._pool), ""
+        self._loaded_default_certificate = certificate
         self._dead_connections.notify_routes_changed()
         return worker
 

@@ -67,6 +67,12 @@ def needs_trailer_filter(backend: str) -> bool:
     return backend.endswith(("stable.grpc", "canary.grpc"))
 
 
+def render_sticky_rule(backend: str) -> str:
+    """Return a backend's rule that selects the task of the user's cookie; see `sticky.py`."""
+    position = 4 if backend.endswith("grpc") else 3
+    return f"use-server %[var(txn.task),field({position},|)] if {{ var(txn.task) -m found }}"
+
+
 def is_retryable_backend(backend: str) -> bool:
     """Return whether a backend retries a request if its connection is lost."""
     return backend.endswith(_RETRYABLE_SUFFIX)

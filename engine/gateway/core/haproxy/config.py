@@ -14,12 +14,13 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from engine.gateway.core.haproxy import cold_start, trailers
+from engine.gateway.core.haproxy import cold_start, syntax, trailers
 from engine.gateway.core.haproxy.backends import (
     RETRYABLE_SETTINGS,
     build_servers,
     is_retryable_backend,
     needs_trailer_filter,
+    render_sticky_rule,
 )
 from engine.gateway.core.haproxy.certificates import (
     CERTIFICATE_LIST,
@@ -37,6 +38,7 @@ ADMIN_SOCKET: Final = "admin.sock"
 MASTER_SOCKET: Final = "master.sock"
 LOG: Final = "haproxy.log"
 PGID_FILE: Final = "group.pid"
+_DEFAULT_CERTIFICATE_LIST: Final = "default.list"
 _NOBODY_ID: Final = 65534
 _STATE_PREFIX: Final = "#state "
 
@@ -61,9 +63,10 @@ while [ -e "$0" ]; do
 done &
 """
 
-_DEFAULTS_AND_TABLES: Final = """\
+_DEFAULTS_AND_TABLES: Final = f"""\
 defaults
 mode http
+{syntax.DEFAULT_SETTINGS}
 balance roundrobin
 http-reuse safe
 retries 3
@@ -105,18 +108,25 @@ class HostCapabilities(Struct, frozen=True, kw_only=True):
     has_ipv6: bool
 
 
-def render_static_files(host: HostCapabilities, pool_size: int) -> tuple[dict[str, str], str]:
+def render_static_files(
+    host: HostCapabilities, pool_size: int, default_certificate: str | None = None
+) -> tuple[dict[str, str], str]:
     """Return the route-independent files by name, and a hash of their content.
 
     The hash is set as HAProxy's `description`, which shows the configuration that a worker loaded.
+    `default_certificate` is the id of the certificate for unknown server names. HAProxy cannot
+    choose another one while it runs, so a change takes a reload.
     """
     files = {
         SCRIPT: _SCRIPT,
         LATENCIES: _render_latency_map(),
         trailers.FILE: trailers.SOURCE,
         cold_start.FILE: cold_start.SOURCE,
-        CONFIG: _render_config(host, pool_size),
+        CONFIG: _render_config(host, pool_size, has_default=bool(default_certificate)),
     }
+    if default_certificate:
+        # Without a name of its own, the certificate would also serve the other names in it.
+        files[_DEFAULT_CERTIFICATE_LIST] = f"{certificate_path(default_certificate)} .invalid\n"
     description = hashlib.sha256(repr(files).encode()).hexdigest()[:16]
     files[CONFIG] = f"global\ndescription {description}\n{files[CONFIG]}"
     return files, description
@@ -135,7 +145,7 @@ def render_slot_file(slot: RouteSlot) -> str:
             path = certificate_path(certificate_id)
             lines.append(" ".join((f"#{CERTIFICATE_LIST}", path, *certificate.names)))
     for backend, servers in build_servers(slot).items():
-        lines.append(f"backend {backend}")
+        lines += [f"backend {backend}", render_sticky_rule(backend)]
         lines += [trailers.FILTER] if needs_trailer_filter(backend) else []
         lines += RETRYABLE_SETTINGS if is_retryable_backend(backend) else ()
         lines += [f"server {name} {settings}" for name, settings in servers.items()]
@@ -177,8 +187,10 @@ def _render_successor_servers() -> str:
     )
 
 
-def _render_config(host: HostCapabilities, pool_size: int) -> str:
-    tls = f"ssl crt-list {CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
+def _render_config(host: HostCapabilities, pool_size: int, *, has_default: bool) -> str:
+    # The first certificate is the default.
+    unknown_names = f"crt-list {_DEFAULT_CERTIFICATE_LIST}" if has_default else "strict-sni"
+    tls = f"ssl {unknown_names} crt-list {CERTIFICATE_LIST} alpn h2,http/1.1"
     text = f"""\
 stats socket unix@{ADMIN_SOCKET} mode 600 level admin
 stats timeout 1m
@@ -196,6 +208,7 @@ tune.maxrewrite 4096
 tune.http.maxhdr 500
 tune.pattern.cache-size 0
 tune.ssl.cachesize 2000
+{syntax.GLOBAL_SETTINGS}
 ssl-default-bind-options ssl-min-ver TLSv1.2
 .if version_atleast(3.2)
 tune.lua.bool-sample-conversion normal

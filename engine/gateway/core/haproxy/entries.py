@@ -5,8 +5,16 @@ routes   ADDRESS:PORT        the serial number of the route that accepts connect
 routes   SERIAL              the plan (see below) for requests to the route's port
 routes   acme/NAME           the ACME account thumbprint for the host's HTTP-01 challenges
 routes   https/NAME          1 if the host name has a certificate
-hosts    NAME/PATH/          the plan for requests to this host and path prefix
+routes   host/NAME           1 if the host name has a route with a path prefix
+routes   BACKEND/plain       1 if requests for this stable backend are not redirected to HTTPS
+routes   task/SERIAL/TOKEN   for the task that a cookie names: ID|THRESHOLD|SERVER|GRPC SERVER
+routes   health/PATH         1 if this is the health path
+routes   default-host        the host name that serves unknown names
+routes   default-certificate the id of that name's certificate
+routes   https-port          `:PORT` for redirects, unless the port is 443
+hosts    NAME/PATH/          the plan for requests to this host and path prefix (see `paths.py`)
 proxies  SERIAL/DIGITS/HEX   1 if addresses with this prefix are trusted proxies
+balancers SUBNET             1 if connections from this subnet use the PROXY protocol
 
 Each route occupies a slot (a port and its backends; see `slots.py`), and has a serial number that
 is never reused. A plan is a string that encodes everything the rules need to route a request, so
@@ -23,21 +31,31 @@ from ipaddress import ip_address, ip_network
 from typing import Final, NamedTuple
 
 from engine.gateway.core.haproxy.backends import (
+    build_servers,
     get_retryable_backend,
     get_side_backends,
     list_side_tasks,
+    parse_task_id,
 )
 from engine.gateway.core.haproxy.certificates import compute_certificate_id
 from engine.gateway.core.haproxy.counts import NO_PERIOD
+from engine.gateway.core.haproxy.paths import encode_route_path
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HostRule, RequestField, Side, Split
+from skep.api.types.gateway import HTTPS_PORT, HostRule, RequestField, Side, Split
 
 ROUTES: Final = "routes.map"
 HOSTS: Final = "hosts.map"
 PROXIES: Final = "proxies.map"
-MAPS: Final = (ROUTES, HOSTS, PROXIES)
+BALANCERS: Final = "balancers.map"
+MAPS: Final = (ROUTES, HOSTS, PROXIES, BALANCERS)
+DEFAULT_HOST_KEY: Final = "default-host"
+DEFAULT_CERTIFICATE_KEY: Final = "default-certificate"
+HTTPS_PORT_KEY: Final = "https-port"
+TASK_COOKIE: Final = "skep-task-"
+"""The start of the cookie's name. The rest differs by service, since services may share a host."""
+TOKEN_BYTES: Final = 8
 SAMPLE_RANGE: Final = 2**32
 """The range of a request's sample, a number that decides between the stable and canary tasks.
 
@@ -57,10 +75,11 @@ class PlanField(IntEnum):
 
     Short fields come first, since HAProxy scans a plan from its start for each field. STABLE,
     CANARY and MATCHED are destinations: the HTTP backend, the gRPC backend, and the stick table key
-    that counts the request, delimited by `~`. Three optional parts follow. If requests wait for a
+    that counts the request, delimited by `~`. Four optional parts follow. If requests wait for a
     cold start, the first two are `wait` and the route's serial number. If the destination has more
-    than one task, the third is the backend for retryable requests. MATCHED is the canary
-    destination for requests that match a header or cookie.
+    than one task, the third is the backend for retryable requests. If users stay on their task, the
+    fourth is `COOKIE.SERIAL`. MATCHED is the canary destination for requests that match a header or
+    cookie.
     """
 
     TRUST = 1
@@ -106,18 +125,63 @@ def build_entries(slot: RouteSlot) -> dict[EntryKey, str]:
         for subnet in http.trusted_proxies
         for prefix in _iter_address_prefixes(subnet)
     }
+    entries |= _build_task_entries(slot, route) | _build_listener_entries(slot, route)
+    if http.allows_plain_http:
+        entries[EntryKey(ROUTES, f"{get_side_backends(slot, Side.STABLE)[0]}/plain")] = "1"
     entries[EntryKey(ROUTES, serial)] = _encode_plan(slot, route, None)
     for address in route.addresses:
         entries[EntryKey(ROUTES, f"{ip_address(address)}:{slot.port}")] = serial
     for rule in http.hosts:
-        entries[EntryKey(HOSTS, f"{rule.name}{rule.path.rstrip('/')}/")] = _encode_plan(
-            slot, route, rule
-        )
+        key = EntryKey(HOSTS, f"{rule.name}{encode_route_path(rule.path)}/")
+        entries[key] = _encode_plan(slot, route, rule)
+        if rule.path:
+            entries[EntryKey(ROUTES, f"host/{rule.name}")] = "1"
         if http.acme_thumbprint:
             entries[EntryKey(ROUTES, f"acme/{rule.name}")] = http.acme_thumbprint
     return entries | {
         EntryKey(ROUTES, f"https/{name}"): "1" for name in _list_https_names(slot, route)
     }
+
+
+def _build_listener_entries(slot: RouteSlot, route: ProxyRoute) -> dict[EntryKey, str]:
+    """Return the entries for the swarm's settings, which all routes with host names share."""
+    settings = route.http.listener
+    entries = {EntryKey(BALANCERS, subnet): "1" for subnet in settings.balancers}
+    if settings.health_path:
+        entries[EntryKey(ROUTES, f"health{encode_route_path(settings.health_path) or '/'}")] = "1"
+    if settings.https_port != HTTPS_PORT:
+        entries[EntryKey(ROUTES, HTTPS_PORT_KEY)] = f":{settings.https_port}"
+    if any(rule.name == settings.default_host for rule in route.http.hosts):
+        entries[EntryKey(ROUTES, DEFAULT_HOST_KEY)] = settings.default_host
+        for certificate in route.http.certificates:
+            certificate_id = compute_certificate_id(certificate)
+            if settings.default_host in certificate.names and certificate_id in slot.certificates:
+                entries[EntryKey(ROUTES, DEFAULT_CERTIFICATE_KEY)] = certificate_id
+    return entries
+
+
+def _build_task_entries(slot: RouteSlot, route: ProxyRoute) -> dict[EntryKey, str]:
+    """Return an entry for each task of a sticky route.
+
+    Its threshold selects the task's side. It is empty if the rollout's own cookie or header does.
+    """
+    if not route.http.is_sticky:
+        return {}
+    entries, servers, split = {}, build_servers(slot), route.http.split
+    for side, threshold in ((Side.STABLE, 0), (Side.CANARY, SAMPLE_RANGE)):
+        http_backend, grpc_backend = get_side_backends(slot, side)
+        grpc_servers = {parse_task_id(server): server for server in servers[grpc_backend]}
+        side_field = threshold if split and split.sticky is None else ""
+        for server in servers[http_backend]:
+            task_id = parse_task_id(server)
+            entries[EntryKey(ROUTES, f"task/{slot.serial}/{_hash_id(task_id)}")] = _join_fields(
+                [task_id, side_field, server, grpc_servers[task_id]]
+            )
+    return entries
+
+
+def _hash_id(object_id: str) -> str:
+    return hashlib.sha256(object_id.encode()).digest()[:TOKEN_BYTES].hex().upper()
 
 
 def _list_https_names(slot: RouteSlot, route: ProxyRoute) -> list[str]:
@@ -181,7 +245,10 @@ def _encode_destination(slot: RouteSlot, side: Side, key: str) -> str:
     wait_fields = ("wait", str(slot.serial)) if waits else ("", "")
     has_multiple_tasks = slot.route is not None and len(list_side_tasks(slot.route, side)) > 1
     retryable = (has_multiple_tasks and get_retryable_backend(slot, side)) or ""
-    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, retryable, ""))
+    sticky = ""
+    if slot.route is not None and slot.route.http.is_sticky:
+        sticky = f"{TASK_COOKIE}{_hash_id(slot.route.service_id)[:8].lower()}.{slot.serial}"
+    return "~".join(("", *get_side_backends(slot, side), key, *wait_fields, retryable, sticky, ""))
 
 
 def _compute_canary_threshold(route: ProxyRoute, split: Split) -> int:

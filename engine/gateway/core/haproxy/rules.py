@@ -13,13 +13,22 @@ from __future__ import annotations
 from typing import Final
 
 from engine.gateway.core.haproxy.entries import (
-    HOSTS,
+    HTTPS_PORT_KEY,
     PROXIES,
     ROUTES,
     SAMPLE_RANGE,
     PlanField,
     SplitMode,
 )
+from engine.gateway.core.haproxy.forwarding import render_forwarding_rules, render_translation_rules
+from engine.gateway.core.haproxy.listeners import (
+    FIND_PLAN,
+    render_balancer_rule,
+    render_unknown_host_rules,
+)
+from engine.gateway.core.haproxy.paths import render_path_rules
+from engine.gateway.core.haproxy.sticky import render_task_cookie_rules, render_task_side_rule
+from engine.gateway.core.haproxy.syntax import render_syntax_rules
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
 LATENCIES: Final = "latencies.map"
@@ -37,7 +46,7 @@ _FIND_FIELD: Final = (
     r"(?s)^(?:h([^\r]*+).*?\n\1:( [^\r]*+)"
     r"|c([^\r]*+).*?\ncookie:(?:[^\r]*?;)?? *+\3(=[^;\r]*+))?.*"
 )
-_DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|%2f|%5c|%3b)"
+_DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|\x23|%2f|%5c|%3b)"
 _PLAIN_TEXT: Final = "content-type text/plain"
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
@@ -53,7 +62,7 @@ def render_route_port_rules() -> str:
 tcp-request session set-var(sess.port) dst_port
 tcp-request session set-var(sess.route) dst,concat(:,sess.port),map({ROUTES})
 tcp-request session reject unless {_is_set("sess.route")}
-{_render_session_rules("http")}
+{_render_session_rules()}
 http-request set-var(txn.plan) var(sess.route),map({ROUTES})
 {_render_header_trust_rules()}
 {_render_backend_rules("http", "reject")}
@@ -62,30 +71,32 @@ http-request set-var(txn.plan) var(sess.route),map({ROUTES})
 
 def render_host_rules(scheme: str) -> str:
     """Return the rules for port 80 or 443, where the host and path determine the route."""
-    lookup = f"concat(,txn.path,/),map_beg({HOSTS})"
     return rf"""
-{_render_session_rules(scheme)}
+{render_balancer_rule()}
+{_render_session_rules()}
 http-request set-var(txn.host) req.fhdr(host),lower,field(1,:/*),rtrim(.)
-http-request set-var(txn.path) path
-http-request set-var(txn.plan) var(txn.host),{lookup}
+{render_path_rules()}
+http-request set-var(txn.plan) var(txn.host),{FIND_PLAN}
 http-request set-var(txn.plan) \
-    'var(txn.host),regsub("^[a-z0-9_-]+\.","*."),set-var(txn.wildcard),{lookup}' \
+    'var(txn.host),regsub("^[a-z0-9_-]+\.","*."),set-var(txn.wildcard),{FIND_PLAN}' \
     unless {_is_set("txn.plan")}
+{render_unknown_host_rules()}
 http-request return status 400 {_PLAIN_TEXT} string "the path has a .. segment\n" \
-    if {{ path_reg -- '{_DOT_SEGMENT}' }} {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }}
+    if {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }} {{ path_reg -- '{_DOT_SEGMENT}' }}
 {_render_header_trust_rules()}
 {_render_acme_and_redirect_rules() if scheme == "http" else ""}
 {_render_backend_rules(scheme, f'return status 404 {_PLAIN_TEXT} string "unknown host or path"')}
 """
 
 
-def _render_session_rules(scheme: str) -> str:
+def _render_session_rules() -> str:
     return rf"""
 tcp-request session set-var-fmt(sess.client) %[src]
 tcp-request session set-var-fmt(sess.address) %[src,hex,length]/%[src,hex]
-tcp-request session set-var-fmt(sess.forwarded) 'for=%[src];proto={scheme}'
-tcp-request session set-var-fmt(sess.forwarded) 'for="[%[src]]";proto={scheme}' \
+tcp-request session set-var-fmt(sess.forwarded) 'for=%[src]'
+tcp-request session set-var-fmt(sess.forwarded) 'for="[%[src]]"' \
     if {{ var(sess.client) -m sub : }}
+{render_syntax_rules()}
 # After a reload, the old worker takes one more request on each idle connection, since closing it
 # could fail a request that is on its way. Its routes are out of date, so the new worker serves it.
 http-request allow if {{ stopping }}
@@ -102,8 +113,11 @@ http-request return status 200 {_PLAIN_TEXT} lf-string '%[path,field(4,/)].%[{th
 acl has_certificate str(https/),concat(,txn.host),map({ROUTES}) -m found
 acl has_certificate var(txn.wildcard),regsub(^,https/),map({ROUTES}) -m found
 # Only a trusted proxy can still have this header.
-http-request redirect code 308 location https://%[var(txn.host)]%[pathq] \
-    if has_certificate {_is_set("txn.plan")} !{{ req.hdr(x-forwarded-proto) -i https }}
+acl may_be_plain req.hdr(x-forwarded-proto) -i https
+acl may_be_plain var(txn.plan),field(2,~),concat(/plain),map({ROUTES}) -m found
+http-request redirect code 308 \
+    location https://%[var(txn.host)]%[str({HTTPS_PORT_KEY}),map({ROUTES})]%[pathq] \
+    if has_certificate {_is_set("txn.plan")} !may_be_plain
 """
 
 
@@ -115,26 +129,24 @@ acl is_trusted var(txn.plan) -m beg everybody
 acl is_trusted {trust},concat(/,sess.address),map_beg({PROXIES}) -m found
 http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' -m reg \
     if {{ var(txn.plan) -m beg nobody }} || !is_trusted
+{render_translation_rules()}
 """
 
 
 def _render_backend_rules(scheme: str, reject_action: str) -> str:
     """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
-http-request set-header x-forwarded-for '{_join_header_lines("x-forwarded-for")}%[var(sess.client)]'
-http-request set-header forwarded \
-    '{_join_header_lines("forwarded")}%[var(sess.forwarded)];host="%[req.fhdr(host),json]"'
-http-request add-header x-forwarded-proto {scheme} unless {{ req.fhdr(x-forwarded-proto) -m found }}
-http-request add-header x-forwarded-host %[req.fhdr(host)] \
-    unless {{ req.fhdr(x-forwarded-host) -m found }}
+{render_forwarding_rules(scheme)}
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
+{render_task_cookie_rules()}
 http-request set-log-level silent
 http-request allow if {_has_mode(SplitMode.STEADY)}
 http-request {reject_action} unless {_is_set("txn.plan")}
 http-request set-log-level info
 http-request set-var(txn.start) date(0,us)
 http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
+{render_task_side_rule()}
 {_render_weight_rules()}
 {_render_match_rules()}
 {_render_counting_rules()}
@@ -167,14 +179,6 @@ acl is_streamed req.fhdr(accept) -m beg -i text/event-stream
 use_backend %[{backend}] if {{ method GET HEAD OPTIONS DELETE }} {conditions} \
     || {{ method PUT }} {{ req.fhdr(content-length) -m found }} {conditions}
 """
-
-
-def _join_header_lines(header: str) -> str:
-    """Return a log-format string for a header's last three lines, each followed by a comma.
-
-    The lines are merged because many applications read only one line of a repeated header.
-    """
-    return "".join(f'%[req.fhdr({header},{line}),concat(", ")]' for line in (-3, -2, -1))
 
 
 def _render_weight_rules() -> str:

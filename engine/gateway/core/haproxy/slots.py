@@ -97,6 +97,10 @@ class SlotPool:
             return None
         return RouteSlot(number=next(iter(self._free)), serial=self._last_serial + 1, key=key)
 
+    def with_new_serial(self, slot: RouteSlot) -> RouteSlot:
+        """Return a copy that the slot's open connections do not reach. Call `put` to store it."""
+        return replace(slot, serial=self._last_serial + 1)
+
     def without_route(self, slot: RouteSlot) -> RouteSlot:
         """Return a copy of the slot without its route. Call `put` to store it."""
         return RouteSlot(number=slot.number, serial=self._last_serial + 1)

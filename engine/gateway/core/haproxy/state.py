@@ -17,7 +17,13 @@ from engine.gateway.core.haproxy.backends import (
     parse_slot_number,
     parse_task_id,
 )
-from engine.gateway.core.haproxy.entries import MAPS, EntryKey, build_entries
+from engine.gateway.core.haproxy.entries import (
+    DEFAULT_CERTIFICATE_KEY,
+    MAPS,
+    ROUTES,
+    EntryKey,
+    build_entries,
+)
 from engine.gateway.core.haproxy.slots import RouteSlot
 
 SHOW_STATE: Final = (*(f"show map {name}" for name in MAPS), "show servers state")
@@ -72,6 +78,11 @@ class DesiredState:
     def value(self, key: EntryKey) -> str | None:
         """Return an entry's value. If slots conflict, the smallest value wins."""
         return min(self._entries.get(key, {}).values(), default=None)
+
+    @property
+    def default_certificate(self) -> str | None:
+        """The id of the certificate for clients that send no server name, or an unknown one."""
+        return self.value(EntryKey(ROUTES, DEFAULT_CERTIFICATE_KEY))
 
     def has_task(self, backend: str, server: str) -> bool:
         """Return whether a server's task is in any backend of the same slot."""

@@ -23,17 +23,19 @@ _ADDRESS = re.compile(r"[0-9A-Fa-f.:/]+")
 def check_route(route: ProxyRoute) -> None:
     """Reject a route that HAProxy cannot serve. Errors: ValueError, with the reason."""
     http = route.http
-    if not 0 < http.port <= 65535:
-        raise ValueError(f"{http.port} is not a port")
+    for port in (http.port, http.listener.https_port):
+        if not 0 < port <= 65535:
+            raise ValueError(f"{port} is not a port")
+    subnets = [*http.trusted_proxies, *http.listener.balancers]
     addresses = [*route.addresses, *route.tasks.values()]
     _check("id", _ID, [route.service_id, *route.tasks])
-    _check("address", _ADDRESS, [*addresses, *http.trusted_proxies])
+    _check("address", _ADDRESS, [*addresses, *subnets])
     _check("host name", HOST_NAME, (rule.name for rule in http.hosts))
-    _check("path", _PATH, (rule.path for rule in http.hosts))
+    _check("path", _PATH, [*(rule.path for rule in http.hosts), http.listener.health_path])
     _check("thumbprint", _THUMBPRINT, [http.acme_thumbprint])
     for address in addresses:
         ip_address(address)
-    for subnet in http.trusted_proxies:
+    for subnet in subnets:
         ip_network(subnet, strict=False)
     if http.split is not None:
         _check_split(http.split)

@@ -51,9 +51,27 @@ async def test_exact_host_name_wins_and_then_the_longest_path_prefix(
     assert (await raw_request("shop.test/api", "/secret"))[1] != "b"
 
 
+async def test_equal_spellings_of_a_path_reach_the_same_service(harness: GatewayHarness) -> None:
+    paths = ("/~user", "/api/v2", "/m%C3%BCsli", "/a@b", "/x%2Fy", "/100%25")
+    await harness.serve("a", hosts=SHOP)
+    await harness.serve(
+        "b", service="api", hosts=tuple(HostRule(name="shop.test", path=path) for path in paths)
+    )
+    equal = (
+        *("/%7Euser", "/%7e%75ser/x", "/api/v2;jsessionid=1", "/api;a=1/v2/", "//api///v2"),
+        *("/./api/%2E/v2", "/m%c3%bcsli", "/a@b", "/a%40b", "/x%2fy", "/100%25", "/100%"),
+        *("/~user/%zz%00", "/~user/" + "@" * 20000),
+    )
+    different = ("/%257Euser", "/api%2Fv2", "/api/v2%3Bx", "/api/v2%00", "/x/y", "/x%252Fy", "/API")
+
+    answers = {path: (await raw_request("shop.test", path))[1] for path in (*equal, *different)}
+
+    assert answers == dict.fromkeys(equal, "b") | dict.fromkeys(different, "a")
+
+
 async def test_dot_segments_cannot_leave_a_prefix(harness: GatewayHarness) -> None:
     await harness.serve("a", hosts=(HostRule(name="shop.test", path="/api"),))
-    escapes = ("../x", "..", "%2e%2E/x", ".%2e%2fx", "..;/x", "..\\x", "y%2f..%5c../x")
+    escapes = ("../x", "..", "%2e%2E/x", ".%2e%2fx", "..;/x", "..#", "..\\x", "y%2f..%5c../x")
 
     assert {(await raw_request("shop.test", f"/api/{path}"))[0] for path in escapes} == {400}
     assert await raw_request("shop.test", "/api/..x/y../.z") == (200, "a")
@@ -86,6 +104,18 @@ async def test_name_with_a_certificate_is_served_by_https_only(harness: GatewayH
         server_hostname="w.shop.test",
     ) as response:
         assert json.loads(await response.text())["x-forwarded-proto"] == ["https"]
+
+
+async def test_plain_http_is_served_only_for_the_service_that_allows_it(
+    harness: GatewayHarness,
+) -> None:
+    certificates = (new_certificate("shop.test"),)
+    feed = (HostRule(name="shop.test", path="/feed"),)
+    await harness.serve("a", hosts=SHOP, certificates=certificates)
+    await harness.serve("b", service="feed", hosts=feed, allows_plain_http=True)
+
+    assert await raw_request("shop.test", "/feed") == (200, "b")
+    assert await raw_request("shop.test", "/") == (308, "https://shop.test/")
 
 
 async def test_trusted_proxy_that_terminated_tls_is_not_redirected(harness: GatewayHarness) -> None:

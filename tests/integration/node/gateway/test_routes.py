@@ -40,6 +40,8 @@ async def test_forwarding_headers_of_an_untrusted_client_are_replaced(
         "x-forwarded-for": ["127.0.0.1"],
         "x-forwarded-proto": ["http"],
         "x-forwarded-host": ["web"],
+        "x-forwarded-port": ["80"],
+        "x-real-ip": ["127.0.0.1"],
     }
 
 
@@ -47,7 +49,7 @@ async def test_forwarding_headers_of_containers_and_trusted_proxies_are_extended
     harness: GatewayHarness,
 ) -> None:
     expected = {name.lower(): [value] for name, value in FORGED.items()} | {
-        "forwarded": ['for=9.9.9.9, for=127.0.0.1;proto=http;host="web"'],
+        "forwarded": ['for=9.9.9.9, for=127.0.0.1;proto=https;host="forged"'],
         "x-forwarded-for": ["9.9.9.9, 127.0.0.1"],
     }
     for settings in ({"has_internal_clients": True}, {"trusted_proxies": ("126.0.0.0/7",)}):

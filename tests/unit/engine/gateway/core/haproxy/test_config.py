@@ -7,12 +7,12 @@ import re
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.gateway.core.haproxy.backends import RETRYABLE_SETTINGS
+from engine.gateway.core.haproxy.backends import RETRYABLE_SETTINGS, render_sticky_rule
 from engine.gateway.core.haproxy.config import parse_slot_file, render_slot_file
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.validation import check_route
 from engine.gateway.core.route import ProxyRoute
-from skep.api.types.gateway import HostRule, HttpRoute, RequestField, Split
+from skep.api.types.gateway import HostRule, HttpRoute, ListenerSettings, RequestField, Split
 
 GOOD = {
     "key": "key",
@@ -23,6 +23,8 @@ GOOD = {
     "subnet": "fe80::",
     "host": "shop.test",
     "path": "/api",
+    "balancer": "10.0.0.0/8",
+    "health path": "/healthz",
     "thumbprint": "print",
     "period": "p",
     "salt": "salt",
@@ -49,6 +51,12 @@ def slot_of(texts: dict[str, str]) -> RouteSlot:
         hosts=(HostRule(name=texts["host"], path=texts["path"]),),
         acme_thumbprint=texts["thumbprint"],
         trusted_proxies=(texts["subnet"],),
+        is_sticky=True,
+        listener=ListenerSettings(
+            balancers=(texts["balancer"],),
+            default_host=texts["host"],
+            health_path=texts["health path"],
+        ),
     )
     route = ProxyRoute(
         service_id=texts["service"],
@@ -70,7 +78,7 @@ def test_route_text_is_rejected_or_cannot_inject_configuration(suffix: str) -> N
             continue
 
         lines = set(render_slot_file(slot).splitlines()[1:])
-        lines -= set(RETRYABLE_SETTINGS)
+        lines -= {*RETRYABLE_SETTINGS, *map(render_sticky_rule, ("stable", "grpc"))}
 
         assert [x for x in lines if not _ENTRY.fullmatch(x) and not _SYNTAX.fullmatch(x)] == []
         assert parse_slot_file(render_slot_file(slot)) == slot

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.gateway.core.haproxy.entries import ROUTES, EntryKey
+from engine.gateway.core.haproxy.entries import MAPS, ROUTES, EntryKey
 from engine.gateway.core.haproxy.slots import RouteSlot
 from engine.gateway.core.haproxy.state import ChangeScope, DesiredState, LoadedState, parse_state
 from engine.gateway.core.route import ProxyRoute
@@ -59,7 +59,7 @@ def test_promotion_leaves_no_backend_empty_while_a_plan_leads_to_it() -> None:
         "add server 0.stable/new",
         "enable server 0.stable/new",
         "disable server 0.stable/old",
-        "set map routes.map 1 nobody|0|0|0|~0.stable~0.stable~~~~~|steady",
+        "set map routes.map 1 nobody|0|0|0|~0.stable~0.stable~~~~~~|steady",
         "del server requests/none",
         "disable server 0.canary/new",
     ]
@@ -92,7 +92,9 @@ def test_state_is_parsed_from_worker_responses() -> None:
         "3 successor 1 http1 - 2 0\n5 0.stable 1 a 10.0.0.1 0 0\n5 0.stable 2 b 10.0.0.2 0 1\n"
     )
 
-    state = parse_state(["0x1 1 plan\n0x2 twice x\n0x3 twice y", "", "", servers], 9)
+    other_maps = [""] * (len(MAPS) - 1)
+
+    state = parse_state(["0x1 1 plan\n0x2 twice x\n0x3 twice y", *other_maps, servers], 9)
 
     assert state == LoadedState(
         entries={EntryKey(ROUTES, "1"): "plan", EntryKey(ROUTES, "twice"): ""},

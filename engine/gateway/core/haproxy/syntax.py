@@ -1,0 +1,44 @@
+"""Rules that reject the dangerous part of what HAProxy's relaxed parser accepts.
+
+nginx and Traefik accept bytes above 127 in a URL, such as an unencoded query. HAProxy does so only
+with an option that also accepts invalid header names and versions, and a URL that contradicts
+`Host`. A task could read such a request differently (request smuggling), so these rules run first.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+GLOBAL_SETTINGS: Final = """\
+# nginx speaks HTTP/1.0 to its upstream by default, also for a DELETE with a body.
+h1-accept-payload-with-any-method"""
+DEFAULT_SETTINGS: Final = """\
+.if version_atleast(3.1)
+option accept-unsafe-violations-in-http-request
+.else
+option accept-invalid-http-request
+.endif"""
+
+_VALID_HEADERS: Final = r"\A(?:[-!\x23-\x27*+.0-9^-z|~]++: [^\x00\r\n]*+\r\n)*+\r\n\z"
+_ABSOLUTE_URL: Final = (
+    r"^(?:[A-Za-z][A-Za-z0-9+.-]*+://(?:[!$-.0-;=A-Z_a-z~]*+@)?)?"
+    r"([A-Za-z0-9._~%:\x5b\x5d-]++)(?:[/?].*)?$"
+)
+
+
+def render_syntax_rules() -> str:
+    """Return the rules that must precede all other request rules of a frontend."""
+    return rf"""
+acl is_http1 fc_http_major 1
+acl has_relative_url url -m beg /
+acl has_relative_url url -m str *
+http-request set-var(txn.reason) str(malformed-request) \
+    if is_http1 !{{ req.hdrs -m reg '{_VALID_HEADERS}' }} \
+    || is_http1 !{{ req.ver -m str 1.1 1.0 }} !{{ req.ver -m reg '^[0-9]\.[0-9]$' }} \
+    || is_http1 !has_relative_url !{{ url -m reg '{_ABSOLUTE_URL}' }}
+# The end of such a request is uncertain, so nothing more is read from its connection.
+http-request deny status 400 content-type text/plain string "malformed request\n" \
+    hdr connection close if {{ var(txn.reason) -m found }}
+# RFC 9112, 3.2.2: the host in an absolute URL replaces the header.
+http-request set-header host '%[url,regsub("{_ABSOLUTE_URL}","\1")]' if is_http1 !has_relative_url
+"""
