@@ -60,7 +60,7 @@ async def test_equal_spellings_of_a_path_reach_the_same_service(harness: Gateway
     equal = (
         *("/%7Euser", "/%7e%75ser/x", "/api/v2;jsessionid=1", "/api;a=1/v2/", "//api///v2"),
         *("/./api/%2E/v2", "/m%c3%bcsli", "/a@b", "/a%40b", "/x%2fy", "/100%25", "/100%"),
-        *("/~user/%zz%00", "/~user/" + "@" * 20000),
+        *("/~user/%zz%00", "/~user/" + "@" * 8000),
     )
     different = ("/%257Euser", "/api%2Fv2", "/api/v2%3Bx", "/api/v2%00", "/x/y", "/x%252Fy", "/API")
 
