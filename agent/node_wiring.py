@@ -56,6 +56,7 @@ from agent.secrets.credentials import remove_credentials
 from agent.startup.origin import follow_cluster_level
 from agent.stats.kernel_counters import KernelCounters, list_task_processes
 from agent.stats.sampler import UsageSampler
+from agent.stats.traffic_sampler import TrafficSampler
 from agent.swarm.certificates import NodeCertificates
 from agent.swarm.events import follow_events
 from agent.swarm.node import NodeEnv, SwarmNode
@@ -70,7 +71,7 @@ from engine.containers.connect import disconnect
 from engine.containers.env import ContainersEnv
 from engine.containers.remove import remove
 from engine.images.retention import stop_keeping
-from engine.overlay.gateway import close_gateway
+from engine.overlay.gateway import close_gateway, take_traffic
 from engine.paths.report import probe_paths
 from engine.ports.cluster import NoAttachments
 from engine.wiring import Engine
@@ -180,6 +181,7 @@ def new_node(
             serve_tunnel=partial(serve_tunnel, TunnelServer(app)),
             overlays=overlays,
             usage=UsageSampler(counters.read, clock, disks.get_data_space),
+            traffic=TrafficSampler(partial(take_traffic, engine.overlay), clock),
             health=health,
             track_mtu=mtu.run,
             set_cluster_mtu=mtu.set_cluster_mtu,

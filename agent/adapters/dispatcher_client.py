@@ -46,6 +46,7 @@ from protos.skep.v1 import overlay_pb2 as overlay_wire
 from protos.skep.v1.access_pb2 import AccessConfirmRequest, AccessWatchRequest
 from protos.skep.v1.identity_pb2 import IssueTokenRequest
 from protos.skep.v1.logs_pb2 import LogsListenRequest, LogsOrder, LogsPosition, LogsPublishRequest
+from protos.traffic import to_wire as traffic_to_wire
 from protos.usage import to_wire as usage_to_wire
 from skep.api.access.documents import AccessUpdate
 from skep.api.errors import Forbidden, Overloaded, SkepError, Unavailable, Unsupported
@@ -70,6 +71,7 @@ from skep.api.types.node_volumes import InventoryReply, InventoryReport
 from skep.api.types.nodes import NodeAvailability, NodeRole
 from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from skep.api.types.tasks import TaskStatus
+from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
 from skep.api.wire_version import VERSION
 from skep.pki.channels import (
@@ -189,12 +191,14 @@ class _GrpcDispatcher:
         timeout_s: float,
         connections: ConnectionCounts | None = None,
         usage: UsageReport | None = None,
+        traffic: Sequence[TrafficReport] = (),
     ) -> HeartbeatReply:
-        """Send a heartbeat that carries the node's connection counts and resource usage."""
+        """Send a heartbeat with the node's connection counts, resource usage and traffic."""
         request = wire.HeartbeatRequest(
             session_id=session_id,
             connections=connections_to_wire(connections),
             usage=usage_to_wire(usage),
+            traffic=traffic_to_wire(traffic),
         )
         with _translate_unary_errors():
             response = await self._stub.Heartbeat(request, timeout=timeout_s)
@@ -203,6 +207,7 @@ class _GrpcDispatcher:
             tuple(response.counted_services),
             response.usage_period_ms / 1000,
             response.time_ms * 1_000_000,
+            response.task_traffic_period_ms / 1000,
         )
 
     async def ping(self, timeout_s: float) -> None:

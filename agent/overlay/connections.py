@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 from agent.ports.dispatcher import DispatcherClient, HeartbeatReply
 from agent.ports.overlay import OverlayDataPlane
 from skep.api.types.connections import ConnectionCounts
+from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
 from skep.process.clock import Clock
 
@@ -29,9 +31,10 @@ class ConnectionCounter:
         session_id: str,
         timeout_s: float,
         usage: UsageReport | None = None,
+        traffic: Sequence[TrafficReport] = (),
     ) -> HeartbeatReply:
-        """Send a heartbeat with the counts and `usage`; return the reply."""
-        reply = await dispatcher.heartbeat(session_id, timeout_s, self._counts, usage)
+        """Send a heartbeat with the counts, `usage` and `traffic`; return the reply."""
+        reply = await dispatcher.heartbeat(session_id, timeout_s, self._counts, usage, traffic)
         if reply.counted_services != self._services:
             self._services = reply.counted_services
             self._services_changed.set()

@@ -33,6 +33,7 @@ from skep.api.types.node_volumes import InventoryReply, InventoryReport
 from skep.api.types.nodes import NodeAvailability, NodeDescription, NodeRole
 from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from skep.api.types.tasks import TaskStatus
+from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
 from skep.pki.channels import Credentials
 
@@ -118,12 +119,14 @@ class HeartbeatReply(Struct, frozen=True):
 
     usage_period_s: the minimum interval between usage samples.
     leader_time_ns: the leader's wall clock; 0 from a leader before 0.4.0.
+    task_traffic_period_s: the minimum interval between request counts by task.
     """
 
     period_s: float
     counted_services: tuple[str, ...] = ()
     usage_period_s: float = 0.0
     leader_time_ns: int = 0
+    task_traffic_period_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,8 +164,9 @@ class DispatcherClient(Protocol):
         timeout_s: float,
         connections: ConnectionCounts | None = None,
         usage: UsageReport | None = None,
+        traffic: Sequence[TrafficReport] = (),
     ) -> HeartbeatReply:
-        """Send a heartbeat with the node's connection counts and usage, if collected."""
+        """Send a heartbeat with the node's connection counts, usage and traffic, if collected."""
         ...
 
     async def ping(self, timeout_s: float) -> None:

@@ -34,6 +34,7 @@ from agent.ports.dispatcher import (
 from agent.ports.manager import ManagerArguments, ManagerLauncher
 from agent.ports.node_file import NodeFile
 from agent.stats.sampler import UsageSampler
+from agent.stats.traffic_sampler import TrafficSampler
 from agent.swarm.bootstrap import CreateSwarm, JoinSwarm, ResumeSwarm, StartMode
 from agent.swarm.relay_fallback import RelayFallback
 from agent.swarm.role import RoleReconciler, StartupFuture
@@ -86,6 +87,7 @@ class NodeEnv:
     serve_tunnel: Callable[[str, Credentials], Awaitable[None]]
     overlays: OverlaySync
     usage: UsageSampler
+    traffic: TrafficSampler
     health: HealthMonitor
     watch_disks: Callable[[], Coroutine[Any, Any, None]]
     recover_hooks: Callable[[], Coroutine[Any, Any, None]]
@@ -304,6 +306,7 @@ class SwarmNode:
                 group.create_task(self._env.watch_disks(), name="swarm.disks")
                 group.create_task(self._env.recover_hooks(), name="swarm.backup_hooks")
                 group.create_task(self._env.overlays.run(), name="swarm.overlays")
+                group.create_task(self._env.traffic.run(), name="swarm.traffic")
                 group.create_task(self._env.health.repeat_checks(), name="swarm.health")
                 group.create_task(self._tunnels.run(), name="swarm.tunnels")
                 group.create_task(self._env.serve_images(), name="swarm.images")
@@ -394,7 +397,7 @@ class SwarmNode:
                 on_session_lost=self._on_session_lost,
                 session_loops=self._session_loops,
                 send_heartbeat=self._send_heartbeat,
-                before_heartbeat=self._env.usage.schedule,
+                before_heartbeat=self._schedule_samples,
                 dial_address=self._resolve_dial_address,
                 is_own_manager=self.is_own_manager,
                 relay_fallback=self._relay_fallback,
@@ -420,12 +423,19 @@ class SwarmNode:
             self._env.access.run(dispatcher, session_id),
         ]
 
+    def _schedule_samples(self, delay_s: float) -> None:
+        self._env.usage.schedule(delay_s)
+        self._env.traffic.schedule(delay_s)
+
     async def _send_heartbeat(
         self, dispatcher: DispatcherClient, session_id: str, timeout_s: float
     ) -> float:
         connections, usage = self._env.overlays.connections, self._env.usage.take_report()
-        sent_ns = self._env.clock.now_ns()
-        reply = await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage)
+        traffic = self._env.traffic.buffer
+        reports, sent_ns = traffic.list_reports(self._env.clock.now_s()), self._env.clock.now_ns()
+        reply = await connections.send_heartbeat(dispatcher, session_id, timeout_s, usage, reports)
+        traffic.confirm()
+        traffic.task_period_s = reply.task_traffic_period_s
         offset = self._env.health.clock_offset
         offset.record(sent_ns, self._env.clock.now_ns(), reply.leader_time_ns)
         self._env.usage.period_s = reply.usage_period_s

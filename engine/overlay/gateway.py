@@ -6,6 +6,7 @@ from engine.networks.sandbox import GATEWAY_SANDBOX
 from engine.overlay.env import OverlayEnv
 from skep.api.types.gateway import gateway_id
 from skep.api.types.overlay import OverlayUpdate
+from skep.api.types.traffic import TaskTraffic
 
 
 async def adopt_gateway(env: OverlayEnv) -> None:
@@ -43,6 +44,11 @@ async def detach_gateway(env: OverlayEnv) -> None:
     """Stop supervising the gateway, if any, and leave it running for the next daemon."""
     if env.state.gateway is not None:
         await env.state.gateway.detach()
+
+
+async def take_traffic(env: OverlayEnv) -> tuple[TaskTraffic, ...]:
+    """Return the requests that the gateway, if any, has finished since the previous call."""
+    return () if env.state.gateway is None else await env.state.gateway.take_traffic()
 
 
 def _needs_gateway(update: OverlayUpdate, node_id: str) -> bool:

@@ -26,7 +26,8 @@ from manager.overload.core.cluster_size import (
 )
 from manager.overload.monitor import LoadMonitor
 from manager.raft.proposals import NotLeader
-from manager.reporting.stats_store import StatsStore
+from manager.reporting.history import History
+from manager.reporting.stats_store import ReportProblem, StatsStore
 from manager.rollouts.analysis.core.connections import ConnectionReports
 from manager.state.core.apply import StoreEvent
 from manager.state.core.command import Action
@@ -44,6 +45,7 @@ from manager.state.queries.scopes import get_access_policy
 from manager.state.replicated_store import ReplicatedStore
 from skep.api.errors import NotFound, SkepError
 from skep.api.ids import new_object_id
+from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
 from skep.api.wire_version import supported_version
 from skep.process.clock import Clock
@@ -86,6 +88,7 @@ class AgentSessions:
         unreachable_managers: Callable[[], Collection[str]] = tuple,
         is_host_up: Callable[[str], Awaitable[bool]] = _assume_host_down,
         load: LoadMonitor | None = None,
+        history: History | None = None,
     ) -> None:
         """Initialize the dispatcher's session state, with no agent registered.
 
@@ -118,7 +121,8 @@ class AgentSessions:
         self._cluster_info_key: object = None
         self._host_networks = HostNetworkRecords(store, clock)
         self.connections = ConnectionReports(lambda: self.period_s)
-        self.stats = StatsStore(clock.now_s(), lambda: self.period_s)
+        epoch_s = clock.now_ns() / SECOND_NS - clock.now_s()
+        self.stats = StatsStore(clock.now_s(), lambda: self.period_s, history, epoch_s)
 
     def __len__(self) -> int:
         return len(self._table)
@@ -217,6 +221,16 @@ class AgentSessions:
         if self.load.meter.is_overloaded:
             self.stats.slow_down(now_s)
         self.stats.record(self._store.view(), node_id, report, now_s)
+
+    def record_traffic(self, node_id: str, decode: Callable[[], Sequence[TrafficReport]]) -> None:
+        """Store the request counts of a heartbeat. Malformed counts do not fail the heartbeat."""
+        view, now_s = self._store.view(), self._clock.now_s()
+        try:
+            self.stats.record_traffic(view, node_id, decode(), now_s)
+        except ValueError as error:
+            if node_id not in self.stats.traffic_problems:
+                log.warning("stats.traffic_malformed", node_id=node_id, error=str(error))
+            self.stats.traffic_problems[node_id] = ReportProblem.MALFORMED, now_s
 
     def list_peer_hostnames(self, node_id: str) -> dict[str, str]:
         """Return the names of the peers that a node cannot reach, keyed by node id."""

@@ -39,6 +39,7 @@ from protos.skep.v1.dispatcher_pb2 import (
     UpdateTaskStatusRequest,
     UpdateTaskStatusResponse,
 )
+from protos.traffic import from_wire as traffic_from_wire
 from protos.usage import from_wire as usage_from_wire
 from skep.api.errors import InvalidArgument, Unsupported
 from skep.api.swarm_errors import NoLeader
@@ -100,11 +101,13 @@ class DispatcherService:
         period_s = sessions.heartbeat(node_id, request.session_id)
         sessions.connections.record(node_id, connections_from_wire(request))
         sessions.record_usage(node_id, usage_from_wire(request))
+        sessions.record_traffic(node_id, partial(traffic_from_wire, request))
         return HeartbeatResponse(
             period_ms=round(period_s * 1000),
             counted_services=sessions.connections.services,
             time_ms=time.time_ns() // 1_000_000,
             usage_period_ms=round(sessions.stats.compute_node_period_s(node_id) * 1000),
+            task_traffic_period_ms=round(sessions.stats.compute_traffic_period_s(node_id) * 1000),
         )
 
     def Ping(self, request: PingRequest, context: ServerCall) -> PingResponse:

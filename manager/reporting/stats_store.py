@@ -1,8 +1,8 @@
-"""The leader's store of resource usage samples: validates node reports, and serves queries."""
+"""The leader's store of usage and request counts: validates node reports, and serves queries."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from math import inf
 from typing import Final
@@ -13,6 +13,8 @@ from manager.reporting.stats_series import RETENTION_S, SeriesTable, TimedSample
 from manager.reporting.traffic_store import TrafficStore
 from manager.state.core.query import View
 from skep.api.types.cluster_stats import NodeDisk
+from skep.api.types.nodes import has_engine
+from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport, UsageSample
 
 STEP_S: Final = FINE_STEP_S
@@ -65,6 +67,8 @@ class StatsStore:
         self.tasks = SeriesTable(TASK_STEP_S)
         self.disks: dict[str, NodeDisk] = {}
         self.problems: dict[str, ReportProblem] = {}
+        # The problem of a node's last traffic report, and its time.
+        self.traffic_problems: dict[str, tuple[ReportProblem, float]] = {}
         self.sample_period_s = 0.0
         self._get_period_s = get_period_s
         self._throttled_at_s = -inf
@@ -83,7 +87,11 @@ class StatsStore:
 
     def compute_node_period_s(self, node_id: str) -> float:
         """Return a node's sampling period, jittered so that nodes do not all report at once."""
-        return self.sample_period_s * (0.75 + crc32(node_id.encode()) / 2**33)
+        return self.sample_period_s * _get_jitter(node_id)
+
+    def compute_traffic_period_s(self, node_id: str) -> float:
+        """Return the time between a node's request counts by task, likewise jittered."""
+        return self.traffic.task_period_s * _get_jitter(node_id)
 
     def slow_down(self, now_s: float) -> None:
         """Temporarily reduce the sampling rate because the leader is busy."""
@@ -122,6 +130,17 @@ class StatsStore:
                 # Use the stored task's id string as the key, to avoid retaining a second copy.
                 self.tasks.add(task.id, sample, time_s)
 
+    def record_traffic(
+        self, view: View, node_id: str, reports: Sequence[TrafficReport], now_s: float
+    ) -> None:
+        """Record the traffic reports of a heartbeat. Errors: ValueError for a malformed report."""
+        for report in reports:
+            self.traffic.record(view, node_id, report, now_s)
+        if reports:
+            self.traffic_problems.pop(node_id, None)
+        elif (node := view.nodes.get(node_id)) is not None and has_engine(node.description):
+            self.traffic_problems[node_id] = ReportProblem.UNSUPPORTED, now_s
+
     def get_node(self, node_id: str, now_s: float) -> TimedSample | None:
         """Return a node's current sample, if it has one."""
         return self.nodes.get_latest(node_id, now_s - self.max_age_s)
@@ -129,6 +148,11 @@ class StatsStore:
     def get_task(self, task_id: str, now_s: float) -> TimedSample | None:
         """Return a task's current sample, if it has one."""
         return self.tasks.get_latest(task_id, now_s - self.max_age_s)
+
+
+def _get_jitter(node_id: str) -> float:
+    """Return a factor from 0.75 to 1.25."""
+    return 0.75 + crc32(node_id.encode()) / 2**33
 
 
 def _is_valid_report(report: UsageReport) -> bool:

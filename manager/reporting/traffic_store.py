@@ -92,6 +92,11 @@ class TrafficStore:
         """The mean time between a node's counts by task, if longer than the heartbeat period."""
         return self._total_task_rows / MAX_TASK_ROWS_PER_S
 
+    @property
+    def has_reports(self) -> bool:
+        """Whether any node has reported in this term."""
+        return bool(self._last_reports)
+
     def record(self, view: View, node_id: str, report: TrafficReport, now_s: float) -> None:
         """Add a node's report, unless it is a repetition.
 
@@ -257,7 +262,7 @@ def _sum_between(
 
 def _check_limits(report: TrafficReport) -> None:
     """Check a report's size and times; NaN fails every comparison."""
-    if max(len(report.services), len(report.tasks)) > MAX_REPORT_ROWS:
-        raise ValueError("a traffic report has too many rows")
+    if max(len(report.services), len(report.tasks), len(report.instance)) > MAX_REPORT_ROWS:
+        raise ValueError("a traffic report is too large")
     if not all(0 <= time_s <= MAX_REPORT_WINDOW_S for time_s in (report.window_s, report.age_s)):
         raise ValueError("the times of a traffic report are out of range")

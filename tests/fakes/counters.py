@@ -6,6 +6,7 @@ import asyncio
 
 from agent.stats.core.usage import CounterReading, UsageCounters
 from agent.stats.sampler import UsageSampler
+from agent.stats.traffic_sampler import TrafficSampler
 from skep.process.clock import Clock
 
 
@@ -32,3 +33,12 @@ class FakeCounters:
 def idle_sampler(clock: Clock) -> UsageSampler:
     """Return the sampler of a node without tasks."""
     return UsageSampler(FakeCounters(clock).read, clock)
+
+
+def idle_traffic_sampler(clock: Clock) -> TrafficSampler:
+    """Return the sampler of a node without a gateway."""
+
+    async def take_traffic():
+        return ()
+
+    return TrafficSampler(take_traffic, clock)

@@ -24,6 +24,7 @@ from skep.api.types.node_health import HealthReport
 from skep.api.types.nodes import NodeAvailability, NodeRole
 from skep.api.types.overlay import AttachmentAddresses, OverlayUpdate, PropagationStatus
 from skep.api.types.tasks import TaskStatus
+from skep.api.types.traffic import TrafficReport
 from skep.api.types.usage import UsageReport
 from skep.pki.channels import Credentials
 
@@ -64,6 +65,7 @@ class FakeManager:
     heartbeats: list[str] = field(default_factory=list)
     counts: list[ConnectionCounts | None] = field(default_factory=list)
     usage: list[UsageReport | None] = field(default_factory=list)
+    traffic: list[TrafficReport] = field(default_factory=list)
     counted_services: tuple[str, ...] = ()
     leave_count: int = 0
     ping_count: int = 0
@@ -108,6 +110,7 @@ class FakeManager:
         timeout_s: float,
         connections: ConnectionCounts | None = None,
         usage: UsageReport | None = None,
+        traffic: Sequence[TrafficReport] = (),
     ) -> HeartbeatReply:
         """Record the heartbeat."""
         del timeout_s
@@ -118,6 +121,7 @@ class FakeManager:
         self.heartbeats.append(session_id)
         self.counts.append(connections)
         self.usage.append(usage)
+        self.traffic += traffic
         return HeartbeatReply(5.0, self.counted_services)
 
     async def ping(self, timeout_s: float) -> None:

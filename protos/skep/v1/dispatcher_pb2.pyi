@@ -154,26 +154,30 @@ class Manager(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., address: _Optional[str] = ..., weight: _Optional[int] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("session_id", "connections", "usage")
+    __slots__ = ("session_id", "connections", "usage", "traffic")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    TRAFFIC_FIELD_NUMBER: _ClassVar[int]
     session_id: str
     connections: ConnectionCounts
     usage: UsageReport
-    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ...) -> None: ...
+    traffic: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, session_id: _Optional[str] = ..., connections: _Optional[_Union[ConnectionCounts, _Mapping]] = ..., usage: _Optional[_Union[UsageReport, _Mapping]] = ..., traffic: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms")
+    __slots__ = ("period_ms", "counted_services", "usage_period_ms", "time_ms", "task_traffic_period_ms")
     PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     COUNTED_SERVICES_FIELD_NUMBER: _ClassVar[int]
     USAGE_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    TASK_TRAFFIC_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
     period_ms: int
     counted_services: _containers.RepeatedScalarFieldContainer[str]
     usage_period_ms: int
     time_ms: int
-    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ..., time_ms: _Optional[int] = ...) -> None: ...
+    task_traffic_period_ms: int
+    def __init__(self, period_ms: _Optional[int] = ..., counted_services: _Optional[_Iterable[str]] = ..., usage_period_ms: _Optional[int] = ..., time_ms: _Optional[int] = ..., task_traffic_period_ms: _Optional[int] = ...) -> None: ...
 
 class ConnectionCounts(_message.Message):
     __slots__ = ("counts",)

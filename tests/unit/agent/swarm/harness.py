@@ -21,7 +21,7 @@ from skep.api.types.nodes import NodeDescription, NodeRole
 from skep.api.types.swarm import SwarmJoinRequest
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
-from tests.fakes.counters import idle_sampler
+from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.manager_api import FakeManagerClient
 from tests.fakes.manager_process import FakeLauncher
@@ -126,6 +126,7 @@ class SwarmHarness:
                 worker=idle_worker(FakeClock()),
                 overlays=idle_overlays(FakeClock()),
                 usage=idle_sampler(FakeClock()),
+                traffic=idle_traffic_sampler(FakeClock()),
                 track_mtu=lambda: asyncio.sleep(0),
                 set_cluster_mtu=lambda _: None,
                 host_networks=no_host_networks,

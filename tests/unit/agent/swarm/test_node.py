@@ -21,7 +21,7 @@ from skep.api.swarm_errors import InvalidJoinToken
 from skep.api.types.nodes import NodeDescription, NodeRole
 from tests.fakes.certificates import FakeCertificates
 from tests.fakes.clock import FakeClock
-from tests.fakes.counters import idle_sampler
+from tests.fakes.counters import idle_sampler, idle_traffic_sampler
 from tests.fakes.dispatchers import FakeDispatchers, FakeManager, session_message
 from tests.fakes.manager_process import FakeLauncher
 from tests.fakes.node_file import FakeNodeFile
@@ -70,6 +70,7 @@ class NodeHarness:
                 worker=idle_worker(self.clock),
                 overlays=idle_overlays(self.clock),
                 usage=idle_sampler(self.clock),
+                traffic=idle_traffic_sampler(self.clock),
                 track_mtu=lambda: asyncio.sleep(0),
                 set_cluster_mtu=lambda _: None,
                 host_networks=no_host_networks,
