@@ -140,7 +140,10 @@ def _member_from_wire(member: overlay_pb2.Member) -> Member:
 
 def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
     route = b"" if service.http is None else msgspec.msgpack.encode(service.http)
-    has_guard = service.http is not None and service.http.options.has_guard
+    # An older node would ignore a guard, and send every host name to the main port.
+    is_hidden = service.http is not None and (
+        service.http.options.has_guard or any(rule.port for rule in service.http.hosts)
+    )
     message = overlay_pb2.ServiceEndpoint(
         id=service.id,
         names=service.names,
@@ -148,8 +151,8 @@ def _service_to_wire(service: OverlayService) -> overlay_pb2.ServiceEndpoint:
         targets=_weights_to_wire(service.targets),
         local_only=service.is_local_only,
         health_port=service.health_port,
-        http=b"" if has_guard else route,
-        guarded_http=route if has_guard else b"",
+        http=b"" if is_hidden else route,
+        guarded_http=route if is_hidden else b"",
     )
     for port in service.ports:
         protocol = port.Protocol or "tcp"

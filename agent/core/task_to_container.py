@@ -137,13 +137,13 @@ def build_template_context(task: AssignedTask, node: TemplateNodeInfo) -> Templa
     )
 
 
-def get_http_port(task: AssignedTask) -> int:
-    """Return the port on which a task receives requests from the gateway or a proxy, or 0."""
+def list_http_ports(task: AssignedTask) -> set[int]:
+    """Return the ports on which a task receives requests from the gateway or a proxy."""
     label = task.ServiceLabels.get(HTTP_TARGET_PORT.name) or task.ServiceLabels.get(
         READY_PORT_LABEL, ""
     )
-    digits = re.search("[0-9]{1,5}", label)  # the label may have quotes, or end with `/tcp`
-    return int(digits[0]) if digits else 0
+    # The label may have quotes, and a port may end with `/tcp`.
+    return set(map(int, re.findall("[0-9]{1,5}", label))) - {0}
 
 
 def task_name(task: AssignedTask) -> str:

@@ -15,7 +15,7 @@ import structlog
 
 from agent.core.host_access import build_principal
 from agent.core.task_files import TaskFile, TaskFileMount, find_env_file_targets
-from agent.core.task_to_container import TaskContainer, get_http_port, task_name
+from agent.core.task_to_container import TaskContainer, list_http_ports, task_name
 from agent.ports.executor import Executor, ExitStatus, RunningContainer
 from agent.ports.task_storage import TaskFiles, TaskSockets
 from agent.secrets.credentials import TaskCredentials
@@ -207,7 +207,7 @@ class TaskController:
         This applies to tasks with an HTTP port, and to tasks started by a rollout or node drain.
         """
         labels = self._task.ServiceLabels
-        ports = {port} if (port := get_http_port(self._task)) else set()
+        ports = list_http_ports(self._task)
         timeout_ns = parse_duration_ns(
             labels.get(PORT_TIMEOUT_LABEL, _DEFAULT_PORT_TIMEOUT if ports else "")
         )

@@ -21,7 +21,7 @@ from agent.core.task_to_container import (
     TaskContainer,
     TemplateNodeInfo,
     build_task_container,
-    get_http_port,
+    list_http_ports,
 )
 from agent.overlay.sync import OverlaySync
 from agent.ports.dispatcher import DispatcherClient, SessionClosed
@@ -234,7 +234,7 @@ class TaskWorker:
             )
         # Check both the route and the task's port label: the task may predate the label, and a
         # restarted daemon has no routes yet.
-        serves_http = self._env.networks.has_route(task.ServiceID) or bool(get_http_port(task))
+        serves_http = self._env.networks.has_route(task.ServiceID) or bool(list_http_ports(task))
         await self._env.networks.wait_for_drain(task.ID, serves_http=serves_http)
 
     async def _put_networks(self, networks: Sequence[ClusterNetwork]) -> None:

@@ -34,6 +34,7 @@ from manager.dispatcher.core.overlays import (
 )
 from manager.dispatcher.overlay_outbox import Outbox, OutboxEnv, RoundRefCounts
 from manager.gateway.core.certificates import find_affected_services
+from manager.gateway.core.listeners import read_listener_settings
 from manager.gateway.drain import DrainTracker
 from manager.loops.controller import NEVER, run_controller
 from manager.state.core.apply import StoreEvent
@@ -150,8 +151,8 @@ class OverlayLoop:
                 old, new = (node, None) if is_deleted else (event.old, node)
                 self._update_node_state(node.id, new)
                 self._enqueue(find_dirty_for_node(self._store.view(), old, new), node.id)
-            case Cluster() as cluster if _has_new_compatibility_level(cluster, event.old):
-                self._ensure_next_round().is_resync = True  # the level affects gateway retries
+            case Cluster() as cluster if _has_new_route_settings(cluster, event.old):
+                self._ensure_next_round().is_resync = True
             case Cluster() as cluster if get_keyring(cluster) != get_keyring(event.old):
                 self._ensure_next_round().node_ids.update(self._outboxes)
             case AccessSettings() as settings if _list_scopes(settings) != _list_scopes(event.old):
@@ -361,8 +362,12 @@ class OverlayLoop:
                 await self._clock.sleep(_WAKE_INTERVAL_S)
 
 
-def _has_new_compatibility_level(cluster: Cluster, old: Cluster | None) -> bool:
-    return old is not None and cluster.compatibility_level != old.compatibility_level
+def _has_new_route_settings(cluster: Cluster, old: Cluster | None) -> bool:
+    """Return whether a change affects HTTP routes. The compatibility level decides on retries."""
+    return old is not None and (
+        cluster.compatibility_level != old.compatibility_level
+        or read_listener_settings(cluster.spec.Labels) != read_listener_settings(old.spec.Labels)
+    )
 
 
 def _list_scopes(settings: AccessSettings | None) -> list[AccessScope]:

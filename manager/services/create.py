@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from manager.allocator.core.ports import list_address_warnings, list_ingress_warnings
 from manager.autoscale.core.count import describe_ignored_count
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.gateway.core.older_nodes import admit_for_older_nodes
 from manager.orchestrator.claims.core.admission import list_create_warnings
 from manager.orchestrator.core.cron_schedule import parse_schedule
 from manager.orchestrator.core.dependencies import check_cycles
@@ -97,7 +98,7 @@ def add_service(
     resolved = keep_count(None, resolve_networks(tx, spec))
     check_references(tx, resolved)
     check_ports(tx, resolved, service_id)
-    warnings = check_certificate(tx, resolved, None)
+    warnings = check_certificate(tx, resolved, None) + admit_for_older_nodes(tx, resolved)
     is_job = resolved.Mode.ReplicatedJob is not None or resolved.Mode.GlobalJob is not None
     is_cron_job = parse_schedule(resolved) is not None
     job = JobRun(started_ns=tx.now_ns, is_waiting=is_cron_job) if is_job else None

@@ -16,6 +16,7 @@ from manager.autoscale.core.count import (
 )
 from manager.gateway.core.admission import admit_route_change
 from manager.gateway.core.certificate_admission import check_certificate
+from manager.gateway.core.older_nodes import admit_for_older_nodes
 from manager.gateway.core.warnings import (
     iter_canary_weight_warnings,
     iter_gateway_warnings,
@@ -193,6 +194,7 @@ def store_update(
         *describe_expired_references(tx, stored.spec.TaskTemplate),
         *list_mount_type_warnings(tx, stored.spec.TaskTemplate),
         *admit_route_change(tx, service.spec, stored),
+        *admit_for_older_nodes(tx, stored.spec, service.spec),
         *([] if has_same_tasks(service.spec, stored.spec) else check_overlap(tx, stored)),
         *admit_rollout(tx, stored, previous_rollout),
         *iter_canary_weight_warnings(tx, stored, previous_rollout),

@@ -460,6 +460,16 @@ CORRECTIONS: Final = (
         "does not delay it",
     ),
     _ungated(
+        "a request through the gateway",
+        "lacks `X-Real-IP` and `X-Forwarded-Port`",
+        "has them, and its `Forwarded` agrees with a trusted proxy's `X-Forwarded-…`",
+    ),
+    _ungated(
+        "another spelling of a route's path, such as `/%61pi`, `//api` or `/api;id=1`",
+        "misses the route",
+        "reaches it",
+    ),
+    _ungated(
         "a node whose disk is full, or whose daemon restarts",
         "is not reported",
         "is a warning of `skep status`",

@@ -8,7 +8,7 @@ when the node gets its first container on it, and stays as long as the network h
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from msgspec import Struct
 
@@ -25,10 +25,10 @@ from skep.api.types.cluster_networks import PublishMode, ResolutionMode
 from skep.api.types.services import ServiceSpec
 
 
-def publishes_port(spec: ServiceSpec, target_port: int) -> bool:
-    """Return whether a service publishes a TCP port of its tasks on all nodes."""
+def publishes_port(spec: ServiceSpec, target_ports: Collection[int]) -> bool:
+    """Return whether a service publishes one of these TCP ports of its tasks on all nodes."""
     return any(
-        port.TargetPort == target_port
+        port.TargetPort in target_ports
         and port.Protocol in ("", "tcp")
         and port.PublishMode != PublishMode.HOST
         for port in (spec.EndpointSpec.Ports if spec.EndpointSpec is not None else ())
@@ -43,7 +43,7 @@ def is_reachable_by_gateway(spec: ServiceSpec) -> bool:
     has_vip = spec.EndpointSpec is None or spec.EndpointSpec.Mode != ResolutionMode.DNSRR
     is_on_network = bool(list_service_networks(spec, ""))
     return (
-        bool(settings.hosts) or publishes_port(spec, settings.port) or (has_vip and is_on_network)
+        bool(settings.hosts) or publishes_port(spec, settings.ports) or (has_vip and is_on_network)
     )
 
 
@@ -130,7 +130,7 @@ class GatewayNetworks:
             if settings.hosts
             else set()
         )
-        if publishes_port(service.spec, settings.port):
+        if publishes_port(service.spec, settings.ports):
             all_nodes.add(self._ingress_id)
         vip_networks = {vip.NetworkID for vip in service.endpoint.VirtualIPs} - {self._ingress_id}
         return _RequiredNetworks(frozenset(all_nodes - {""}), frozenset(vip_networks))

@@ -69,19 +69,22 @@ def admit_route_change(tx: Transaction, previous_spec: ServiceSpec, service: Ser
         _check_common_network(
             previous_spec, stable_service(tx, service, rollout).spec, service.spec
         )
-    if (
-        previous is None
-        or previous.port == current.port
-        or has_same_template(previous_spec, service.spec)
-    ):
+    if previous is None or has_same_template(previous_spec, service.spec):
+        return []
+    new_port = next((port for port in current.ports if port not in previous.ports), None)
+    if new_port is None:
         return []
     if rollout is not None:
+        reason = (
+            f"change it from {previous.port} to {new_port}, because the old tasks still need it"
+        )
+        if previous.port in current.ports:
+            reason = f"add the port {new_port}, because the old tasks would get its requests too"
         raise HTTP_TARGET_PORT.error(
-            f"a canary or blue-green rollout cannot change it from {previous.port} to "
-            f"{current.port}, because the old tasks still need it: {_ROLLING_UPDATE_HINT}",
+            f"a canary or blue-green rollout cannot {reason}: {_ROLLING_UPDATE_HINT}"
         )
     return [
-        f"label {HTTP_TARGET_PORT}: requests go to port {current.port} at once; "
+        f"label {HTTP_TARGET_PORT}: requests go to port {new_port} at once; "
         "they can fail at old tasks that do not listen there, until these are replaced"
     ]
 

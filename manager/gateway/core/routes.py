@@ -7,7 +7,9 @@ from collections.abc import Collection
 from msgspec.structs import replace
 
 from manager.allocator.core.gateway_networks import publishes_port, select_host_route_network
+from manager.gateway.core.ca_labels import get_swarm_labels
 from manager.gateway.core.certificates import with_certificates
+from manager.gateway.core.listeners import read_listener_settings
 from manager.rollouts.core.changes import split_canary_and_stable
 from manager.rollouts.core.traffic import build_split, effective_share
 from manager.state.core.query import View
@@ -36,7 +38,7 @@ def build_route(
     has_hosts = (
         bool(settings.hosts) and select_host_route_network(view, service, ingress_id) == network.id
     )
-    if is_ingress and not has_hosts and not publishes_port(service.spec, settings.port):
+    if is_ingress and not has_hosts and not publishes_port(service.spec, settings.ports):
         return None
     policy = get_policy(service.spec)
     repeats_requests = settings.repeats_requests
@@ -44,6 +46,9 @@ def build_route(
         repeats_requests = not is_change_disabled(view, HTTP_RETRIES)
     route = HttpRoute(
         port=settings.port,
+        extra_ports=settings.extra_ports,
+        is_sticky=settings.is_sticky,
+        allows_plain_http=settings.allows_plain_http,
         protocol=settings.protocol,
         split=_build_split(view, service, targets),
         trusted_proxies=settings.trusted_proxies,
@@ -53,7 +58,8 @@ def build_route(
     )
     if not has_hosts:
         return route
-    return with_certificates(view, replace(route, hosts=settings.hosts))
+    listener = read_listener_settings(get_swarm_labels(view))
+    return with_certificates(view, replace(route, hosts=settings.hosts, listener=listener))
 
 
 def _build_split(view: View, service: Service, targets: Collection[str]) -> Split | None:

@@ -18,6 +18,8 @@ from manager.gateway.core.certificates import (
     select_certificate,
     uses_acme,
 )
+from manager.gateway.core.listeners import iter_default_host_problems
+from manager.gateway.core.older_nodes import iter_older_node_problems
 from manager.gateway.core.orders import compute_retry_time_ns
 from manager.state.core.query import View
 from manager.state.objects.certificate import certificate_id
@@ -54,6 +56,8 @@ def build_gateway_status(
         problems += _iter_secret_problems(view, service, now_ns)
     for host in _list_https_hosts(view):
         problems += _iter_acme_problems(view, host, now_ns)
+    problems += iter_default_host_problems(view)
+    problems += iter_older_node_problems(view, services)
     problems += _iter_node_problems(view, reports or {})
     if reports is None and routes:
         problems.append("the leader did not answer, so problems of nodes are unknown")
@@ -83,14 +87,16 @@ def _iter_route_statuses(
     settings = http_settings(service.spec.Labels)
     if settings is None:
         return
-    if not settings.hosts:
-        yield RouteStatus(Service=service.spec.Name, Port=settings.port)
+    named_ports = {rule.port or settings.port for rule in settings.hosts}
+    for port in settings.ports:
+        if port not in named_ports:
+            yield RouteStatus(Service=service.spec.Name, Port=port)
     for rule in settings.hosts:
         certificate = served.get(rule.name)
         pending_location = ACME if uses_acme(view, rule.name) else ""
         yield RouteStatus(
             Service=service.spec.Name,
-            Port=settings.port,
+            Port=rule.port or settings.port,
             Host=rule.name,
             Path=rule.path,
             IsPreview=rule.is_preview,

@@ -6,7 +6,8 @@ A swarm service `web` becomes these Traefik services:
     web.stable   the stable (old) tasks
     web.canary   the canary (new) tasks; also the target of routers that match a header or cookie
 
-If the labels define several Traefik services, each is named `web.NAME`.
+If the labels define several Traefik services, each is named `web.NAME`. Each further port in
+`skep.http.port` is served as `web.PORT`.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ from skep.api.node_networks import is_node_local
 from skep.api.types.gateway import RequestField, Split
 
 _NAME = re.compile(r"[a-z0-9_-]{1,100}")
+_STICKY_OPTION: Final = "loadbalancer.sticky.cookie.httponly"
 _NO_LABELS: Final = TraefikLabels({})
 
 
@@ -131,6 +133,10 @@ def _iter_backends(
         name: options for name, options in traefik.services.items() if _NAME.fullmatch(name)
     }
     is_h2c = settings is not None and settings.protocol == "h2c"
+    defaults = {_STICKY_OPTION: "true"} if settings is not None and settings.is_sticky else {}
+    for port in settings.extra_ports if settings is not None else ():
+        if len(services) < 2 or str(port) not in services:
+            yield f"{service_name}.{port}", defaults, f"{'h2c' if is_h2c else 'http'}://{{}}:{port}"
     for name, options in (services or {"": {}}).items():
         port = get_server_port(options) or (0 if settings is None else settings.port)
         scheme = options.get(SCHEME_OPTION)
@@ -138,7 +144,7 @@ def _iter_backends(
             scheme = "h2c" if is_h2c else "http"
         if port:
             full_name = f"{service_name}.{name}" if len(services) > 1 else service_name
-            yield full_name, options, f"{scheme}://{{}}:{port}"
+            yield full_name, {**defaults, **options}, f"{scheme}://{{}}:{port}"
 
 
 def _build_load_balancer(

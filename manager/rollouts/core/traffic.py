@@ -19,6 +19,7 @@ from manager.state.objects.service import Service
 from manager.state.objects.task import Task
 from manager.state.queries.rollouts import active_rollout, is_kept_for_inspection
 from skep.api.cluster_errors import InvalidSpec
+from skep.api.labels.table.http import HTTP_STICKY
 from skep.api.labels.table.rollout_requests import (
     ROLLOUT_COOKIE,
     ROLLOUT_HEADER,
@@ -128,6 +129,8 @@ def is_period_of(rollout: Rollout, period: str) -> bool:
 
 def is_sticky(labels: Mapping[str, str]) -> bool:
     """Return whether sticky sessions are on, which pin each user to the canary or stable side."""
+    if HTTP_STICKY.read(labels):
+        return True
     try:
         return ROLLOUT_STICKY.parse_text(labels.get(ROLLOUT_STICKY.name, "off")) is not None
     except InvalidSpec:  # assume sticky sessions, for which the analysis has wider margins

@@ -23,9 +23,11 @@ from skep.api.errors import Conflict
 from skep.api.formats import MIN_RELEASE_BY_SCHEMA
 from skep.api.labels.backups import map_mount_backup_labels
 from skep.api.labels.check import SCOPE_BY_SPEC_TYPE, Spec, convert_new_syntax
+from skep.api.labels.http import uses_port_syntax
 from skep.api.labels.registry import LABELS
 from skep.api.labels.row import Label, LabelScope
 from skep.api.labels.table.backups import BACKUPS
+from skep.api.labels.table.http import HTTP_TARGET_PORT
 from skep.api.labels.table.rollout_requests import ROLLOUT_COMPARE, STATUSES
 from skep.api.labels.table.rollouts import ROLLOUT_STRATEGY, ROLLOUTS
 from skep.api.labels.table.secrets import ROTATE
@@ -156,6 +158,12 @@ FEATURES: Final = (
         schema=4,
         label=ROLLOUT_COMPARE.name,
         is_used=lambda spec: STATUSES in spec.Labels.get(ROLLOUT_COMPARE.name, "").lower(),
+    ),
+    Feature(
+        name="several HTTP ports",
+        schema=4,
+        label=HTTP_TARGET_PORT.name,
+        is_used=lambda spec: uses_port_syntax(spec.Labels),
     ),
     _KEPT_SECRETS,
     _NEWER_SPELLINGS,

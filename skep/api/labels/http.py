@@ -6,15 +6,18 @@ from collections.abc import Mapping
 from functools import lru_cache
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from skep.api.cluster_errors import InvalidSpec
 from skep.api.labels.table.http import (
     HTTP,
     HTTP_DRAIN,
     HTTP_HOST,
+    HTTP_HTTPS_REDIRECT,
     HTTP_PREVIEW_HOST,
     HTTP_PROTOCOL,
     HTTP_RETRY,
+    HTTP_STICKY,
     HTTP_TARGET_PORT,
     HTTP_TRUSTED_PROXIES,
 )
@@ -24,6 +27,7 @@ from skep.api.types.gateway import HostRule, TaskProtocol
 class HttpSettings(Struct, frozen=True, kw_only=True):
     """The parsed labels.
 
+    port, extra_ports: the first of the HTTP ports, and the others.
     drain_ns:          how long a stopping task may take to finish its requests.
     repeats_requests:  whether to retry idempotent requests; None for the default, which depends on
                        the cluster's compatibility level.
@@ -35,6 +39,14 @@ class HttpSettings(Struct, frozen=True, kw_only=True):
     trusted_proxies: tuple[str, ...] = ()
     drain_ns: int = HTTP_DRAIN.default_value
     repeats_requests: bool | None = None
+    extra_ports: tuple[int, ...] = ()
+    is_sticky: bool = False
+    allows_plain_http: bool = False
+
+    @property
+    def ports(self) -> tuple[int, ...]:
+        """All HTTP ports of the tasks."""
+        return (self.port, *self.extra_ports)
 
 
 def http_settings(labels: Mapping[str, str]) -> HttpSettings | None:
@@ -56,10 +68,14 @@ def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
     """Parse a service's HTTP labels; None if it has none. Errors: InvalidSpec, naming the label."""
     # Release 0.3.0 may have stored any value here, so ignore an invalid one and keep the route.
     retry = HTTP_RETRY.find(labels)
+    ports = HTTP_TARGET_PORT.parse(labels)
     settings = HttpSettings(
-        port=HTTP_TARGET_PORT.parse(labels),
+        port=ports[0] if ports else 0,
+        extra_ports=ports[1:],
+        is_sticky=HTTP_STICKY.read(labels),
+        allows_plain_http=not HTTP_HTTPS_REDIRECT.read(labels),
         protocol=HTTP_PROTOCOL.parse(labels),
-        hosts=_parse_hosts(labels),
+        hosts=_parse_hosts(labels, ports),
         trusted_proxies=HTTP_TRUSTED_PROXIES.parse(labels),
         drain_ns=HTTP_DRAIN.parse(labels),
         repeats_requests=None if retry is None else retry == "idempotent",
@@ -67,9 +83,26 @@ def parse_http_labels(labels: Mapping[str, str]) -> HttpSettings | None:
     return settings if settings.port else None
 
 
-def _parse_hosts(labels: Mapping[str, str]) -> tuple[HostRule, ...]:
+def uses_port_syntax(labels: Mapping[str, str]) -> bool:
+    """Return whether the labels list ports in a way that release 0.3.0 cannot parse."""
+    rules = (*HTTP_HOST.read(labels), *HTTP_PREVIEW_HOST.read(labels))
+    return "," in labels.get(HTTP_TARGET_PORT.name, "") or any(rule.port for rule in rules)
+
+
+def _parse_hosts(labels: Mapping[str, str], ports: tuple[int, ...]) -> tuple[HostRule, ...]:
     rules: dict[tuple[str, str], HostRule] = {}
-    for rule in (*HTTP_HOST.parse(labels), *HTTP_PREVIEW_HOST.parse(labels)):
-        if rules.setdefault((rule.name, rule.path), rule) != rule:
-            raise HTTP_PREVIEW_HOST.error(f"{rule.name + rule.path!r} is also in {HTTP_HOST}")
+    for label in (HTTP_HOST, HTTP_PREVIEW_HOST):
+        for written in label.parse(labels):
+            address = written.name + written.path
+            if written.port and written.port not in ports:
+                raise label.error(
+                    f"the port {written.port} of {address!r} is not in {HTTP_TARGET_PORT}: a port "
+                    "after a name is that of the tasks, and clients always use 80 and 443"
+                )
+            rule = written if written.port in ports[1:] else replace(written, port=0)
+            if (first := rules.setdefault((rule.name, rule.path), rule)) == rule:
+                continue
+            if first.is_preview != rule.is_preview:
+                raise label.error(f"{address!r} is also in {HTTP_HOST}")
+            raise label.error(f"{address!r} leads to two ports: give each its own name or path")
     return tuple(rules.values())

@@ -11,6 +11,7 @@ from skep.api.labels.table import (
     backups,
     cluster,
     http,
+    listeners,
     networks,
     notifications,
     privileges,
@@ -26,6 +27,7 @@ LABELS: Final[Mapping[str, Label[Any]]] = {
     row.name: row
     for module in (
         http,
+        listeners,
         rollouts,
         rollout_requests,
         rollout_checks,

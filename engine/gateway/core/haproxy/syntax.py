@@ -19,7 +19,7 @@ option accept-unsafe-violations-in-http-request
 option accept-invalid-http-request
 .endif"""
 
-_VALID_HEADERS: Final = r"\A(?:[-!\x23-\x27*+.0-9^-z|~]++: [^\x00\r\n]*+\r\n)*+\r\n\z"
+_VALID_HEADERS: Final = r"\A(?:[-!\x23-\x27*+.0-9^-z|~]++: [^\x00\r\n]*+\r\n|(?!))*+\r\n\z"
 _ABSOLUTE_URL: Final = (
     r"^(?:[A-Za-z][A-Za-z0-9+.-]*+://(?:[!$-.0-;=A-Z_a-z~]*+@)?)?"
     r"([A-Za-z0-9._~%:\x5b\x5d-]++)(?:[/?].*)?$"

@@ -36,10 +36,14 @@ def check_scope_limits(scope: AccessScope) -> None:
     try:
         parse_quota(scope)
         _check_constraints(scope)
-        _parse_hosts(scope)
+        hosts = _parse_hosts(scope)
     except InvalidSpec as error:
         reason = error.reason.removeprefix(f"label {HTTP_HOST}: ")
         raise InvalidArgument(f"scope {scope.Name}: {reason}") from None
+    if any(rule.port for rule in hosts):
+        raise InvalidArgument(
+            f"scope {scope.Name}: write its hosts without ports, since a host allows any port"
+        )
     for text in scope.Ports:
         first, last = parse_port_range(text) if _PORT_RANGE.fullmatch(text) else (0, 0)
         if not 0 < first <= last <= _MAX_PORT:

@@ -8,10 +8,9 @@ from functools import partial
 from ipaddress import ip_network
 from typing import Final, TypeVar
 
-from msgspec.structs import replace
-
 from skep.api.labels.row import Access, Label, Prerequisite, Topic, requires_opt_in
 from skep.api.labels.value_types import (
+    BOOLEAN,
     MAX_PORT,
     SECRET_OR_CONFIG,
     ValueType,
@@ -20,7 +19,7 @@ from skep.api.labels.value_types import (
     integer,
     sequence,
 )
-from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, HostRule, TaskProtocol
+from skep.api.types.gateway import MAX_HOSTS_PER_LABEL, MAX_HTTP_PORTS, HostRule, TaskProtocol
 
 T = TypeVar("T")
 
@@ -32,6 +31,9 @@ _MAX_PATH_LENGTH: Final = 200
 _MAX_NAME_LENGTH: Final = 253
 _DNS_LABEL: Final = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
 _PATH: Final = re.compile(r"(?:/(?:[A-Za-z0-9._~@+=-]|%[0-9A-Fa-f]{2}|(?!))++|(?!))*+")
+_ESCAPE: Final = re.compile(r"%[0-9A-Fa-f]{2}")
+_LITERAL: Final = re.compile(r"[A-Za-z0-9._~@+=-]")
+_NAME_AND_PORT: Final = re.compile(r"(.*):([0-9]{1,5})", re.DOTALL)
 _SCHEME: Final = re.compile(r"https?://", re.IGNORECASE)
 _PORT: Final = integer(1, MAX_PORT, f"a port from 1 to {MAX_PORT}")
 
@@ -59,7 +61,32 @@ def _parse_host_rule(entry: str, *, is_preview: bool = False) -> HostRule:
             f"{entry!r} has an invalid path: use up to {_MAX_PATH_LENGTH} letters, digits, "
             "%XX and /._~@+=-"
         )
-    return HostRule(name=_parse_host_name(name), path=path, is_preview=is_preview)
+    port = 0
+    if parts := _NAME_AND_PORT.fullmatch(name):
+        name, port = parts[1], int(parts[2])
+        if not 0 < port <= MAX_PORT:
+            raise ValueError(f"{entry!r} has an invalid port: use 1 to {MAX_PORT}")
+    path = "/".join(map(_normalize_segment, path.split("/")))
+    return HostRule(name=_parse_host_name(name), path=path, is_preview=is_preview, port=port)
+
+
+def _normalize_segment(segment: str) -> str:
+    """Return one spelling for all that the gateway treats as equal, so that conflicts are found."""
+
+    def normalize(escape: re.Match[str]) -> str:
+        character = chr(int(escape[0][1:], 16))
+        return character if _LITERAL.fullmatch(character) else escape[0].upper()
+
+    normalized = _ESCAPE.sub(normalize, segment)
+    return segment if normalized in (".", "..") else normalized
+
+
+def _parse_ports(text: str) -> tuple[int, ...]:
+    entries = [part.strip().lower().removesuffix("/tcp") for part in text.split(",")]
+    ports = tuple(dict.fromkeys(map(_PORT.parse, entries)))
+    if len(ports) > MAX_HTTP_PORTS:
+        raise ValueError(f"it has {len(ports)} ports; the limit is {MAX_HTTP_PORTS}")
+    return ports
 
 
 def _parse_host_name(text: str) -> str:
@@ -70,7 +97,7 @@ def _parse_host_name(text: str) -> str:
     if len(name) > _MAX_NAME_LENGTH or not all(map(_DNS_LABEL.fullmatch, parts)):
         raise ValueError(
             f"{text!r} is not a host name: write shop.example.com or shop.example.com/api, "
-            "without a port, and commas between several"
+            "with commas between several"
         )
     return name
 
@@ -96,18 +123,18 @@ def _parse_certificate_secrets(text: str) -> tuple[str, ...]:
 
 HTTP_TARGET_PORT: Final = Label(
     name="skep.http.port",
-    type=replace(_PORT, parse=lambda text: _PORT.parse(text.lower().removesuffix("/tcp"))),
+    type=sequence(f"{_PORT.hint}, or several separated by commas", _parse_ports),
     topic=HTTP,
     since="0.3.0",
     access=Access.USER,
     needs=(Prerequisite("an overlay network, if the service has networks"),),
     max_length=_MAX_LENGTH,
-    help="The port on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
+    help="The ports on which the tasks speak HTTP/1.1, HTTP/2, gRPC or WebSocket, without TLS.",
 )
 _NEEDS_PORT: Final = requires_opt_in(HTTP_TARGET_PORT, "the port on which the tasks speak HTTP")
 HTTP_HOST: Final = Label(
     name="skep.http.host",
-    type=_list_of(_parse_host_rule, "host names, each with an optional path"),
+    type=_list_of(_parse_host_rule, "host names as NAME[:PORT][/PATH]"),
     topic=HTTP,
     since="0.3.0",
     access=Access.USER,
@@ -117,7 +144,7 @@ HTTP_HOST: Final = Label(
 )
 HTTP_PREVIEW_HOST: Final = Label(
     name="skep.http.preview-host",
-    type=_list_of(partial(_parse_host_rule, is_preview=True), "host names with optional paths"),
+    type=_list_of(partial(_parse_host_rule, is_preview=True), "host names as NAME[:PORT][/PATH]"),
     topic=HTTP,
     since="0.3.0",
     access=Access.USER,
@@ -148,6 +175,28 @@ HTTP_CERTIFICATE: Final = Label(
     max_length=_MAX_LENGTH,
     is_sensitive=True,  # a private key may be pasted by mistake
     help="Serves the host names over HTTPS, with a certificate from an ACME CA or from secrets.",
+)
+HTTP_HTTPS_REDIRECT: Final = Label(
+    name="skep.http.https-redirect",
+    type=BOOLEAN,
+    topic=HTTP,
+    since="0.4.0",
+    access=Access.USER,
+    default="true",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="Whether plain requests for a host name with a certificate are redirected to HTTPS.",
+)
+HTTP_STICKY: Final = Label(
+    name="skep.http.sticky",
+    type=BOOLEAN,
+    topic=HTTP,
+    since="0.4.0",
+    access=Access.USER,
+    default="false",
+    needs=(_NEEDS_PORT,),
+    max_length=_MAX_LENGTH,
+    help="Keeps each user on one task, by a cookie.",
 )
 HTTP_PROTOCOL: Final = Label(
     name="skep.http.protocol",

@@ -176,3 +176,17 @@ async def test_draining_task_is_marked_once_it_has_only_streams(harness: Gateway
         await until(has_only_streams)
         assert await held == "a"
     await harness.wait_until_drained()
+
+
+async def test_kept_connection_does_not_follow_its_route_to_another_port(
+    harness: GatewayHarness,
+) -> None:
+    route = harness.route("a", extra_ports=(81,))
+    await harness.proxy.apply({"web": route})
+    assert await harness.get() == "a"
+
+    swapped = replace(route.http, port=81, extra_ports=(route.http.port,))
+    await harness.proxy.apply({"web": replace(route, http=swapped)})
+
+    with pytest.raises(ClientError):
+        await harness.get()

@@ -375,3 +375,15 @@ async def test_lost_tables_are_reported_and_rebuilt_with_the_next_change(node):
     await node.change(services=(replace(WEB, id="api", addresses=("10.0.1.10",)),))
 
     assert await node.env.state.gateway.diagnose() == []
+
+
+async def test_extra_ports_are_steered_until_they_or_their_service_are_removed(node):
+    await node.update(network(1, WEB), is_complete=True)
+    await node.start_client()
+
+    await node.change(services=(replace(WEB, http=replace(HTTP, extra_ports=(81, 82))),))
+    await node.change(services=(replace(WEB, http=replace(HTTP, extra_ports=(82,))),))
+
+    assert await node.in_client() == STEERED | {"routes4 10.0.1.9 . 82 : 10.0.1.2 . 20002"}
+    await node.change(removed_services=("web",))
+    assert (await node.in_client(), node.proxy.routes) == (set(), {})

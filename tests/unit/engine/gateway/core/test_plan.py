@@ -64,3 +64,17 @@ def test_tasks_are_reached_by_ipv6_on_a_network_without_ipv4():
     route = build_route_plans(attachment, "web", service, MEMBERS)["web/net"].route
 
     assert (route.tasks, route.addresses) == ({"here": "fd00::3"}, ("fd00::2",))
+
+
+def test_each_port_has_a_route_with_its_own_names_and_published_ports():
+    console = HostRule(name="console.test", port=81)
+    http = replace(LOCAL.http, extra_ports=(81,), hosts=(*LOCAL.http.hosts, console))
+    ports = (*LOCAL.ports, PortConfig(PublishedPort=8081, TargetPort=81))
+    service = replace(LOCAL, is_local_only=False, http=http, ports=ports)
+
+    plans = build_route_plans(INGRESS, "web", service, MEMBERS)
+
+    main, extra = plans["web/net"], plans["web/net:81"]
+    assert (main.route.http.hosts, main.published_ports) == (LOCAL.http.hosts, (8080,))
+    assert extra.route.http == replace(http, port=81, hosts=(console,))
+    assert extra.published_ports == (8081,)

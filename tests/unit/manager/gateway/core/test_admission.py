@@ -41,6 +41,8 @@ async def test_services_share_a_host_by_paths():
 
         with pytest.raises(HostTaken, match="'second'"):
             await cluster.create(web("third", "shop.test/api/"))
+        with pytest.raises(HostTaken, match="'second'"):
+            await cluster.create(web("third", "shop.test:80/%61pi"))
 
 
 async def test_rollback_cannot_take_a_host_back():
@@ -90,6 +92,16 @@ async def test_canary_cannot_change_the_http_port_but_the_label_alone_can_be_cor
             await cluster.change(service_id, version("two", "81", "canary"))
 
         await cluster.change(service_id, version("one", "81", "canary"))
+
+
+async def test_canary_may_drop_an_http_port_but_not_add_one():
+    async with service_cluster() as cluster:
+        service_id = await cluster.create(version("one", "80,81", "canary"))
+
+        with pytest.raises(InvalidSpec, match="cannot add the port 82"):
+            await cluster.change(service_id, version("two", "80,81,82", "canary"))
+
+        await cluster.change(service_id, version("two", "81", "canary"))
 
 
 async def test_rolling_update_that_changes_the_http_port_warns():

@@ -142,3 +142,17 @@ async def test_router_with_an_unsupported_option_is_not_copied(option):
         await pause_rollout(harness, "0:pause", labels | {ROUTER + k: v for k, v in option.items()})
 
         assert "routers" not in await configuration(harness)
+
+
+async def test_extra_port_is_a_service_of_its_own_with_the_same_share_and_stickiness():
+    async with overlay_harness() as harness:
+        labels = {"skep.http.port": "80,81", "skep.http.sticky": "true"}
+        await pause_rollout(harness, "7:pause,100", labels)
+
+        services = (await configuration(harness))["services"]
+
+    for name, port in (("web", ":80"), ("web.81", ":81")):
+        assert services[name]["weighted"]["services"][1] == {"name": f"{name}.canary", "weight": 7}
+        balancer = services[f"{name}.canary"]["loadBalancer"]
+        assert balancer["servers"][0]["url"].endswith(port)
+        assert balancer["sticky"] == {"cookie": {"httpOnly": True, "name": f"skep-task-{name}"}}

@@ -33,11 +33,28 @@ def test_port_alone_turns_the_gateway_on(text):
         ("shop.example.com/Api/v1/*", [("shop.example.com", "/Api/v1")]),
         ("a.test,\r\n  *.b.test/x/,\n", [("a.test", ""), ("*.b.test", "/x")]),
         ("'a.test, a.test'", [("a.test", "")]),
+        ("a.test/%7euser/%c3%bc, a.test/~user/%C3%BC", [("a.test", "/~user/%C3%BC")]),
         ("localhost", [("localhost", "")]),
     ],
 )
 def test_hosts_are_parsed_leniently(text, expected):
     assert [(rule.name, rule.path) for rule in parse(host=text).hosts] == expected
+
+
+def test_hosts_lead_to_the_first_port_unless_they_name_another():
+    settings = parse(port="9000, 9001/tcp,9000", host="a.test, b.test:9000, a.test:9001/console")
+
+    assert settings.ports == (9000, 9001)
+    assert settings.hosts == (
+        HostRule(name="a.test"),
+        HostRule(name="b.test"),
+        HostRule(name="a.test", path="/console", port=9001),
+    )
+
+
+def test_host_cannot_lead_to_two_ports():
+    with pytest.raises(InvalidSpec, match="leads to two ports"):
+        parse(port="80,81", host="a.test,a.test:81")
 
 
 def test_other_labels_are_read():
@@ -57,9 +74,15 @@ def test_other_labels_are_read():
 @pytest.mark.parametrize(
     ("key", "text"),
     [
-        *(("port", text) for text in ("", "0", "65536", "http", "80,443", "80; shutdown", "٨٠")),
+        *(
+            ("port", text)
+            for text in ("", "0", "65536", "http", "80,", "1,2,3,4,5,6,7,8,9", "80; shutdown", "٨٠")
+        ),
         ("host", ""),
         ("host", "a.test:8080"),
+        ("host", "a.test:0"),
+        ("host", "a.test:80:80"),
+        ("preview_host", "https://a.test:443"),
         ("host", "a.test\nbackend other"),
         ("host", "a.test;del server x"),
         ("host", "a.test/%[src]"),
