@@ -26,10 +26,12 @@ import uvloop
 
 from bench.store import Report
 from engine.adapters.runtime import pidfd
+from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.process import find_binary, inspect_host
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
+from engine.settings import Settings
 from skep.api.types.gateway import LATENCY_BOUNDS_MS, HostRule, HttpRoute, Split
 from skep.process.clock import SystemClock
 from tests.integration.cluster.proxies import TRAEFIK
@@ -254,7 +256,9 @@ async def measure_changes(report: Report, proxy: HaProxy) -> None:
 
 
 async def _measure(report: Report, directory: Path, cases: list[str], rounds: int) -> None:
-    proxy, api = HaProxy(directory / "proxy", SystemClock()), RuntimeApi(directory / "proxy")
+    access_log = AccessLogWriter(directory / "log", Settings().gateway_log_size)
+    proxy = HaProxy(directory / "proxy", SystemClock(), access_log)
+    api = RuntimeApi(directory / "proxy")
     with ExitStack() as stack:
         _start_haproxy(stack, directory / "tasks.cfg", _TASKS_CONFIG, _TASK_PORT)
         try:

@@ -18,6 +18,7 @@ from engine.adapters.overlay.sandbox_nft import SandboxNft
 from engine.adapters.overlay.tracked_flows import KernelFlows
 from engine.events.bus import EventBus
 from engine.gateway import gateway
+from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.haproxy import proxy
 from engine.networks.bridge import BridgeDriver
 from engine.networks.env import NetworksEnv
@@ -144,7 +145,9 @@ async def _probe_paths(env: OverlayEnv) -> None:
 
 def _create_gateway(env: OverlayEnv) -> NodeGateway:
     clock, settings = SystemClock(), env.networks.settings.current
-    haproxy = proxy.HaProxy(settings.exec_root / _GATEWAY_DIRECTORY, clock, settings.monitor_cgroup)
+    access_log = AccessLogWriter(settings.gateway_log_directory, settings.gateway_log_size)
+    directory = settings.exec_root / _GATEWAY_DIRECTORY
+    haproxy = proxy.HaProxy(directory, clock, access_log, settings.monitor_cgroup)
     return gateway.Gateway(env, haproxy, clock)
 
 

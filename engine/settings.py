@@ -150,6 +150,7 @@ class Settings:
     json_log_files: bool = False
     log_driver: str = "json-file"
     log_opts: Mapping[str, str] = field(default_factory=dict)
+    gateway_log_size: int = 100 << 20
 
     audit_log_driver: str = ""
     audit_log_opts: Mapping[str, str] = field(default_factory=dict)
@@ -166,6 +167,11 @@ class Settings:
     image_gc: ImageGcSettings = ImageGcSettings()
     image_peer_port: int = 2378
     trust_policy: TrustPolicy | None = None
+
+    @property
+    def gateway_log_directory(self) -> Path:
+        """Return the directory of the HTTP gateway's access log."""
+        return self.data_root / "gateway-logs"
 
     @property
     def is_rootless(self) -> bool:

@@ -80,6 +80,7 @@ HELP: Mapping[str, str] = {
     "audit-log-opts": "audit log driver option",
     "insecure-registries": "registry that may lack a valid certificate, or TLS",
     "registry-mirrors": "mirror of Docker Hub",
+    "gateway-log-size": "disk space for the HTTP gateway's access log; 0 turns it off",
     "max-concurrent-downloads": "maximum number of concurrent layer downloads",
     "max-concurrent-uploads": "maximum number of concurrent layer uploads",
     "max-download-attempts": "attempts to download a layer before a pull fails",

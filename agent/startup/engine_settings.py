@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,7 @@ _NFTABLES_TABLE_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,31}")
 _SIZE = re.compile(r"([0-9]{1,15})\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNIT_SHIFTS = {"": 0, "k": 10, "m": 20, "g": 30, "t": 40}
 _MAX_PORT = 65535
+_MIN_GATEWAY_LOG_BYTES = 1 << 20
 _MIN_MTU = 68
 
 
@@ -122,12 +124,12 @@ def _parse_pools(options: Iterable[Any]) -> tuple[AddressPool, ...]:
     return tuple(pools)
 
 
-def _parse_shm_size(value: str | int) -> int:
+def _parse_size(key: str, value: str | int) -> int:
     if isinstance(value, int):
         return value
     match = _SIZE.fullmatch(value.strip())
     if match is None:
-        raise InvalidConfiguration(f"default-shm-size: invalid size: {value!r}")
+        raise InvalidConfiguration(f"{key}: invalid size: {value!r}")
     return int(match[1]) << _UNIT_SHIFTS[match[2].lower()]
 
 
@@ -148,7 +150,8 @@ _CONVERTERS: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "exec_root": ("", _parse_absolute_path),
     "exec_opts": ("cgroup_driver", _parse_cgroup_driver),
     "runtimes": ("", _parse_runtimes),
-    "default_shm_size": ("", _parse_shm_size),
+    "default_shm_size": ("", partial(_parse_size, "default-shm-size")),
+    "gateway_log_size": ("", partial(_parse_size, "gateway-log-size")),
     "shutdown_timeout": ("shutdown_timeout_s", int),
     "default_stop_timeout": ("default_stop_timeout_s", int),
     "default_address_pools": ("address_pools", _parse_pools),
@@ -218,6 +221,8 @@ def _check_numbers(settings: Settings) -> None:
     ):
         if number < minimum:
             raise InvalidConfiguration(f"{key}: {number} is less than {minimum}")
+    if settings.gateway_log_size != 0 and settings.gateway_log_size < _MIN_GATEWAY_LOG_BYTES:
+        raise InvalidConfiguration("gateway-log-size: use at least 1m, or 0 for no access log")
     if not 0 <= settings.image_peer_port <= _MAX_PORT:
         raise InvalidConfiguration(f"image-peer-port: {settings.image_peer_port} is not a port")
 

@@ -112,6 +112,7 @@ class DaemonOptions(msgspec.Struct, frozen=True, kw_only=True, rename="kebab"):
     json_log_files: bool | UnsetType = UNSET
     log_driver: str | UnsetType = UNSET
     log_opts: dict[str, str] | UnsetType = UNSET
+    gateway_log_size: str | int | UnsetType = UNSET
     authorization_plugins: list[str] | UnsetType = UNSET
     audit_log_driver: str | UnsetType = UNSET
     audit_log_opts: dict[str, str] | UnsetType = UNSET

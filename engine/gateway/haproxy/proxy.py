@@ -20,10 +20,12 @@ import structlog
 
 from engine.adapters.own_thread import run_in_new_thread
 from engine.adapters.runtime import pidfd
+from engine.gateway.access_log.collector import AccessLogCollector
+from engine.gateway.access_log.writer import AccessLogWriter
+from engine.gateway.core.haproxy.access_log import SOCKET_PATH
 from engine.gateway.core.haproxy.config import render_static_files
 from engine.gateway.core.haproxy.counts import (
     SHOW_TABLES,
-    build_clear_commands,
     parse_counts,
     parse_totals,
 )
@@ -36,6 +38,7 @@ from engine.gateway.haproxy.certificate_store import ProxyCertificates
 from engine.gateway.haproxy.dead_connections import DeadConnectionReaper
 from engine.gateway.haproxy.probes import Prober
 from engine.gateway.haproxy.runtime_api import RuntimeApi, parse_info
+from engine.gateway.haproxy.traffic_reader import TrafficReader
 from engine.gateway.haproxy.worker import HaProxyWorker
 from skep.api.errors import Internal
 from skep.api.types.gateway import GatewayReport, HostCertificate
@@ -50,12 +53,15 @@ _START_TIMEOUT_S: Final = 15
 _POLL_S: Final = 0.02
 _RETRY_S: Final = 1
 _MAX_PROBLEMS: Final = 10
+_PRUNE_INTERVAL_S: Final = 60
 
 
 class HaProxy:
     """Implements `Proxy`. If `cgroup` is given, HAProxy's processes run in that cgroup."""
 
-    def __init__(self, directory: Path, clock: Clock, cgroup: str = "") -> None:
+    def __init__(
+        self, directory: Path, clock: Clock, access_log: AccessLogWriter, cgroup: str = ""
+    ) -> None:
         self._directory = directory
         self._clock = clock
         self._cgroup = cgroup
@@ -67,6 +73,9 @@ class HaProxy:
         self._watcher: asyncio.Task[None] | None = None
         self._prober = Prober(clock, self._apply_probe_result)
         self._dead_connections = DeadConnectionReaper(clock, lambda: self._worker)
+        self._collector = AccessLogCollector(access_log, clock)
+        self._traffic = TrafficReader(self._api, clock, self._collector.record_dropped)
+        self._prune_at_s = 0.0
         self._reset()
 
     def _reset(self) -> None:
@@ -96,7 +105,8 @@ class HaProxy:
                 self._pool = SlotPool(await finish_in_thread(files.read_slots, self._directory))
                 for slot in self._pool:
                     self._desired.replace(RouteSlot(number=slot.number), slot, ChangeScope())
-                is_adopted = process.is_running(self._directory)
+                if is_adopted := process.is_running(self._directory):
+                    self._traffic.adopt()
                 try:
                     await self._synchronize()
                 except OSError:
@@ -106,7 +116,11 @@ class HaProxy:
             for slot in self._pool:
                 self._prober.probe(self._namespace, slot)
             self._watcher = asyncio.create_task(
-                wait_first(self._watch(), self._dead_connections.run(self._namespace))
+                wait_first(
+                    self._watch(),
+                    self._dead_connections.run(self._namespace),
+                    self._collector.run(self._directory / SOCKET_PATH),
+                )
             )
 
     async def apply(
@@ -172,7 +186,14 @@ class HaProxy:
 
     async def take_traffic(self) -> tuple[TaskTraffic, ...]:
         """Return the requests that have finished since the previous call, by service and task."""
-        return ()
+        async with self._lock:
+            # If HAProxy does not respond, `report` says so, and a later call has the requests.
+            with contextlib.suppress(OSError):
+                if self._worker is not None and self._clock.now_s() >= self._prune_at_s:
+                    await run_to_completion(self._clear_stale_counts(self._worker))
+                elif self._worker is not None:
+                    await run_to_completion(self._traffic.read())
+            return self._traffic.take()
 
     async def detach(self) -> None:
         """Stop supervising the proxy, but leave it running."""
@@ -218,11 +239,11 @@ class HaProxy:
                     await asyncio.sleep(0)  # yield, since there may be thousands of routes
             if scope.backends:
                 await self._load(scope)
-            if (
+            if self._worker is not None and (
                 rollout_services - desired.split_services.keys()
                 or autoscaled_services - desired.counted_services.keys()
             ):
-                await self._clear_stale_counts()
+                await self._clear_stale_counts(self._worker)
 
     async def _prepare_slot(self, key: str, route: ProxyRoute | None) -> RouteSlot | None:
         """Load a route's certificates and return its updated slot; None if it has no slot."""
@@ -286,11 +307,10 @@ class HaProxy:
         await finish_in_thread(files.write_slots, self._directory, slots)
         self._dirty_slots.clear()
 
-    async def _clear_stale_counts(self) -> None:
-        # Keep only the request counters of services that are in a canary rollout or autoscaled.
-        requests, responses = await self._api.run(SHOW_TABLES)
-        rollouts, autoscaled = self._desired.split_services, self._desired.counted_services
-        await self._api.run(build_clear_commands(requests, responses, rollouts, autoscaled))
+    async def _clear_stale_counts(self, worker: HaProxyWorker) -> None:
+        self._prune_at_s = self._clock.now_s() + _PRUNE_INTERVAL_S
+        services = {slot.route.service_id for slot in self._pool if slot.route is not None}
+        await self._traffic.prune(self._desired, worker, services)
 
     async def _synchronize(self) -> HaProxyWorker:
         """Start or reload HAProxy as needed, then read and reconcile its worker's state."""
@@ -306,13 +326,15 @@ class HaProxy:
             log.info("gateway.reloading", slots=len(self._pool))
             await finish_in_thread(process.assemble_config, self._directory)
             with contextlib.suppress(ConnectionError):
+                await self._traffic.read()  # a worker empties its tables when it is replaced
+            with contextlib.suppress(ConnectionError):
                 await self._api.reload()
             await self._wait_for_worker(config_hash)
         worker = await HaProxyWorker.inspect(self._api, self._clock.now_s())
         await self._certificates.synchronize(self._pool)
         await worker.update(self._desired, None, self._clock.now_s())
         await self._certificates.prune(self._desired.certificates.keys())
-        await self._clear_stale_counts()
+        await self._clear_stale_counts(worker)
         self._worker, self._loaded_slot_count, self._failure = worker, len(self._pool), ""
         self._loaded_default_certificate = certificate
         self._dead_connections.notify_routes_changed()

@@ -85,21 +85,44 @@ class GatewayLogEntry(Struct, frozen=True, kw_only=True):
     """One request in the access log. It has no query values and no credentials.
 
     Service, Task:  names; "" if the request matched no service, or reached no task.
+    Time:           when the request ended.
     Status:         0 if the client got no response.
+    DurationMs:     from the request's first byte to the response's last.
+    Bytes:          the size of the response, with its headers.
     Reason:         why the gateway answered or ended the request itself; "" if a task answered.
+    Omitted:        the number of further requests like this one that have no entry of their own.
+    Error:          if set, the entry is no request. It says which requests of `Node` are missing.
     """
 
     Time: str
-    Node: str
-    Client: str
-    Method: str
-    Host: str
-    Path: str
-    Status: int
-    DurationMs: int
-    Bytes: int
+    Node: str = ""
+    Client: str = ""
+    Method: str = ""
+    Host: str = ""
+    Path: str = ""
+    Status: int = 0
+    DurationMs: int = 0
+    Bytes: int = 0
     Service: str = ""
     ServiceID: str = ""
     Task: str = ""
     TaskID: str = ""
     Reason: str = ""
+    Omitted: int = 0
+    Error: str = ""
+
+
+class GatewayLogPage(Struct, frozen=True, kw_only=True):
+    """A part of one node's access log. Its entries have ids, but no names.
+
+    Start, End:  the positions of the range that is still to be read; equal if nothing is left.
+    Head:        the position at which the next request will be written.
+    HasGap:      entries at the requested start were already deleted.
+    """
+
+    Entries: list[GatewayLogEntry]
+    Start: list[int]
+    End: list[int]
+    Head: list[int]
+    HasGap: bool = False
+    IsDiskFull: bool = False

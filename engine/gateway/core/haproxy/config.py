@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import hashlib
 import re
-from itertools import pairwise
 from typing import Final
 
 import msgspec
 from msgspec import Struct
 
-from engine.gateway.core.haproxy import cold_start, syntax, trailers
+from engine.gateway.core.haproxy import access_log, cold_start, counting, syntax, trailers
 from engine.gateway.core.haproxy.backends import (
     RETRYABLE_SETTINGS,
     build_servers,
@@ -28,9 +27,9 @@ from engine.gateway.core.haproxy.certificates import (
     compute_certificate_id,
 )
 from engine.gateway.core.haproxy.entries import MAPS, SAMPLE_RANGE, build_entries
-from engine.gateway.core.haproxy.rules import LATENCIES, render_host_rules, render_route_port_rules
+from engine.gateway.core.haproxy.rules import render_host_rules, render_route_port_rules
 from engine.gateway.core.haproxy.slots import FIRST_PORT, RouteSlot
-from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT, LATENCY_BOUNDS_MS
+from skep.api.types.gateway import HTTP_PORT, HTTPS_PORT
 
 CONFIG: Final = "haproxy.cfg"
 SCRIPT: Final = "run.sh"
@@ -119,7 +118,7 @@ def render_static_files(
     """
     files = {
         SCRIPT: _SCRIPT,
-        LATENCIES: _render_latency_map(),
+        **counting.render_files(),
         trailers.FILE: trailers.SOURCE,
         cold_start.FILE: cold_start.SOURCE,
         CONFIG: _render_config(host, pool_size, has_default=bool(default_certificate)),
@@ -155,14 +154,6 @@ def render_slot_file(slot: RouteSlot) -> str:
 def parse_slot_file(text: str) -> RouteSlot:
     """Parse the slot's state from the first line of its file. Errors: msgspec.MsgspecError."""
     return msgspec.json.decode(text.partition("\n")[0].removeprefix(_STATE_PREFIX), type=RouteSlot)
-
-
-def _render_latency_map() -> str:
-    """Render the map from a latency in microseconds to its histogram bucket."""
-    bounds = [-1, *(1000 * bound for bound in LATENCY_BOUNDS_MS), 2**62]
-    return "".join(
-        f"{low + 1}:{high} {index}\n" for index, (low, high) in enumerate(pairwise(bounds))
-    )
 
 
 def _render_binds(host: HostCapabilities, name: str, ports: object, options: str = "") -> str:
@@ -215,13 +206,12 @@ tune.lua.bool-sample-conversion normal
 .endif
 lua-load {trailers.FILE}
 lua-load {cold_start.FILE}
+lua-load {counting.LUA_FILE}
 set-var proc.first_place rand({SAMPLE_RANGE - 1})
 
-ring discarded
-format raw
-maxlen 64
-
+{access_log.RING}
 {_DEFAULTS_AND_TABLES}
+{counting.TABLES}
 backend none
 
 backend successor

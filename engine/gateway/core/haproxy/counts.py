@@ -3,8 +3,8 @@
 table     key                         data
 requests  SERVICE/PERIOD/SIDE         conn_cnt: started; conn_cur: in flight; gpc0: logged (below);
                                       gpc1: answered with 5xx by HAProxy itself
-answers   KIND/SERVICE/PERIOD/SIDE    conn_cnt: answered by a task; gpc0: error responses;
-                                      gpc1: logged
+answers   SERVER/KIND/SERVICE/        conn_cnt: answered by a task; gpc0: error responses;
+          PERIOD/SIDE                 gpc1: logged
 streams   SERVER                      conn_cur: open WebSockets and event streams
 
 PERIOD identifies a counting period, which starts whenever the canary weight changes. It is
@@ -25,7 +25,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator
 from http import HTTPStatus
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -51,6 +51,13 @@ _STATUS_CLASSES: Final[dict[int, StatusClass]] = {
 }
 
 
+class TableRow(NamedTuple):
+    """The name of a stick table, and a key in it."""
+
+    table: str
+    key: str
+
+
 def parse_counts(
     requests_table: str, responses_table: str, services: Container[str]
 ) -> tuple[SideRequestCount, ...]:
@@ -61,11 +68,11 @@ def parse_counts(
         unanswered = dropped + counters["gpc1"]
         counts[key] += RequestCount(unanswered, unanswered, (), counters["gpc0"] - counters["gpc1"])
     for key, counters in _parse_rows(responses_table, services):
-        bucket, _, status = key[0].partition("-")  # workers of older releases omit the status
+        bucket, _, status = key[-4].partition("-")  # workers of older releases omit the status
         responses = counters["conn_cnt"]
         latencies = (0,) * int(bucket) + (responses,)
-        statuses = (0,) * _classify_status(int(status)) + (responses,) if status else ()
-        counts[key[1:]] += RequestCount(
+        statuses = (0,) * classify_status(int(status)) + (responses,) if status else ()
+        counts[key[-3:]] += RequestCount(
             responses, counters["gpc0"], latencies, -counters["gpc1"], statuses
         )
     return tuple(
@@ -81,7 +88,8 @@ def parse_counts(
     )
 
 
-def _classify_status(status: int) -> StatusClass:
+def classify_status(status: int) -> StatusClass:
+    """Return the class of an HTTP status code."""
     if status in _STATUS_CLASSES:
         return _STATUS_CLASSES[status]
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
@@ -105,21 +113,23 @@ def parse_totals(requests_table: str, services: Collection[str]) -> tuple[Servic
     return tuple(ServiceRequests(id_, started[id_], active[id_]) for id_ in sorted(services))
 
 
-def build_clear_commands(
+def list_finished_rows(
     requests_table: str,
     responses_table: str,
     services: Container[str],
     autoscaled: Container[str] = (),
-) -> list[str]:
-    """Return the commands that delete all counts, except those that are still needed.
+) -> list[TableRow]:
+    """Return the rows that are no longer needed, and that no request in progress can change.
 
     Rollout counts are kept for `services`, and `NO_PERIOD` counts for the `autoscaled` services.
     """
+    active = {key for key, data in _ROW.findall(requests_table) if " conn_cur=0" not in data}
     return [
-        f"clear table {table} key {key}"
+        TableRow(table, key)
         for table, response in zip(TABLES, (requests_table, responses_table), strict=True)
         for key, _ in _ROW.findall(response)
         if key.split("/")[-3] not in (autoscaled if f"/{NO_PERIOD}/" in key else services)
+        and "/".join(key.split("/")[-3:]) not in active
     ]
 
 

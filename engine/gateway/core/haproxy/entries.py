@@ -106,8 +106,8 @@ class PlanField(IntEnum):
 class SplitMode(StrEnum):
     """How a plan splits requests between the stable and the canary tasks.
 
-    STEADY: no split, and no counting. WEIGHTED: by canary weight, which is 0 if requests are
-    counted outside a rollout. MATCHING: by weight, and also by headers and cookies.
+    STEADY: no split. WEIGHTED: by canary weight, which is 0 for an autoscaled service outside a
+    rollout. MATCHING: by weight, and also by headers and cookies.
     """
 
     STEADY = "steady"
@@ -206,9 +206,8 @@ def _encode_plan(slot: RouteSlot, route: ProxyRoute, rule: HostRule | None) -> s
         stable = _encode_destination(slot, Side.STABLE, f"{route.service_id}/{NO_PERIOD}/stable")
         return _join_fields([trust, 0, slot.serial, has_prefix, stable, stable, SplitMode.WEIGHTED])
     if split is None:
-        return _join_fields(
-            [trust, 0, 0, has_prefix, _encode_destination(slot, Side.STABLE, ""), SplitMode.STEADY]
-        )
+        stable = _encode_destination(slot, Side.STABLE, route.service_id)
+        return _join_fields([trust, 0, 0, has_prefix, stable, SplitMode.STEADY])
     key = f"{route.service_id}/{split.period}"
     stable = _encode_destination(slot, Side.STABLE, f"{key}/stable")
     canary = _encode_destination(slot, Side.CANARY, f"{key}/canary")

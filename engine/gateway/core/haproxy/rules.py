@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from engine.gateway.core.haproxy import counting
+from engine.gateway.core.haproxy.access_log import FRONTEND_SETTINGS, name_reason
 from engine.gateway.core.haproxy.entries import (
     HTTPS_PORT_KEY,
     PROXIES,
@@ -31,10 +33,6 @@ from engine.gateway.core.haproxy.sticky import render_task_cookie_rules, render_
 from engine.gateway.core.haproxy.syntax import render_syntax_rules
 from engine.gateway.core.haproxy.validation import MAX_MATCHES
 
-LATENCIES: Final = "latencies.map"
-GRPC_SERVER_FAULTS: Final = (2, 4, 12, 13, 14, 15)
-"""gRPC's UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS codes."""
-
 # Multiples of the golden ratio form a low-discrepancy sequence, so any run of consecutive requests
 # matches the canary weight to within a few requests.
 _GOLDEN_STEP: Final = 1640531527
@@ -48,6 +46,7 @@ _FIND_FIELD: Final = (
 )
 _DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|\x23|%2f|%5c|%3b)"
 _PLAIN_TEXT: Final = "content-type text/plain"
+_RETURN_NOT_FOUND: Final = f'return status 404 {_PLAIN_TEXT} string "unknown host or path"'
 _COUNT_REQUEST: Final = (
     "http-request track-sc1 var(txn.plan),field(4,~),set-var(txn.key) table requests"
 )
@@ -65,7 +64,7 @@ tcp-request session reject unless {_is_set("sess.route")}
 {_render_session_rules()}
 http-request set-var(txn.plan) var(sess.route),map({ROUTES})
 {_render_header_trust_rules()}
-{_render_backend_rules("http", "reject")}
+{_render_backend_rules("http", "reject", "route-removed")}
 """
 
 
@@ -82,10 +81,11 @@ http-request set-var(txn.plan) \
     unless {_is_set("txn.plan")}
 {render_unknown_host_rules()}
 http-request return status 400 {_PLAIN_TEXT} string "the path has a .. segment\n" \
-    if {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }} {{ path_reg -- '{_DOT_SEGMENT}' }}
+    if {{ {_field(PlanField.HAS_PREFIX)} -m str 1 }} {{ path_reg -- '{_DOT_SEGMENT}' }} \
+    {name_reason("dot-segment")}
 {_render_header_trust_rules()}
 {_render_acme_and_redirect_rules() if scheme == "http" else ""}
-{_render_backend_rules(scheme, f'return status 404 {_PLAIN_TEXT} string "unknown host or path"')}
+{_render_backend_rules(scheme, _RETURN_NOT_FOUND, "unknown-host")}
 """
 
 
@@ -109,7 +109,7 @@ def _render_acme_and_redirect_rules() -> str:
     return rf"""
 http-request return status 200 {_PLAIN_TEXT} lf-string '%[path,field(4,/)].%[{thumbprint}]' \
     if {{ path_reg '^/\.well-known/acme-challenge/[A-Za-z0-9_-]{{1,200}}$' }} \
-    {{ {thumbprint} -m found }}
+    {{ {thumbprint} -m found }} {name_reason("acme-challenge")}
 acl has_certificate str(https/),concat(,txn.host),map({ROUTES}) -m found
 acl has_certificate var(txn.wildcard),regsub(^,https/),map({ROUTES}) -m found
 # Only a trusted proxy can still have this header.
@@ -117,7 +117,7 @@ acl may_be_plain req.hdr(x-forwarded-proto) -i https
 acl may_be_plain var(txn.plan),field(2,~),concat(/plain),map({ROUTES}) -m found
 http-request redirect code 308 \
     location https://%[var(txn.host)]%[str({HTTPS_PORT_KEY}),map({ROUTES})]%[pathq] \
-    if has_certificate {_is_set("txn.plan")} !may_be_plain
+    if has_certificate {_is_set("txn.plan")} !may_be_plain {name_reason("https-redirect")}
 """
 
 
@@ -133,23 +133,24 @@ http-request del-header '(?i)^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$)' 
 """
 
 
-def _render_backend_rules(scheme: str, reject_action: str) -> str:
+def _render_backend_rules(scheme: str, reject_action: str, reason: str) -> str:
     """Return the rules that select a backend. `reject_action` runs if there is no plan."""
     return rf"""
 {render_forwarding_rules(scheme)}
 # A connection that a task upgraded to HTTP/2 would be a tunnel past all rules.
 http-request del-header upgrade if {{ req.hdr(upgrade) -i h2c }}
 {render_task_cookie_rules()}
-http-request set-log-level silent
+{counting.render_request_rules(_has_mode(SplitMode.STEADY))}
 http-request allow if {_has_mode(SplitMode.STEADY)}
-http-request {reject_action} unless {_is_set("txn.plan")}
-http-request set-log-level info
-http-request set-var(txn.start) date(0,us)
+http-request {reject_action} if !{_is_set("txn.plan")} {name_reason(reason)}
 http-request set-var(txn.limit) {_field(PlanField.THRESHOLD)}
 {render_task_side_rule()}
 {_render_weight_rules()}
 {_render_match_rules()}
-{_render_counting_rules()}
+http-response track-sc0 srv_name table streams \
+    if {{ status 101 }} || {{ res.fhdr(content-type) -m beg -i text/event-stream }}
+{counting.render_response_rules()}
+{FRONTEND_SETTINGS}
 # The slot of a removed route may serve another service by the time that a request has waited.
 use_backend none if {{ var(txn.waited) -m found }} \
     !{{ var(txn.waited),map({ROUTES}) -m found }}
@@ -254,27 +255,6 @@ def _render_field_lookup(position: int, variable: str) -> str:
 http-request set-var({variable},ifnotempty) \
     '{_field(position)},url_dec,concat(,txn.headers),regsub("{_FIND_FIELD}","\2\4")' \
     unless {{ {_field(position)} -m str -- - }}
-"""
-
-
-def _render_counting_rules() -> str:
-    """Return the rules that fill the stick tables which `counts.py` parses."""
-    faults = " ".join(map(str, GRPC_SERVER_FAULTS))
-    return rf"""
-http-response track-sc0 srv_name table streams \
-    if {{ status 101 }} || {{ res.fhdr(content-type) -m beg -i text/event-stream }}
-http-response allow unless {{ sc1_tracked }}
-http-response set-var(txn.status) status
-http-response track-sc2 \
-    date(0,us),sub(txn.start),map_int({LATENCIES},0),concat(-,txn.status),concat(/,txn.key) \
-    table answers
-http-response set-var(txn.failed) sc2_inc_gpc0 \
-    if {{ status ge 500 }} || {{ res.hdr_val(grpc-status) {faults} }}
-http-after-response set-var(txn.failed) sc1_inc_gpc1 if {{ status ge 500 }} !{{ sc2_tracked }}
-# The log is not read. Its format counts the requests that end in any way but one: see `counts`.
-# Without the number of bytes, a line would be written at the head of the answer.
-log ring@discarded local0
-log-format %[sc2_inc_gpc1]/%[sc1_inc_gpc0]/%B
 """
 
 

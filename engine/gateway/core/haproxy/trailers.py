@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from engine.gateway.core.haproxy.rules import GRPC_SERVER_FAULTS
+from engine.gateway.core.haproxy.counting import GRPC_SERVER_FAULTS
 
 FILE: Final = "trailers.lua"
 FILTER: Final = "filter lua.trailers"

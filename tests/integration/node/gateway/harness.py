@@ -15,6 +15,7 @@ from typing import Any
 from aiohttp import ClientSession, DummyCookieJar, TCPConnector, web
 
 from engine.adapters.network import netns
+from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.route import ProxyRoute
 from engine.gateway.haproxy.proxy import HaProxy
 from engine.gateway.haproxy.runtime_api import RuntimeApi
@@ -61,7 +62,8 @@ class GatewayHarness:
         self.directory = directory
         self.namespace = namespace
         self.clock = SkippingClock()
-        self.proxy = HaProxy(directory, self.clock)
+        self.log_directory = directory.with_name(f"{directory.name}-log")
+        self.proxy = self.create_proxy()
         self.api = RuntimeApi(directory)
         self.client = new_client()
         self.held = 0
@@ -69,6 +71,9 @@ class GatewayHarness:
         self.release = asyncio.Event()
         self._addresses: dict[str, str] = {}
         self._runners: list[web.BaseRunner] = []
+
+    def create_proxy(self) -> HaProxy:
+        return HaProxy(self.directory, self.clock, AccessLogWriter(self.log_directory, 16 << 20))
 
     def address_of(self, task: str) -> str:
         """Return a task's address, whether or not it listens."""
@@ -145,7 +150,7 @@ class GatewayHarness:
 
     async def restart_daemon(self) -> None:
         await self.proxy.detach()
-        self.proxy = HaProxy(self.directory, self.clock)
+        self.proxy = self.create_proxy()
         await self.proxy.start(str(self.namespace))
 
     async def close(self) -> None:

@@ -14,6 +14,7 @@ import pytest
 from aiohttp import ClientError
 
 from engine.adapters.runtime import pidfd
+from engine.gateway.access_log.writer import AccessLogWriter
 from engine.gateway.core.haproxy.slots import INITIAL_POOL_SIZE
 from engine.gateway.haproxy import process
 from engine.gateway.haproxy.proxy import HaProxy
@@ -203,7 +204,7 @@ async def test_stop_terminates_the_proxy_of_an_earlier_daemon(harness: GatewayHa
     pid = await worker_pid(harness)
     await harness.proxy.detach()
 
-    await HaProxy(harness.directory, SystemClock()).stop()
+    await harness.create_proxy().stop()
 
     assert not harness.directory.exists()
     await until(lambda: pidfd.start_time(pid) is None)
@@ -230,4 +231,6 @@ async def test_old_haproxy_is_refused(tmp_path: Path, monkeypatch: pytest.Monkey
     monkeypatch.setenv("PATH", str(tmp_path))
 
     with pytest.raises(Unsupported, match=r"needs HAProxy 2\.6 or newer.*version 2\.4"):
-        await HaProxy(tmp_path / "proxy", SystemClock()).start("/proc/self/ns/net")
+        await HaProxy(tmp_path / "proxy", SystemClock(), AccessLogWriter(tmp_path, 0)).start(
+            "/proc/self/ns/net"
+        )

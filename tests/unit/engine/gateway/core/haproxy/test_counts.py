@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from engine.gateway.core.haproxy.counts import build_clear_commands, parse_counts
+from engine.gateway.core.haproxy.counts import list_finished_rows, parse_counts
 from skep.api.types.gateway import RequestCount, Side, SideRequestCount
 
 REQUESTS = """# table: requests, type: string, size:102400, used:2
@@ -27,7 +27,11 @@ def test_errors_include_5xx_from_tasks_and_haproxy_and_dropped_requests() -> Non
 
 
 def test_only_rows_of_services_without_a_split_are_cleared() -> None:
-    assert build_clear_commands(REQUESTS, ANSWERS, {"web"}) == [
-        "clear table requests key gone/p/stable",
-        "clear table answers key 2/gone/p/stable",
+    assert list_finished_rows(REQUESTS, ANSWERS, {"web"}) == [
+        ("requests", "gone/p/stable"),
+        ("answers", "2/gone/p/stable"),
     ]
+
+
+def test_rows_of_a_finished_rollout_stay_while_requests_are_in_progress() -> None:
+    assert list_finished_rows(REQUESTS, ANSWERS, {"gone"}) == []

@@ -1,0 +1,124 @@
+"""Receive HAProxy's log lines on a Unix socket, and pass them to the writer in a thread."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import structlog
+from msgspec.structs import replace
+
+from engine.gateway.access_log.core.records import LogRecord
+from engine.gateway.access_log.core.sampling import Sampler
+from engine.gateway.access_log.writer import AccessLogWriter
+from skep.process.clock import Clock
+from skep.process.tasks import finish_in_thread
+
+log = structlog.get_logger(__name__)
+
+# While the collector pauses, the socket fills, and HAProxy then sends its lines in large blocks.
+_PAUSE_S: Final = 0.1
+_RETRY_S: Final = 1.0
+_LARGE_READ_BYTES: Final = 16 << 10
+_MAX_BATCH_BYTES: Final = 256 << 10
+
+
+class AccessLogCollector:
+    """Collects the lines of HAProxy's workers."""
+
+    def __init__(self, writer: AccessLogWriter, clock: Clock) -> None:
+        self._writer = writer
+        self._clock = clock
+        self._sampler = Sampler()
+        self._lock = asyncio.Lock()
+        self._dropped: Counter[str] = Counter()
+        self._has_dropped = asyncio.Event()
+
+    async def run(self, socket_path: Path) -> None:
+        """Collect lines until cancelled."""
+        await finish_in_thread(self._writer.trim)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._write_dropped())
+            while True:
+                try:
+                    with _listen(socket_path) as listener:
+                        while True:
+                            connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+                            group.create_task(self._collect(connection))
+                except OSError as error:
+                    log.warning("gateway.log_not_collected", reason=str(error))
+                    await self._clock.sleep(_RETRY_S)
+
+    def record_dropped(self, counts: Mapping[str, int]) -> None:
+        """Log the requests, by service id, that HAProxy has counted but has no line for."""
+        if self._writer.is_enabled:
+            self._dropped.update(counts)
+            self._has_dropped.set()
+
+    async def _write_dropped(self) -> None:
+        while True:
+            await self._has_dropped.wait()
+            self._has_dropped.clear()
+            counts, self._dropped = self._dropped, Counter()
+            record = LogRecord(self._clock.now_ns() // 1000, reason="task-dropped", is_refused=True)
+            records = [replace(record, service_id=id_, omitted=n - 1) for id_, n in counts.items()]
+            async with self._lock:
+                await finish_in_thread(self._writer.append, records)
+
+    async def _collect(self, connection: socket.socket) -> None:
+        loop, buffer = asyncio.get_running_loop(), bytearray()
+        with connection:
+            try:
+                while chunk := await loop.sock_recv(connection, _MAX_BATCH_BYTES):
+                    buffer += chunk
+                    await self._store(buffer)
+                    if len(chunk) < _LARGE_READ_BYTES:
+                        await self._clock.sleep(_PAUSE_S)
+            except OSError as error:
+                log.debug("gateway.log_interrupted", reason=str(error))
+            finally:
+                # Keep the lines that HAProxy has already sent. It holds later ones in its ring.
+                with suppress(OSError):
+                    connection.shutdown(socket.SHUT_RD)
+                    while chunk := connection.recv(_MAX_BATCH_BYTES):
+                        buffer += chunk
+                await self._store(buffer)
+
+    async def _store(self, buffer: bytearray) -> None:
+        """Remove the complete lines from the buffer, and write their records."""
+        async with self._lock:
+            data = bytes(buffer[: buffer.rfind(b"\n") + 1])
+            del buffer[: len(data)]
+            if data and self._writer.is_enabled:
+                await finish_in_thread(self._write, data, self._clock.now_ns() // 1000)
+
+    def _write(self, data: bytes, now_us: int) -> None:
+        records, lost = self._sampler.select(data.split(b"\n")[:-1])
+        if lost:
+            loss = f"{lost:,} requests are missing from its log: the daemon was away or too slow"
+            records.insert(0, LogRecord(records[0].time_us if records else now_us, loss=loss))
+        self._writer.append(records)
+
+
+def _listen(path: Path) -> socket.socket:
+    """Listen at a path of any length. Its parent's parent keeps other users out."""
+    directory = os.open(path.parent, os.O_PATH | os.O_CLOEXEC)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    try:
+        path.unlink(missing_ok=True)
+        listener.bind(f"/proc/self/fd/{directory}/{path.name}")
+        path.parent.chmod(0o711)
+        path.chmod(0o666)
+        listener.listen()
+    except OSError:
+        listener.close()
+        raise
+    finally:
+        os.close(directory)
+    return listener
