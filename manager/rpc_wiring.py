@@ -16,9 +16,11 @@ from manager.identity.rpc import IdentityService
 from manager.images.rpc import ImagesService
 from manager.leader.services import CurrentLeaderServices
 from manager.logs.rpc import LogsService
+from manager.monitoring.history.rpc import HistoryService
 from manager.raft.node import RaftNode
 from manager.raft.rpc import RaftService
 from manager.relay.rpc import RelayService
+from manager.reporting.history import History
 from manager.server.control_rpc import ManagerControlService
 from manager.server.leader_proxy import serve_forwarded
 from manager.server.membership_rpc import MembershipService
@@ -42,6 +44,7 @@ def create_grpc_services(
     app: ASGIApp,
     tunnels: Tunnels,
     clock: Clock,
+    history: History,
 ) -> dict[str, object]:
     """Return the handler of each gRPC service, by the service's name."""
     return {
@@ -52,6 +55,7 @@ def create_grpc_services(
         "skep.v1.Control": ManagerControlService(
             partial(serve_forwarded, app), status.local_status
         ),
+        "skep.v1.History": HistoryService(history, clock),
         "skep.v1.Dispatcher": DispatcherService(
             leader.create_getter(lambda term: term.sessions),
             leader.create_getter(lambda term: term.dispatch),

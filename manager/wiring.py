@@ -27,6 +27,8 @@ from manager.lifecycle.process import ReadyNotice, run_process
 from manager.logs.leader_logs import LeaderLogs
 from manager.monitoring.alerts.loop import RunChecks
 from manager.monitoring.events.node_source import EventsEnv
+from manager.monitoring.history.files import HistoryFiles
+from manager.monitoring.history.loop import HistoryLoop
 from manager.monitoring.overview.inspect import scan_cluster
 from manager.monitoring.prometheus import PrometheusMetrics
 from manager.outbound.http_metrics_provider import HttpMetricsProvider
@@ -36,6 +38,7 @@ from manager.raft.node import RaftNode
 from manager.raft.storage.keys import Keys
 from manager.raft.transport.grpc_transport import GrpcRaftTransport
 from manager.relay.partition import PartitionExplainer
+from manager.reporting.history import History
 from manager.routing.env import ManagerEnv
 from manager.rpc_wiring import create_grpc_services
 from manager.server.app import list_leader_middleware
@@ -50,7 +53,7 @@ from manager.startup.autolock import AutolockWatcher
 from manager.startup.bootstrap import BootstrapResult, bootstrap
 from manager.startup.options import InitConfig, ManagerOptions
 from manager.state.core.entry import EntryLimits
-from manager.state.directory import OpenedRaftLog, StateDirectory
+from manager.state.directory import HISTORY_DIRECTORY, OpenedRaftLog, StateDirectory
 from manager.state.replicated_store import ReplicatedStore
 from manager.swarm.backup_file import AesGcmBackupCodec
 from manager.tasks.index_cache import TaskIndexCache
@@ -75,6 +78,8 @@ from skep.transport.channel import Channel
 
 # The maximum delay before the control loops see a change during a burst of writes.
 _WATCH_DELAY_S = 0.02
+# With an older schema, the leader may be of a release that refuses to exchange the history.
+_HISTORY_SCHEMA = 4
 
 
 async def run(
@@ -164,6 +169,7 @@ class _Core:
     storage: InstrumentedStorage
     consensus: RaftNode
     status: RaftStatusView
+    history: History
 
 
 def _create_core(
@@ -206,6 +212,7 @@ def _create_core(
         storage=storage,
         consensus=consensus,
         status=status,
+        history=History(),
     )
 
 
@@ -294,10 +301,30 @@ def _wire(
         app=app,
         enforcer=access.enforcer,
         grpc_services=create_grpc_services(
-            env, core.store, consensus, core.status, leader, core.tls, app, tunnels, core.clock
+            env,
+            core.store,
+            consensus,
+            core.status,
+            leader,
+            core.tls,
+            app,
+            tunnels,
+            core.clock,
+            core.history,
         ),
         start_term=leader.start_term,
+        keep_history=_create_history_loop(core, state).run,
     )
+
+
+def _create_history_loop(core: _Core, state: StateDirectory) -> HistoryLoop:
+    def get_leader() -> str:
+        if core.consensus.is_leader or core.store.view().schema < _HISTORY_SCHEMA:
+            return ""
+        return core.consensus.leader_address or ""
+
+    files = HistoryFiles(state.directory / HISTORY_DIRECTORY)
+    return HistoryLoop(core.history, files, core.clock, get_leader, core.client.exchange_history)
 
 
 def _create_leader_env(
@@ -322,6 +349,7 @@ def _create_leader_env(
         keep_verifier_ready=image_verifier.keep_ready,
         backups=AesGcmBackupCodec(),
         open_stream=tunnels.open,
+        history=core.history,
         run_checks=run_checks,
     )
 

@@ -30,6 +30,7 @@ _MANAGER_FILES = (
     "unlock.json",
     "keys.json",
 )
+_HISTORY = "history"
 _CERTIFICATE_FILE_PATTERN = re.compile(r"(root\.crt|node\.crt|node\.key)(\.new)?|\.lock")
 # Maps each directory, innermost first, to a pattern for the files that the agent and the manager
 # create in it. Files that do not match are never deleted.
@@ -37,6 +38,7 @@ _SKEP_FILE_PATTERNS = {
     "certificates/next.new": _CERTIFICATE_FILE_PATTERN,
     "certificates/next": _CERTIFICATE_FILE_PATTERN,
     "certificates": _CERTIFICATE_FILE_PATTERN,
+    _HISTORY: re.compile(r"[0-9]+-[0-9]+|step\.new"),
     ".": re.compile(
         r"node\.(json|new)|((keys|unlock)\.json|joining\.pem)(\.new)?|(raft|tasks)\.db(-[a-z]+)?"
     ),
@@ -135,6 +137,7 @@ class DiskNodeFile:
     def _clear_manager(self) -> None:
         for name in _MANAGER_FILES:
             (self.directory / name).unlink(missing_ok=True)
+        _remove_matching(self.directory / _HISTORY, _SKEP_FILE_PATTERNS[_HISTORY])
         if self.directory.exists():
             fsync_paths(self.directory)
 

@@ -36,12 +36,14 @@ from manager.logs.broker import LogBroker
 from manager.loops.controller import run_on_demand
 from manager.monitoring.alerts.core.outbox import ALERT_OUTBOX
 from manager.monitoring.alerts.loop import AlertLoop, RunChecks
+from manager.monitoring.history.close_steps import StepCloser
 from manager.monitoring.stats.loop import StatsLoop
 from manager.nodes.role_loop import RoleLoop
 from manager.outbound.metrics_provider import MetricsProvider
 from manager.overload.monitor import LoadMonitor, announce_overload
 from manager.raft.member_status import StatusSource
 from manager.raft.members import RaftMembers
+from manager.reporting.history import History
 from manager.reporting.traffic_verdicts import TrafficVerdicts
 from manager.rollouts.analysis.core.reports import GatewayReports
 from manager.rollouts.analysis.core.results import CheckResultCache
@@ -92,6 +94,7 @@ class LeaderEnv:
     keep_verifier_ready: Callable[[], Awaitable[None]]
     open_stream: OpenStream
     backups: BackupCodec
+    history: History
     run_checks: RunChecks
 
 
@@ -144,7 +147,7 @@ class CurrentLeaderServices:
 def _create_services(env: LeaderEnv) -> LeaderServices:
     store, clock = env.store, env.clock
     sessions = AgentSessions(
-        env.node_id, store, clock, env.unreachable_managers, env.is_host_up, env.load
+        env.node_id, store, clock, env.unreachable_managers, env.is_host_up, env.load, env.history
     )
     dispatch = DispatchLoop(store, clock, sessions)
     access_feed = AccessFeed(store, sessions)
@@ -191,6 +194,7 @@ def _create_services(env: LeaderEnv) -> LeaderServices:
             "dispatch": dispatch.run,
             "stats": StatsLoop(store, clock, sessions.stats).run,
             "alerts": AlertLoop(store, clock, env.run_checks, traffic_verdicts).run,
+            "history": StepCloser(clock, sessions.stats).run,
             "logs": log_broker.run,
             "overlays": overlays.run,
             "network keys": network_keys.run,

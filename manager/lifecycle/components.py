@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -86,6 +86,7 @@ class ManagerComponents:
     enforcer: PolicyEnforcer
     grpc_services: Mapping[str, object]
     start_term: Callable[[], TermLoops]
+    keep_history: Callable[[], Coroutine[None, None, None]]
 
     @property
     def node_id(self) -> str:
@@ -111,6 +112,7 @@ class ManagerComponents:
                     group.create_task(watch_raft_config(self.store, self.consensus)),
                     group.create_task(run_leader_loops(self.status, self.start_term, self.clock)),
                     group.create_task(collect_after_terms(self.status, self.clock)),
+                    group.create_task(self.keep_history()),
                     group.create_task(self._exit_when_removed()),
                 ]
                 # Serve gRPC before joining, so that the leader can send this member the Raft log.

@@ -10,9 +10,9 @@ import struct
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import accumulate
+from itertools import accumulate, zip_longest
 from sys import intern
-from typing import Final
+from typing import Final, Literal
 
 from msgspec import Struct, msgpack
 from msgspec.structs import astuple, replace
@@ -32,6 +32,7 @@ _COUNTERS = msgpack.Decoder(list[int])
 
 StepKey = tuple[int, int]
 """The length of a step, and its start in seconds since the epoch."""
+UsageKind = Literal["nodes", "services"]
 
 
 class StepRows(Struct, frozen=True, gc=False):
@@ -73,9 +74,9 @@ class HistoryStep(Struct, frozen=True, kw_only=True):
         return self.step_s, self.start_s
 
 
-def pack_usage(usages: Mapping[str, Usage]) -> StepRows:
+def pack_usage(usages: Mapping[str, Usage | None]) -> StepRows:
     """Return the rows for the usage of nodes or services."""
-    return _pack_rows({id_: _USAGE.pack(*astuple(usage)) for id_, usage in usages.items()})
+    return _pack_rows({id_: _USAGE.pack(*astuple(usage)) for id_, usage in usages.items() if usage})
 
 
 def pack_traffic(counters: Mapping[str, Sequence[int]]) -> StepRows:
@@ -83,16 +84,26 @@ def pack_traffic(counters: Mapping[str, Sequence[int]]) -> StepRows:
     return _pack_rows({id_: msgpack.encode(values) for id_, values in counters.items()})
 
 
-def get_usage(rows: StepRows, object_id: str) -> Usage | None:
-    """Return the usage of a node or service; None if it had no samples."""
-    row = rows.get(object_id)
-    return None if row is None else Usage(*_USAGE.unpack(row))
+def average_usage(steps: Sequence[HistoryStep], kind: UsageKind, object_id: str) -> Usage | None:
+    """Return the mean usage of a node or service in these steps; None if it had no samples."""
+    cpu = memory = receive = transmit = total_s = 0.0
+    for step in steps:
+        if (row := (step.nodes if kind == "nodes" else step.services).get(object_id)) is not None:
+            values, weight_s = _USAGE.unpack(row), step.covered_s
+            cpu += values[0] * weight_s
+            memory += values[1] * weight_s
+            receive += values[2] * weight_s
+            transmit += values[3] * weight_s
+            total_s += weight_s
+    if not total_s:
+        return None
+    return Usage(cpu / total_s, memory / total_s, receive / total_s, transmit / total_s)
 
 
-def get_counters(step: HistoryStep, service_id: str) -> list[int]:
-    """Return the request counters of a service; an empty list if it had no requests."""
-    row = step.traffic.get(service_id)
-    return [] if row is None else _COUNTERS.decode(row)
+def sum_counters(steps: Sequence[HistoryStep], service_id: str) -> list[int]:
+    """Return a service's request counters in these steps; an empty list if it had no requests."""
+    rows = [_COUNTERS.decode(row) for step in steps if (row := step.traffic.get(service_id))]
+    return rows[0] if len(rows) == 1 else list(map(sum, zip_longest(*rows, fillvalue=0)))
 
 
 def _pack_rows(rows: Mapping[str, bytes]) -> StepRows:

@@ -46,10 +46,14 @@ class Totals(Struct, frozen=True, gc=False):
 
 
 class SeriesTable:
-    """A set of time series with the same resolution, keyed by object id."""
+    """A set of time series with the same resolution, keyed by object id.
 
-    def __init__(self, step_s: int) -> None:
+    Step N starts at N times `step_s`, minus `epoch_s`.
+    """
+
+    def __init__(self, step_s: int, epoch_s: float = 0.0) -> None:
         self.step_s = step_s
+        self._epoch_s = epoch_s
         # The newest point is incomplete, so a full hour needs one extra point.
         self._max_points = RETENTION_S // step_s + 1
         self._rows: dict[str, bytearray] = {}
@@ -72,8 +76,8 @@ class SeriesTable:
         ) = _HEADER.unpack_from(row)  # fmt: skip
         if time_s <= last_s:
             return
-        if weight_s and (steps := time_s // self.step_s - last_s // self.step_s):
-            row = self._rows[object_id] = self._advance(row, int(steps), sample)
+        if weight_s and (steps := self._get_step(time_s) - self._get_step(last_s)):
+            row = self._rows[object_id] = self._advance(row, steps, sample)
             mean_cpu = mean_memory = mean_receive = mean_transmit = weight_s = 0.0
         weight_s += window_s
         fraction = window_s / weight_s
@@ -110,6 +114,18 @@ class SeriesTable:
         row = self._rows.get(object_id)
         return None if row is None else Totals(*_HEADER.unpack_from(row)[6:9])
 
+    def get_mean(self, object_id: str, step: int) -> Usage | None:
+        """Return the mean usage in one step; None if the step has no samples."""
+        row = self._rows.get(object_id)
+        if row is None:
+            return None
+        age = self._get_step(_SAMPLE.unpack_from(row)[0]) - step
+        if not 0 <= age <= (len(row) - _HEADER.size) // _POINT.size:
+            return None
+        offset = len(row) - age * _POINT.size if age else _NEWEST_POINT.start
+        point = _POINT.unpack_from(row, offset)
+        return None if math.isnan(point[0]) else Usage(*point)
+
     def get_history(
         self, object_id: str, since_s: float, now_s: float
     ) -> tuple[float, list[Usage | None]]:
@@ -117,23 +133,26 @@ class SeriesTable:
 
         Steps without samples are None. The history is at most an hour long.
         """
-        last_step = int(now_s // self.step_s)
-        first_step = max(int(since_s // self.step_s), last_step - self._max_points + 1)
+        last_step = self._get_step(now_s)
+        first_step = max(self._get_step(since_s), last_step - self._max_points + 1)
         by_step: dict[int, Usage] = {}
         if (row := self._rows.get(object_id)) is not None:
             points = list(_POINT.iter_unpack(_get_points(row)))
-            oldest_step = int(_SAMPLE.unpack_from(row)[0] // self.step_s) - len(points) + 1
+            oldest_step = self._get_step(_SAMPLE.unpack_from(row)[0]) - len(points) + 1
             by_step = {
                 step: Usage(*point)
                 for step, point in enumerate(points, oldest_step)
                 if step >= first_step and not math.isnan(point[0])
             }
         steps = range(first_step, last_step + 1)
-        return first_step * self.step_s, [by_step.get(step) for step in steps]
+        return first_step * self.step_s - self._epoch_s, [by_step.get(step) for step in steps]
 
     def remove(self, object_id: str) -> None:
         """Forget a series, if it exists."""
         self._rows.pop(object_id, None)
+
+    def _get_step(self, time_s: float) -> int:
+        return int((time_s + self._epoch_s) // self.step_s)
 
     def _advance(self, row: bytearray, steps: int, sample: UsageSample) -> bytearray:
         """Return a copy of a row, advanced by `steps` to make room for a new point.

@@ -23,6 +23,7 @@ TASK_STEP_S: Final = 300
 MAX_SAMPLES_PER_S: Final = 10_000
 """The maximum cluster-wide sample rate. Each sample costs the leader a few microseconds."""
 _THROTTLE_FACTOR = 4
+_MAX_JITTER = 1.25
 
 # A sample goes stale after three heartbeat or sampling periods, but no sooner than this.
 _MAX_AGE_FLOOR_S = 15.0
@@ -62,8 +63,8 @@ class StatsStore:
         self.epoch_s = epoch_s
         self.history = history or History()
         self.traffic = TrafficStore(started_s, get_period_s, self.history, epoch_s)
-        self.nodes = SeriesTable(STEP_S)
-        self.services = SeriesTable(STEP_S)
+        self.nodes = SeriesTable(STEP_S, epoch_s)
+        self.services = SeriesTable(STEP_S, epoch_s)
         self.tasks = SeriesTable(TASK_STEP_S)
         self.disks: dict[str, NodeDisk] = {}
         self.problems: dict[str, ReportProblem] = {}
@@ -84,6 +85,15 @@ class StatsStore:
     def extra_wait_s(self) -> float:
         """Extra time to wait for a first sample if the heartbeat or sampling period is long."""
         return self.max_age_s - _MAX_AGE_FLOOR_S
+
+    @property
+    def report_delay_s(self) -> float:
+        """The time after which all nodes have reported a moment's usage and requests."""
+        return self._get_period_s() + _MAX_JITTER * self.sample_period_s + 1
+
+    def get_clock_shift_s(self, now_s: float, now_ns: int) -> int:
+        """Return how far the wall clock has been set since the term began, in whole steps."""
+        return round((now_ns / 1e9 - now_s - self.epoch_s) / STEP_S) * STEP_S
 
     def compute_node_period_s(self, node_id: str) -> float:
         """Return a node's sampling period, jittered so that nodes do not all report at once."""

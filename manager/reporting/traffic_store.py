@@ -18,7 +18,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from manager.reporting.history import COARSE_STEP_S, History, get_counters
+from manager.reporting.history import COARSE_STEP_S, History, sum_counters
 from manager.reporting.traffic_series import CountSeries, build_count, pack_count, unpack_count
 from manager.reporting.traffic_steps import OpenSteps
 from manager.state.core.query import View
@@ -155,7 +155,9 @@ class TrafficStore:
         epoch_s = now_ns / 1e9 - now_s
         return [
             TrafficStep(
-                step.start_s - epoch_s, step.covered_s, build_count(get_counters(step, service_id))
+                step.start_s - epoch_s,
+                step.covered_s,
+                build_count(sum_counters([step], service_id)),
             )
             for step in self.history.list_steps(COARSE_STEP_S)
         ]

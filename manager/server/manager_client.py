@@ -14,6 +14,7 @@ from manager.raft.proposals import NotDone, OutcomeUnknown, Unreachable
 from manager.server.membership_rpc import from_wire
 from manager.state.core.state import FIRST_SCHEMA
 from protos.skep.v1.control_pb2 import Header, HttpRequest, StatusRequest, StatusResponse
+from protos.skep.v1.history_pb2 import HistoryMessage
 from protos.skep.v1.membership_pb2 import ListRequest
 from skep.api.access.principal import encode_principal
 from skep.api.errors import SkepError
@@ -23,6 +24,7 @@ from skep.transport.channel import Channel, NotConnected, Stub
 # A leader that takes longer than this to accept a connection will soon lose leadership anyway.
 _CONNECT_TIMEOUT_S = 2.0
 _STATUS_TIMEOUT_S = 2.0
+_HISTORY_TIMEOUT_S = 30.0
 
 OpenChannel = Callable[[str], Channel]
 
@@ -95,6 +97,14 @@ class ManagerClient:
             except SkepError as error:
                 raise Unreachable(address) from error
         return [from_wire(member) for member in response.members]
+
+    async def exchange_history(self, address: str, message: HistoryMessage) -> HistoryMessage:
+        """Exchange steps of the history with the manager at `address`. Errors: SkepError."""
+        async with self._acquire(address) as channel:
+            response: HistoryMessage = await Stub(channel, "skep.v1.History").Exchange(
+                message, timeout=_HISTORY_TIMEOUT_S
+            )
+        return response
 
     async def reset(self) -> None:
         """Replace all channels, so that new calls use the current certificates.

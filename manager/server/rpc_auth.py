@@ -36,6 +36,7 @@ ROLES_BY_METHOD: Mapping[str, frozenset[CertificateRole]] = {
     "/skep.v1.Membership/List": _MANAGERS,
     "/skep.v1.Control/Forward": _MANAGERS,
     "/skep.v1.Control/Status": _MANAGERS,
+    "/skep.v1.History/Exchange": _MANAGERS,
     "/skep.v1.Dispatcher/Session": _NODES,
     "/skep.v1.Dispatcher/Heartbeat": _NODES,
     "/skep.v1.Dispatcher/Ping": _NODES,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import shutil
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -27,6 +28,7 @@ from skep.process.tasks import finish_in_thread
 log = structlog.get_logger(__name__)
 
 RAFT_FILE = "raft.db"
+HISTORY_DIRECTORY = "history"
 # Marks incomplete state, to be removed at the next startup. Only standalone managers use this
 # marker; on other nodes the agent does the cleanup.
 _UNFINISHED_MARKER = "cluster.unfinished"
@@ -161,6 +163,7 @@ class StateDirectory:
 
     def _remove_state(self) -> None:
         self.certificates.remove()
+        shutil.rmtree(self.directory / HISTORY_DIRECTORY, ignore_errors=True)
         for name in (
             RAFT_FILE,
             f"{RAFT_FILE}-wal",

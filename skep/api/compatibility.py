@@ -188,6 +188,12 @@ BACKUP_ADVICE: Final = BehaviorChange(
     "prints advice to the standard error, with the same exit code",
     level=CompatibilityLevel.V0_4,
 )
+TOP_TRAFFIC: Final = BehaviorChange(
+    "a table of `skep top` with an HTTP service or its tasks",
+    "has only columns of resource usage",
+    "adds the columns REQ/S, ERRORS and P95",
+    level=CompatibilityLevel.V0_4,
+)
 
 DRAIN_BUDGET: Final = _ungated(
     "a drain",

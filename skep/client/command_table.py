@@ -98,7 +98,7 @@ SECTIONS: Mapping[str, Sequence[Entry]] = {
         Entry("events", "skep.client.commands.events:EVENTS", "print the events of objects, tasks and containers on all nodes"),
         Entry("audit", "skep.client.commands.audit:AUDIT", "search the audit log of changes, execs, reads and denials"),
         Entry("status", "skep.client.commands.status:STATUS", "show the cluster's problems and the changes in progress"),
-        Entry("top", "skep.client.commands.top:TOP", "show the CPU, memory and network usage of nodes, services and tasks"),
+        Entry("top", "skep.client.commands.top:TOP", "show the resource usage and HTTP traffic of nodes, services and tasks"),
 
         Entry("gateway", "", "show HTTP routes and their certificates"),
         Entry("gateway status", "skep.client.commands.gateway:STATUS", "show routes, certificates and problems"),

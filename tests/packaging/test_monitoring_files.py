@@ -56,6 +56,16 @@ def abort(is_aborted: str) -> dict[str, str]:
     }
 
 
+def fail_requests(requests: int, errors: int) -> dict[str, str]:
+    """Return the counters of both leaders, with these numbers a minute. Errors end at minute 20."""
+    return {
+        'skep_service_requests_total{instance="a"}': f"0+{requests}x2 stale",
+        'skep_service_requests_total{instance="b"}': f"_x4 0+{requests}x66",
+        'skep_service_request_errors_total{instance="a"}': f"0+{errors}x2 stale",
+        'skep_service_request_errors_total{instance="b"}': f"_x4 0+{errors}x16 {errors * 16}x50",
+    }
+
+
 WAITING_SINCE = "skep_service_tasks_waiting_since_timestamp_seconds{}"
 USED_RATIO = "skep_oldest_node_certificate_used_ratio{}"
 ROOT_END = "skep_root_certificate_end_timestamp_seconds{}"
@@ -73,6 +83,9 @@ CASES = [
     ("TasksMissing", range(15, 21), {"skep_service_tasks_missing{}": "1x20 0x50"}),
     ("TasksRestarting", range(16, 70), {"skep_service_restarts{}": "0+5x70"}),
     ("TasksRestarting", (), {"skep_service_restarts{}": "0x5 50x20 0x50"}),
+    ("RequestsFailing", range(6, 25), fail_requests(1200, 600)),
+    ("RequestsFailing", (), fail_requests(1200, 50)),
+    ("RequestsFailing", (), fail_requests(4, 4)),
     ("RolloutAborted", range(1, 61), abort("0 1x70")),
     ("RolloutAborted", range(1, 11), abort("0 1x9 0x60")),
     ("RolloutHalted", range(5, 21), {"skep_rollout_halted{}": "1x20 0x50"}),

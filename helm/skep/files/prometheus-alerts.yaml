@@ -90,6 +90,17 @@ groups:
           summary: Tasks of {{ $labels.service }} keep restarting.
           description: Run `docker service logs --tail 20 {{ $labels.service }}`.
 
+      # Only the leader counts requests. The sum over managers bridges a change of the leader.
+      - alert: SkepRequestsFailing
+        expr: |
+          (sum by (job, service) (rate(skep_service_request_errors_total{job=~"skep.*"}[5m])) > 0.1)
+          / sum by (job, service) (rate(skep_service_requests_total{job=~"skep.*"}[5m])) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 5 % of the requests to {{ $labels.service }} fail.
+          description: Run `skep top traffic {{ $labels.service }}` and `skep status`.
+
       - alert: SkepRolloutAborted
         expr: |
           time() - max by (job, service) (skep_rollout_end_timestamp_seconds{job=~"skep.*", outcome="aborted"}) < 3600

@@ -9,16 +9,17 @@ from operator import itemgetter
 from msgspec.structs import replace
 
 from manager.monitoring.stats.core.exposition import Exposition
+from manager.monitoring.stats.core.graphs import Graphs, render_history_start
 from manager.monitoring.stats.core.query import StatsQuery
 from manager.monitoring.stats.core.render import (
     StatsView,
-    render_history,
     render_node,
     render_service,
     render_task,
+    render_task_history,
 )
 from manager.monitoring.stats.core.sums import TaskSum, sample_running_tasks
-from manager.reporting.stats_series import SeriesTable
+from manager.monitoring.stats.core.traffic import RecentTraffic, has_http_port
 from manager.state.core.query import View
 from manager.state.core.tables import ID_BUCKET_CHARACTERS, NODES
 from manager.state.listing import NameFilters
@@ -31,8 +32,10 @@ from skep.api.filters import Filters
 from skep.api.types.cluster_stats import NodeStats, ServiceStats, StatsPage, StatsT, TaskStats
 from skep.process.time_slice import TimeSlice, iter_batches
 
-_HISTORY_BATCH_SIZE = 10
+_HISTORY_BATCH_SIZE = 2
 _TASKS_PER_BATCH = 250
+# A larger service has no metrics of requests by task, which would be a dozen series for each.
+_MAX_TASKS_WITH_REQUESTS = 100
 
 
 async def scan_nodes(view: StatsView, query: StatsQuery) -> AsyncIterator[NodeStats]:
@@ -81,20 +84,42 @@ async def scan_tasks(view: StatsView, query: StatsQuery) -> AsyncIterator[TaskSt
 
 
 async def build_page(
-    view: StatsView, query: StatsQuery, items: AsyncIterator[StatsT], table: SeriesTable
+    view: StatsView, query: StatsQuery, items: AsyncIterator[StatsT], *, has_day: bool = True
 ) -> StatsPage[StatsT]:
-    """Sort the items, and return the requested page, with its history from `table`."""
+    """Sort the items, and return the requested page, with its traffic and history.
+
+    has_day:  the items' history outlives the leader's term.
+    """
+    traffic = RecentTraffic(view)
+    if query.is_sorted_by_traffic:
+        items = (traffic.add_to(item) async for item in items)
     keyed = [(query.get_sort_key(item), item) async for item in items]
     keyed.sort(key=itemgetter(0))
     page = query.select_page([item for _, item in keyed])
+    if not query.is_sorted_by_traffic:
+        page = [traffic.add_to(item) async for batch in iter_batches(page) for item in batch]
     if query.history_s:
+        graphs = Graphs(view, query.history_s)
         page = [
-            replace(item, History=render_history(view, table, item.ID, query.history_s))
+            _add_history(view, query, graphs, item)
             async for batch in iter_batches(page, _HISTORY_BATCH_SIZE)
             for item in batch
         ]
-    collected_since = view.to_api_time(view.stats.started_s)
-    return StatsPage(Items=page, Total=len(keyed), CollectedSince=collected_since)
+    since = render_history_start(view) if has_day else view.to_api_time(view.stats.started_s)
+    return StatsPage(Items=page, Total=len(keyed), CollectedSince=since)
+
+
+def _add_history(view: StatsView, query: StatsQuery, graphs: Graphs, item: StatsT) -> StatsT:
+    if isinstance(item, NodeStats):
+        return replace(item, History=graphs.render_usage("nodes", item.ID))
+    if isinstance(item, ServiceStats):
+        service = view.cluster.services.require(item.ID)
+        return replace(
+            item,
+            History=graphs.render_usage("services", item.ID),
+            TrafficHistory=None if item.Traffic is None else graphs.render_traffic(service),
+        )
+    return replace(item, History=render_task_history(view, item.ID, query.history_s))
 
 
 async def _sum_running_tasks(view: StatsView, time_slice: TimeSlice, **keys: str) -> TaskSum:
@@ -113,10 +138,20 @@ async def render_usage_metrics(view: StatsView) -> bytes:
     exposition, query = Exposition(), StatsQuery()
     async for node in scan_nodes(view, query):
         exposition.add_node(node, view.stats.nodes.get_totals(node.ID))
+    traffic, detailed_ids = view.stats.traffic, set()
     async for service in scan_services(view, query):
         exposition.add_service(service)
+        if has_http_port(view.cluster, service.ID):
+            revisions = traffic.get_revision_totals(service.ID)
+            exposition.add_service_requests(
+                service, traffic.get_service_total(service.ID), revisions
+            )
+            if service.Tasks <= _MAX_TASKS_WITH_REQUESTS:
+                detailed_ids.add(service.ID)
     async for task in scan_tasks(view, query):
         exposition.add_task(task, view.stats.tasks.get_totals(task.ID))
+        if task.ServiceID in detailed_ids:
+            exposition.add_task_requests(task, traffic.get_task_total(task.ID))
     return exposition.render()
 
 

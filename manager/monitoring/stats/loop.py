@@ -66,9 +66,13 @@ class StatsLoop:
         await self._prune_table(stats.nodes, self._store.view().nodes)
         await self._prune_table(stats.services, self._store.view().services)
         await self._prune_table(stats.tasks, self._store.view().tasks)
-        for node_id in {*stats.problems, *stats.disks}:
+        async for task_ids in iter_batches(stats.traffic.list_task_ids()):
+            stats.traffic.prune_tasks(self._store.view(), task_ids)
+        stats.traffic.prune(self._store.view())
+        for node_id in {*stats.problems, *stats.traffic_problems, *stats.disks}:
             if node_id not in self._store.view().nodes:
                 stats.problems.pop(node_id, None)
+                stats.traffic_problems.pop(node_id, None)
                 stats.disks.pop(node_id, None)
 
     async def _prune_table(self, table: SeriesTable, existing: Rows[Any]) -> None:

@@ -70,7 +70,7 @@ ListQuery = Annotated[StatsQuery, Depends(_parse_query)]
 def _describe_list(page: Any, filters: str) -> dict[str, Any]:
     query = {
         "filters": (str, f"JSON, as in Docker's lists: {filters}."),
-        "sort": (SortKey, "By name (the default), or the highest usage first."),
+        "sort": (SortKey, "By name (the default), or the highest value first."),
         "offset": (int, "How many objects to skip."),
         "limit": (int, "The page size. The default and maximum is 1000, or 250 with history."),
         "history": (int, "Add the history of this many seconds, at most 86400."),
@@ -83,7 +83,7 @@ def _describe_list(page: Any, filters: str) -> dict[str, Any]:
 )
 async def list_node_stats(view: Stats, query: ListQuery, env: Env) -> JsonResponse:
     """List the CPU, memory, network and disk usage of nodes, and their broken paths."""
-    page = await build_page(view, query, scan_nodes(view, query), view.stats.nodes)
+    page = await build_page(view, query, scan_nodes(view, query))
     if (health := env.health()) is not None and health.latest:
         page = replace(page, Items=[with_broken_paths(view.cluster, health, n) for n in page.Items])
     return JsonResponse(page)
@@ -94,9 +94,8 @@ async def list_node_stats(view: Stats, query: ListQuery, env: Env) -> JsonRespon
     openapi_extra=_describe_list(StatsPage[ServiceStats], "id, name, label, service, stack"),
 )
 async def list_service_stats(view: Stats, query: ListQuery) -> JsonResponse:
-    """List the CPU, memory and network usage of services."""
-    services = scan_services(view, query)
-    return JsonResponse(await build_page(view, query, services, view.stats.services))
+    """List the CPU, memory and network usage of services, and their requests."""
+    return JsonResponse(await build_page(view, query, scan_services(view, query)))
 
 
 @router.get(
@@ -104,8 +103,8 @@ async def list_service_stats(view: Stats, query: ListQuery) -> JsonResponse:
     openapi_extra=_describe_list(StatsPage[TaskStats], "id, name, label, service, stack, node"),
 )
 async def list_task_stats(view: Stats, query: ListQuery) -> JsonResponse:
-    """List the CPU, memory and network usage of running tasks."""
-    return JsonResponse(await build_page(view, query, scan_tasks(view, query), view.stats.tasks))
+    """List the CPU, memory and network usage of running tasks, and their requests."""
+    return JsonResponse(await build_page(view, query, scan_tasks(view, query), has_day=False))
 
 
 @router.get("/cluster/stats/metrics", openapi_extra=describe(bytes, media_type="text/plain"))

@@ -11,6 +11,7 @@ from skep.api.types.traffic import RevisionTraffic, TrafficHistory, TrafficStats
 SortKey = Literal["name", "cpu", "memory", "network", "requests", "errors", "latency"]
 
 MAX_HISTORY_S: Final = 24 * 3600
+MAX_TASK_HISTORY_S: Final = 3600
 MAX_PAGE_SIZE: Final = 1000
 MAX_HISTORY_PAGE_SIZE: Final = 250
 

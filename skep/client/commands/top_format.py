@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-import sys
 from collections.abc import Callable, Iterator, Sequence
 
 from skep.api.ids import short_id
@@ -14,7 +12,9 @@ from skep.api.types.cluster_stats import (
     TaskStats,
     UsageHistory,
 )
+from skep.client.commands.top_traffic import SUMMARY_HEADINGS, format_summary
 from skep.client.output.formats import format_table
+from skep.client.output.graphs import draw_graph, find_peak
 from skep.client.output.terminal import colored
 
 Stats = NodeStats | ServiceStats | TaskStats
@@ -30,19 +30,20 @@ _HISTORY_HEADINGS = (
     *("NET", "HISTORY", "PEAK"),
 )
 _HIGH_USAGE_RATIO = 0.9
-_GRAPH_WIDTH = 16
-_BARS, _ASCII_BARS = "▁▂▃▄▅▆▇█", "_.-=+*#@"
 # The minimum scale of each graph, so that an idle task's noise stays flat.
 _MIN_CPU_SCALE, _MIN_BYTES_SCALE = 50_000_000, 1024
 
 
-def format_stats(kind: str, items: Sequence[Stats], *, has_history: bool) -> Iterator[str]:
+def format_stats(
+    kind: str, items: Sequence[Stats], *, has_history: bool, has_traffic: bool = False
+) -> Iterator[str]:
     """Yield the lines of a table of nodes, services or tasks."""
     limit = "CAPACITY" if kind == "nodes" else "LIMIT"
     current = ("CPU", "RESERVED", limit, "MEMORY", "RESERVED", limit, "NET IN", "NET OUT")
     note = "NOTE" if any(item.Reason for item in items) else ""
-    headings = (*_NAME_HEADINGS[kind], *(_HISTORY_HEADINGS if has_history else current), note)
-    return format_table([headings, *map(_format_row, items)])
+    values = _HISTORY_HEADINGS if has_history else current
+    headings = (*_NAME_HEADINGS[kind], *values, *(SUMMARY_HEADINGS if has_traffic else ()), note)
+    return format_table([headings, *(_format_row(item, has_traffic=has_traffic) for item in items)])
 
 
 def format_cores(nano_cpus: int) -> str:
@@ -60,19 +61,7 @@ def format_bytes(count: int) -> str:
     return f"{round(value, 1):g}TiB"
 
 
-def draw_graph(values: Sequence[int | None], min_scale: int) -> str:
-    """Draw a sparkline from 0 to the peak. Each bar is its bucket's maximum; gaps are blank."""
-    bars = _BARS if "utf" in (sys.stdout.encoding or "").lower() else _ASCII_BARS
-    scale = max(min_scale, _find_peak(values) or 0)
-    step = math.ceil(len(values) / _GRAPH_WIDTH)
-    ends = reversed(range(len(values), 0, -step))
-    peaks = (_find_peak(values[max(end - step, 0) : end]) for end in ends)
-    return "".join(
-        " " if peak is None else bars[round(peak / scale * (len(bars) - 1))] for peak in peaks
-    )
-
-
-def _format_row(item: Stats) -> tuple[str, ...]:
+def _format_row(item: Stats, *, has_traffic: bool) -> tuple[str, ...]:
     names = (
         (item.Name, short_id(item.ID), item.Node)
         if isinstance(item, TaskStats)
@@ -80,6 +69,8 @@ def _format_row(item: Stats) -> tuple[str, ...]:
     )
     history = item.History
     values = _format_current(item) if history is None else _format_history(item.Usage, history)
+    if has_traffic and not isinstance(item, NodeStats):
+        values += format_summary(item.Traffic)
     return *names, *values, item.Reason
 
 
@@ -129,7 +120,7 @@ def _format_series(
     return (
         _format_optional(format_value, current),
         draw_graph(past, min_scale),
-        _format_optional(format_value, _find_peak([*past, current])),
+        _format_optional(format_value, find_peak([*past, current])),
     )
 
 
@@ -146,7 +137,3 @@ def _format_optional(format_value: Callable[[int], str], value: int | None) -> s
 
 def _format_rate(bytes_per_s: int) -> str:
     return f"{format_bytes(bytes_per_s)}/s"
-
-
-def _find_peak(values: Sequence[int | None]) -> int | None:
-    return max((value for value in values if value is not None), default=None)

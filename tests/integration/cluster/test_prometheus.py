@@ -132,11 +132,12 @@ def cause_faults(host: Host) -> list[str]:
     create_service(host, "stuck", "--constraint=node.hostname==none", "web:1")
     restarts = ("--restart-delay=10ms", "--restart-max-attempts=5")
     create_pinned(host, "crash", *restarts, "web:1", "sleep", "1")
+    create_service(host, "empty", "--replicas=0", "-l=skep.http.port=80", "-p=8081:80", "web:1")
     create_https_service(host, "old", age_days=85)
     return [
         "RolloutAborted aborted", "RolloutHalted halted", "TasksStuck stuck", "TasksMissing stuck",
         "TasksRestarting crash", "TasksMissing crash", "GatewayCertificateExpiring",
-        "SecretExpiring",
+        "SecretExpiring", "RequestsFailing empty",
     ]  # fmt: skip
 
 
@@ -151,6 +152,10 @@ def cause_backup_problems(host: Host, folder: Path) -> list[str]:
     shutil.rmtree(folder)
     host.skep("volume", "check", check=False)
     return ["BackupWarning", "BackupProblem"]
+
+
+def send_requests(host: Host, port: int):
+    return steady_requests(Connection(host_netns(host), host.address, port), pause_s=0.05)
 
 
 def list_selectors() -> set[str]:
@@ -173,14 +178,15 @@ def test_alerts_and_panels_follow_a_cluster_from_health_to_the_loss_of_quorum(
     wait_for_alerts(prometheus)
 
     alerts = [*cause_backup_problems(survivor, tmp_path / "repository"), *cause_faults(survivor)]
-    with steady_requests(Connection(host_netns(survivor), survivor.address, 8080), pause_s=0.05):
+    with send_requests(survivor, 8080), send_requests(survivor, 8081):
         wait_for_data(lambda name: read_panel(prometheus, name), {*TARGETS})
-    wait_for_alerts(prometheus, *alerts)
+        wait_for_alerts(prometheus, *alerts)
 
     leader.crash()
     wait_for_alerts(prometheus, *alerts, "QuorumAtRisk", "NodeDown", "ScrapeFailing")
     wait_for_panels(prometheus, {"Managers that may fail": 0, "Nodes down": 1, "Tasks missing": 2})
-    wait_for_data(lambda name: read_panel(prometheus, name), {*TARGETS})
+    with send_requests(survivor, 8080):
+        wait_for_data(lambda name: read_panel(prometheus, name), {*TARGETS})
     wait_for_data(lambda selector: prometheus.query(f"{selector}[10m]"), list_selectors())
 
     other.crash()

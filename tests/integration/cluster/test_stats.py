@@ -154,14 +154,14 @@ def test_promtool_accepts_metrics_and_alerts(
 
 
 def test_new_leader_gets_current_usage(swarm: Cluster, follower: Host) -> None:
-    collected_since = follower.get("/cluster/stats/nodes")["CollectedSince"]
+    collected_since = follower.get("/cluster/stats/tasks")["CollectedSince"]
 
     leader_of(swarm[:2]).kill_manager()
 
     for manager in swarm[:2]:
         wait_for_managers(manager, 2)
     wait_for_usage(follower, "cache", MemoryBytes=20 * MIB)
-    assert follower.get("/cluster/stats/nodes")["CollectedSince"] > collected_since
+    assert follower.get("/cluster/stats/tasks")["CollectedSince"] > collected_since
 
 
 @pytest.mark.soak

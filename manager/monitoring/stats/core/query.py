@@ -13,15 +13,23 @@ from skep.api.types.cluster_stats import (
     MAX_PAGE_SIZE,
     ObjectStats,
     ResourceUsage,
+    ServiceStats,
     StatsT,
     TaskStats,
 )
+from skep.api.types.traffic import TrafficStats
 
 _SORT_VALUES: dict[str, Callable[[ResourceUsage], int]] = {
     "cpu": lambda usage: usage.NanoCPUs,
     "memory": lambda usage: usage.MemoryBytes,
     "network": lambda usage: usage.ReceiveBytesPerSecond + usage.TransmitBytesPerSecond,
 }
+_TRAFFIC_SORT_VALUES: dict[str, Callable[[TrafficStats], float]] = {
+    "requests": lambda traffic: traffic.Requests,
+    "errors": lambda traffic: traffic.Errors,
+    "latency": lambda traffic: traffic.LatencyP95Ms or 0,
+}
+_SORT_KEYS = ("name", *_SORT_VALUES, *_TRAFFIC_SORT_VALUES)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,10 +47,8 @@ class StatsQuery:
 
     def __post_init__(self) -> None:
         """Check the values."""
-        if self.sort != "name" and self.sort not in _SORT_VALUES:
-            raise InvalidArgument(
-                f"cannot sort by {self.sort[:64]!r}: use name, {', '.join(_SORT_VALUES)}"
-            )
+        if self.sort not in _SORT_KEYS:
+            raise InvalidArgument(f"cannot sort by {self.sort[:64]!r}: use {', '.join(_SORT_KEYS)}")
         if not 0 <= self.history_s <= MAX_HISTORY_S:
             raise InvalidArgument(
                 f"history must be 0 to {MAX_HISTORY_S} seconds: the leader keeps the last day"
@@ -55,10 +61,19 @@ class StatsQuery:
                 "use offset for further pages"
             )
 
-    def get_sort_key(self, item: ObjectStats) -> tuple[int, str, int, str]:
+    @property
+    def is_sorted_by_traffic(self) -> bool:
+        """Whether the order depends on the items' `Traffic`."""
+        return self.sort in _TRAFFIC_SORT_VALUES
+
+    def get_sort_key(self, item: ObjectStats) -> tuple[float, str, int, str]:
         """Return an item's sort key: the highest usage first, no data last, then by name."""
-        get_value = _SORT_VALUES.get(self.sort)
-        rank = 0 if get_value is None else 1 if item.Usage is None else -get_value(item.Usage)
+        rank = 1.0
+        if self.is_sorted_by_traffic:
+            if isinstance(item, ServiceStats | TaskStats) and item.Traffic is not None:
+                rank = -_TRAFFIC_SORT_VALUES[self.sort](item.Traffic)
+        elif self.sort in _SORT_VALUES and item.Usage is not None:
+            rank = -_SORT_VALUES[self.sort](item.Usage)
         if isinstance(item, TaskStats):
             return rank, item.Service, item.Slot, item.ID
         return rank, item.Name, 0, item.ID

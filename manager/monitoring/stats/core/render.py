@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from manager.monitoring.stats.core.sums import TaskSum
@@ -106,15 +107,19 @@ def render_task(view: StatsView, task: Task, sample: TimedSample | None) -> Task
     )
 
 
-def render_history(
-    view: StatsView, table: SeriesTable, object_id: str, duration_s: float
-) -> UsageHistory:
-    """Return an object's history of the last `duration_s` seconds."""
-    start_s, points = table.get_history(object_id, view.now_s - duration_s, view.now_s)
+def render_task_history(view: StatsView, task_id: str, duration_s: float) -> UsageHistory:
+    """Return a task's history of the last `duration_s` seconds, and of at most an hour."""
+    table = view.stats.tasks
+    start_s, points = table.get_history(task_id, view.now_s - duration_s, view.now_s)
+    return render_usage_history(view.to_api_time(start_s), table.step_s, points)
+
+
+def render_usage_history(start: str, step_s: int, points: Sequence[Usage | None]) -> UsageHistory:
+    """Return the history with these points."""
     usages = [None if point is None else _render_usage(point) for point in points]
     return UsageHistory(
-        Start=view.to_api_time(start_s),
-        StepSeconds=table.step_s,
+        Start=start,
+        StepSeconds=step_s,
         NanoCPUs=[None if usage is None else usage.NanoCPUs for usage in usages],
         MemoryBytes=[None if usage is None else usage.MemoryBytes for usage in usages],
         ReceiveBytesPerSecond=[

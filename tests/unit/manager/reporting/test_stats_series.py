@@ -83,3 +83,14 @@ def test_history_equals_the_means_of_all_samples(samples: list[tuple[int, int]])
     steps = range((now_s - 3600) // 300, now_s // 300 + 1)
     means = [sum(by_step[step]) / len(by_step[step]) if step in by_step else None for step in steps]
     assert cpu_history(table, now_s - 3600, now_s) == pytest.approx(means, abs=1e-4)
+
+
+def test_mean_of_a_step_agrees_with_the_history() -> None:
+    table = SeriesTable(30, epoch_s=10)
+    for time_s, cores in ((40, 1), (55, 2), (130, 3)):
+        table.add("a", cpu(cores), time_s)
+
+    means = [table.get_mean("a", step) for step in range(6)]
+
+    assert [mean and mean.cpu_cores for mean in means] == [None, 1, 2, None, 3, None]
+    assert table.get_history("a", 0, 160) == (-10, means)

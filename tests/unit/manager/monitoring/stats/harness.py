@@ -10,7 +10,9 @@ from urllib.parse import urlencode
 
 from manager.monitoring.stats.loop import StatsLoop
 from manager.reporting.stats_store import StatsStore
+from skep.api.types.gateway import RequestCount
 from skep.api.types.stacks import NAMESPACE_LABEL
+from skep.api.types.traffic import TaskTraffic, TrafficReport
 from skep.api.types.usage import Usage, UsageReport, UsageSample
 from tests.fakes.clock import FakeClock
 from tests.fakes.small_cluster import SmallCluster
@@ -27,6 +29,12 @@ def sample(cpu: float = 0, memory: float = 0, receive: float = 0) -> UsageSample
     return UsageSample(Usage(cpu, memory, receive), 5)
 
 
+def requests(ok: int = 0, failed: int = 0, bucket: int = 5) -> RequestCount:
+    """Return responses with 200 and 500 in one latency bucket, by default 7 to 10 ms."""
+    total = ok + failed
+    return RequestCount(total, failed, (0,) * bucket + (total,), 0, (ok, 0, 0, 0, 0, failed))
+
+
 class StatsHarness(ApiHarness):
     """`web` has task1 on w1 and task2 on w2; `shop_db`, of the stack `shop`, has task3 on w1."""
 
@@ -38,6 +46,7 @@ class StatsHarness(ApiHarness):
         super().__init__(cluster)
         self.app.app.state.manager_env = SimpleNamespace(clock=self.clock)
         self.web_id = ""
+        self._sequence = 0
 
     async def populate(self) -> None:
         """Create the services and their tasks."""
@@ -48,6 +57,7 @@ class StatsHarness(ApiHarness):
             "TaskTemplate": template,
             "Labels": {NAMESPACE_LABEL: "shop"},
         }
+        web["Labels"] = {"skep.http.port": "80"}
         self.web_id = await self.create("services", web)
         await self.create_task(self.web_id, 1)
         await self.create_task(self.web_id, 2, node_id="w2")
@@ -60,6 +70,19 @@ class StatsHarness(ApiHarness):
     def report(self, node_id: str, node: UsageSample | None = None, **tasks: UsageSample) -> None:
         """Record samples of a node and its tasks."""
         self.record(node_id, UsageReport(node=node or sample(), tasks=tasks))
+
+    def report_requests(
+        self, node_id: str = "w1", window_s: float = 5, **tasks: RequestCount
+    ) -> None:
+        """Record a gateway's requests to tasks of `web`."""
+        self._sequence += 1
+        report = TrafficReport(
+            services={self.web_id: sum(tasks.values(), RequestCount())},
+            tasks=tuple(TaskTraffic(self.web_id, *item) for item in tasks.items()),
+            window_s=window_s,
+            sequence=self._sequence,
+        )
+        self.stats.record_traffic(self.cluster.store.view(), node_id, [report], self.clock.now_s())
 
     async def list_stats(self, kind: str, **query: Any) -> dict[str, Any]:
         """Return the listed objects by name, in the response's order."""

@@ -12,7 +12,7 @@ from manager.monitoring.stats import routes as stats
 from manager.raft.leadership import ApiRequest, ApiResponse
 from manager.server.leader_proxy import serve_forwarded
 from skep.api.access.principal import SYSTEM
-from tests.unit.manager.monitoring.stats.harness import StatsHarness, sample
+from tests.unit.manager.monitoring.stats.harness import StatsHarness, requests, sample
 
 
 async def scrape(harness: StatsHarness, encoding: bytes = b"identity") -> ApiResponse:
@@ -77,3 +77,24 @@ async def test_metrics_too_large_for_a_follower_need_gzip(
     assert refused.status == 400
     assert b"Accept-Encoding: gzip" in refused.body
     assert gzip.decompress((await scrape(harness, b"gzip")).body) == plain
+
+
+async def test_requests_are_counted_by_service_revision_and_task(harness: StatsHarness) -> None:
+    harness.report_requests(task1=requests(8, 2), task2=requests(5, bucket=12))
+
+    by_class = await read_metric(harness, "skep_service_requests_total")
+    by_task = await read_metric(harness, "skep_task_request_errors_total")
+    buckets = await read_metric(harness, "skep_revision_request_duration_seconds_bucket")
+
+    assert {x["class"]: n for x, n in by_class} == {"2xx": 13, "3xx": 0, "4xx": 0, "5xx": 2}
+    assert {x["task_id"]: n for x, n in by_task} == {"task1": 2, "task2": 0}
+    by_bound = {x["le"]: n for x, n in buckets if x["revision"] == "1"}
+    assert [by_bound[le] for le in ("0.005", "0.01", "0.1", "0.25", "+Inf")] == [0, 10, 10, 15, 15]
+
+
+async def test_large_service_has_no_requests_by_task(harness, monkeypatch) -> None:
+    monkeypatch.setattr("manager.monitoring.stats.listing._MAX_TASKS_WITH_REQUESTS", 1)
+    harness.report_requests(task1=requests(8))
+
+    assert await read_metric(harness, "skep_task_requests_total") == []
+    assert len(await read_metric(harness, "skep_service_requests_total")) == 4

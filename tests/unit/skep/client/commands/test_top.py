@@ -7,11 +7,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from skep.api.errors import NotFound, SkepError, Unavailable
+from skep.api.errors import InvalidArgument, NotFound, SkepError, Unavailable
 from skep.api.types.cluster_stats import ResourceAmount, ResourceUsage, ServiceStats, StatsPage
 from skep.client.commands import top
-from skep.client.commands.top_format import draw_graph, format_bytes, format_stats
+from skep.client.commands.top_format import format_bytes, format_stats
 from skep.client.main import main
+from skep.client.output.graphs import draw_graph
+from tests.unit.skep.client.commands.test_top_traffic import TRAFFIC
 
 WEB = ServiceStats(
     ID="s1",
@@ -136,7 +138,8 @@ def test_watch_outlasts_an_election_and_ends_with_the_service(
     "words",
     [
         ["nodes", "web"],
-        ["--since", "2h"],
+        ["--since", "25h"],
+        ["tasks", "--since", "2h"],
         ["-f", "x"],
         ["web"],
         ["tasks", "-n", "-1"],
@@ -146,3 +149,37 @@ def test_watch_outlasts_an_election_and_ends_with_the_service(
 def test_invalid_command_line_is_a_usage_error(api: FakeApi, words: list[str]) -> None:
     assert main(["top", *words]) == 2
     assert api.queries == []
+
+
+@pytest.mark.parametrize(("is_old_level", "ending"), [(True, "NET OUT"), (False, "ERRORS P95")])
+def test_columns_of_traffic_wait_for_the_level(api, monkeypatch, capsys, is_old_level, ending):
+    monkeypatch.setattr(top, "is_change_disabled", lambda _api, _change: is_old_level)
+    api.responses = [replace(PAGE, Items=[replace(WEB, Traffic=TRAFFIC)])]
+
+    main(["top", "services"])
+
+    assert " ".join(capsys.readouterr().out.splitlines()[0].split()).endswith(ending)
+
+
+def test_traffic_lists_http_services_by_requests(api, capsys):
+    api.responses = [replace(PAGE, Items=[replace(WEB, Traffic=TRAFFIC)])]
+
+    main(["top", "traffic", "-q"])
+
+    query = api.queries[0]
+    assert (query["filters"], query["sort"]) == ({"label": ["skep.http.port"]}, "requests")
+    assert capsys.readouterr().out == "s1\n"
+
+
+@pytest.mark.parametrize(
+    ("response", "advice"),
+    [
+        (PAGE, "add the label skep.http.port"),
+        (InvalidArgument("cannot sort by 'requests': use name"), "upgrade the managers"),
+    ],
+)
+def test_traffic_explains_why_there_is_none(api, capsys, response, advice):
+    api.responses = [response]
+
+    assert main(["top", "traffic", "web"]) == 1
+    assert advice in capsys.readouterr().err

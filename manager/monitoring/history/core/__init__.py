@@ -1,0 +1,1 @@
+"""Fold, encode and compare the steps of the history, without I/O."""
