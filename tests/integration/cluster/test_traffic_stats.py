@@ -1,4 +1,4 @@
-"""Requests through real gateways, in `skep top`, the metrics, and a history that outlives leaders."""
+"""Requests through real gateways: in `skep top`, in the metrics, and in the history."""
 
 from __future__ import annotations
 
