@@ -44,7 +44,7 @@ _FIND_FIELD: Final = (
     r"(?s)^(?:h([^\r]*+).*?\n\1:( [^\r]*+)"
     r"|c([^\r]*+).*?\ncookie:(?:[^\r]*?;)?? *+\3(=[^;\r]*+))?.*"
 )
-_DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|\x23|%2f|%5c|%3b)"
+_DOT_SEGMENT: Final = r"(?i)(/|\\|%2f|%5c)(\.|%2e){2}($|/|\\|;|%2f|%5c|%3b)"
 _PLAIN_TEXT: Final = "content-type text/plain"
 _RETURN_NOT_FOUND: Final = f'return status 404 {_PLAIN_TEXT} string "unknown host or path"'
 _COUNT_REQUEST: Final = (

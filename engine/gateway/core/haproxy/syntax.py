@@ -1,8 +1,9 @@
 """Rules that reject the dangerous part of what HAProxy's relaxed parser accepts.
 
 nginx and Traefik accept bytes above 127 in a URL, such as an unencoded query. HAProxy does so only
-with an option that also accepts invalid header names and versions, and a URL that contradicts
-`Host`. A task could read such a request differently (request smuggling), so these rules run first.
+with an option that also accepts invalid header names and versions, fragments, and a URL that
+contradicts `Host`. A task could read such a request differently (request smuggling), so these rules
+run first.
 """
 
 from __future__ import annotations
@@ -20,8 +21,9 @@ option accept-invalid-http-request
 .endif"""
 
 _VALID_HEADERS: Final = r"\A(?:[-!\x23-\x27*+.0-9^-z|~]++: [^\x00\r\n]*+\r\n|(?!))*+\r\n\z"
+# Also matches the bare authority of a CONNECT request. The group is the host with its port.
 _ABSOLUTE_URL: Final = (
-    r"^(?:[A-Za-z][A-Za-z0-9+.-]*+://(?:[!$-.0-;=A-Z_a-z~]*+@)?)?"
+    r"^(?:[A-Za-z][A-Za-z0-9+.-]*+://(?:[!$-.0-;=A-Z_a-z~]*+@)?|(?!.*/))"
     r"([A-Za-z0-9._~%:\x5b\x5d-]++)(?:[/?].*)?$"
 )
 
@@ -33,7 +35,8 @@ acl is_http1 fc_http_major 1
 acl has_relative_url url -m beg /
 acl has_relative_url url -m str *
 http-request set-var(txn.reason) str(malformed-request) \
-    if is_http1 !{{ req.hdrs -m reg '{_VALID_HEADERS}' }} \
+    if {{ url -m sub '#' }} \
+    || is_http1 !{{ req.hdrs -m reg '{_VALID_HEADERS}' }} \
     || is_http1 !{{ req.ver -m str 1.1 1.0 }} !{{ req.ver -m reg '^[0-9]\.[0-9]$' }} \
     || is_http1 !has_relative_url !{{ url -m reg '{_ABSOLUTE_URL}' }}
 # The end of such a request is uncertain, so nothing more is read from its connection.
